@@ -204,7 +204,7 @@ impl ApiServer {
         Ok(server)
     }
 
-    /// Such as `v1.33.13`.
+    /// Such as `v1.33.4`.
     pub fn version(&self) -> &str {
         &self.version
     }

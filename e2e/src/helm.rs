@@ -50,7 +50,7 @@ impl Helm {
         Ok(helm)
     }
 
-    /// Such as `v3.22.0`.
+    /// Such as `v3.19.0`.
     pub fn version(&self) -> &str {
         &self.version
     }

@@ -36,10 +36,12 @@ fn parse_version(said: &str) -> Option<Version> {
     Some((1, minor.parse().ok()?))
 }
 
-/// A `go` that makes static programs and gives way to whatever else the machine does: hours later is fine.
+/// A `go` that makes static programs, at the lowest priority.
 pub(super) fn command(work: &Path, args: &[&str]) -> Command {
     let mut go = Command::new("nice");
     go.args(["-n", "19", "go"]).current_dir(work).args(args).env("CGO_ENABLED", "0").env("GOWORK", "off");
+    // The compiler spends much of its time collecting garbage. This trades memory for that time.
+    go.env("GOGC", "400");
     go
 }
 

@@ -1,7 +1,8 @@
-//! Programs for the tests that need a real Kubernetes, built from source and kept: API servers, Helm, a whole node.
+//! Programs for the tests that need a real Kubernetes, installed or built once and kept: API servers, Helm, a whole node.
 //!
 //! The tests find them through `e2e/src/apiserver.rs`.
 
+mod conda;
 mod go;
 mod sets;
 
@@ -19,7 +20,8 @@ use sets::{CERT_MANAGER, GRPCURL, HELM_3, HELM_4, NEWEST, NODE_EXTRAS, OLDEST, S
 #[command(after_help = "\
 Builds etcd, kube-apiserver and kubectl of the oldest and the newest Kubernetes that is supported, Helm 3 and 4, grpcurl and
 cert-manager, and keeps them: a second call has nothing to do. Needs Go, about 25 minutes of one processor and 6 GB in Go's
-caches the first time; with --node 10 minutes more.
+caches the first time; with --node 10 minutes more. With micromamba in PATH, the programs that conda-forge has are taken
+from there instead.
 
 Tests find them in the default directory. KUBEBUILDER_ASSETS=<a directory with etcd, kube-apiserver and kubectl> takes
 precedence.")]

@@ -1,4 +1,4 @@
-//! Sets of programs that are built from source and kept: which, of which version, in which directory.
+//! Sets of programs that are installed or built, and kept: which, of which version, in which directory.
 //!
 //! A set counts as built once its stamp says so and every program is there.
 
@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 
-use super::go;
+use super::{conda, go};
 use crate::shell::{human, run as run_command, say};
 
 /// Goes up whenever the same version is to be built in another way.
@@ -35,6 +35,8 @@ pub(super) struct Set {
     version_in: &'static [&'static str],
     /// Package and the name of its program.
     programs: &'static [(&'static str, &'static str)],
+    /// Packages of conda-forge that have programs of this version. These need not be built.
+    conda_packages: &'static [&'static str],
 }
 
 /// What most sets have in common.
@@ -49,6 +51,7 @@ const COMMON: Set = Set {
     data: None,
     version_in: &[],
     programs: &[],
+    conda_packages: &[],
 };
 
 /// API servers with their controllers. The release's own module says which etcd belongs to it.
@@ -65,27 +68,35 @@ const API_SERVER: Set = Set {
     ..COMMON
 };
 
-/// The oldest and the newest supported release: the ends of what k8s-openapi 0.29 knows, the newest patch of each.
-pub(super) const OLDEST: Set = Set { version: "1.33.13", directory: "1.33.13", go: (1, 24), ..API_SERVER };
+/// The oldest and the newest supported release: the ends of what k8s-openapi 0.29 knows.
+pub(super) const OLDEST: Set = Set {
+    version: "1.33.4",
+    directory: "1.33.4",
+    go: (1, 24),
+    conda_packages: &["kubernetes-server", "kubernetes-client"],
+    ..API_SERVER
+};
 pub(super) const NEWEST: Set = Set { version: "1.37.2", directory: "1.37.2", ..API_SERVER };
 
-/// Both major versions of Helm that people use, the newest release of each.
+/// Both major versions of Helm that people use.
 pub(super) const HELM_3: Set = Set {
     what: "Helm",
-    version: "3.22.0",
+    version: "3.19.0",
     directory: "helm3",
     module: "helm.sh/helm/v3",
     version_in: &["helm.sh/helm/v3/internal/version.version"],
     programs: &[("helm.sh/helm/v3/cmd/helm", "helm")],
+    conda_packages: &["kubernetes-helm"],
     ..COMMON
 };
 pub(super) const HELM_4: Set = Set {
     what: "Helm",
-    version: "4.3.1",
+    version: "4.2.0",
     directory: "helm4",
     module: "helm.sh/helm/v4",
     version_in: &["helm.sh/helm/v4/internal/version.version"],
     programs: &[("helm.sh/helm/v4/cmd/helm", "helm")],
+    conda_packages: &["kubernetes-helm"],
     ..COMMON
 };
 
@@ -97,6 +108,7 @@ pub(super) const GRPCURL: Set = Set {
     module: "github.com/fullstorydev/grpcurl",
     version_in: &["main.version"],
     programs: &[("github.com/fullstorydev/grpcurl/cmd/grpcurl", "grpcurl")],
+    conda_packages: &["grpcurl"],
     ..COMMON
 };
 
@@ -161,7 +173,7 @@ impl Set {
         stamp.is_ok_and(|found| found == self.stamp_text()) && self.paths(assets).all(|path| path.is_file())
     }
 
-    /// Builds all programs, or waits for another call that does.
+    /// Installs or builds all programs, or waits for another call that does.
     pub(super) fn build(&self, assets: &Path) -> Result<()> {
         let (what, version) = (self.what, self.version);
         let directory = assets.join(self.directory);
@@ -175,19 +187,26 @@ impl Set {
                 return Ok(());
             }
         }
-        go::write_module(&work, self.module, version, self.go)?;
+        let names: Vec<&str> = self.programs.iter().map(|(_, program)| *program).collect();
+        let installed = conda::install(self.conda_packages, version, &names, &directory)?;
+        let to_build: Vec<_> =
+            self.programs.iter().filter(|(_, program)| !installed.contains(program)).collect();
+        if !to_build.is_empty() {
+            go::write_module(&work, self.module, version, self.go)?;
+        }
         if let Some(main) = self.main {
             std::fs::write(work.join("main.go"), main)?;
         }
         let variables = self.version_in.iter().map(|variable| format!(" -X {variable}=v{version}"));
         let flags = format!("-s -w{}", variables.collect::<String>());
-        for (package, program) in self.programs {
+        for (package, program) in to_build {
             say(&format!("{what} {version}: building {program} (some minutes the first time)"));
             let started = Instant::now();
             // Built aside and moved, so that no incomplete program is ever run, and none that runs is written over.
             let aside = work.join(program);
             let mut go = go::command(&work, &["build", "-mod=mod", "-trimpath", "-ldflags", &flags, "-o"]);
-            run_command(go.arg(&aside).arg(package))?;
+            // The linker would drop debug information anyway.
+            run_command(go.arg(&aside).arg("-gcflags=all=-dwarf=false").arg(package))?;
             std::fs::rename(&aside, directory.join(program))?;
             say(&format!("{what} {version}: {program} took {}", human(started.elapsed())));
         }
