@@ -1,4 +1,5 @@
-//! Lazy repair, telling side: short salted ids of what became durable here, batched, to links in other rows (docs/internals/dissemination.md).
+//! Lazy repair, sending side: batches short salted ids of newly durable transactions for links in other rows
+//! (docs/internals/dissemination.md).
 //!
 //! The salt changes with time and network, so that a peer computes each short id once, and an attacker cannot
 //! prepare an id whose short form equals another's: that takes 2^64 tries within one epoch.
@@ -13,14 +14,14 @@ use crate::view::Size;
 
 /// How long one salt is used. Guess.
 const EPOCH_MS: u64 = 10 * 60 * 1000;
-/// An announcement waits this long for company in its frame. Guess, well below a WAN's delay.
+/// How long an announcement waits to be batched with others into one frame. Guess, well below a WAN's delay.
 pub(super) const BATCH: Duration = Duration::from_millis(5);
-/// The same below the grid, while few pushes are missed: there the origin sends to everyone, and again where nobody
-/// acknowledges; this repairs what an origin that died, or has no link, left out. Guess.
+/// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes to every peer and retries
+/// until acknowledged, so announcements only cover for an origin that died or lacks a link. Guess.
 pub(super) const BATCH_DIRECT: Duration = Duration::from_millis(25);
-/// Links told below the grid while few pushes are missed: those of the next ids, so that each peer is told by two.
+/// Links that get an announcement without a grid, while few pushes are missed: the peers with the next ids, so each peer gets two.
 const DIRECT_LINKS: usize = 2;
-/// Older transactions, come by reconciliation, are not announced: the others may have forgotten that they hold them.
+/// Older transactions, which arrive by reconciliation, are not announced: other peers may no longer have them among their recent ids.
 pub(super) const AGE_MS_MAX: u64 = 60 * 1000;
 
 /// Links of one later wave, see [`wave_links`] (docs/internals/dissemination.md).
@@ -29,29 +30,29 @@ const WAVE_LINKS_HIDDEN: usize = 2;
 /// Later waves while few pushes are missed, and while many are (docs/internals/dissemination.md).
 pub(super) const WAVES: usize = 1;
 pub(super) const WAVES_LOSSY: usize = 4;
-/// Transactions with waves to come; beyond it the first wave has to do. 4 s at 2,000 transactions/s.
+/// Transactions with later waves pending; further ones get only the first wave. 4 s at 2,000 transactions/s.
 const WAVES_MAX: usize = 8192;
-/// A well-linked peer tells at most this many times as many as others do: where four of five peers are behind NAT, the fifth
-/// is the one that tells them (simulated, 1,000 such peers with a fifth of all frames lost: 99.8 instead of 99.6 % within 3 s, 3 % more frames).
+/// A well-linked peer announces to at most this many times the usual number of links. If four of five peers are behind NAT, they depend on
+/// the fifth (simulated, 1,000 such peers with a fifth of all frames lost: 99.8 instead of 99.6 % within 3 s, 3 % more frames).
 const WELL_LINKED_MAX: usize = 4;
 
-/// Announcements waiting to go out.
+/// Announcements waiting to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
     /// By link and salt.
     waiting: BTreeMap<(LinkId, u64), Vec<[u8; 8]>>,
     due: Option<Time>,
-    /// Links still to be told, by the time of the next wave, and how many that takes.
+    /// Wave size and remaining links of each transaction, by the time of its next wave.
     later: BTreeMap<(Time, TxId), (usize, Vec<LinkId>)>,
 }
 
 impl Announcements {
-    /// How full it is.
+    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "announcements for a later wave", len: self.later.len(), max: WAVES_MAX }
     }
 
-    /// Queues a short id for a link, to go out by then; beyond a frame's bound it is left to reconciliation.
+    /// Queues a short id to be sent on a link by `due`. Ids that do not fit into the frame are left to reconciliation.
     pub(crate) fn add(&mut self, link: LinkId, salt: u64, short: [u8; 8], due: Time) {
         let list = self.waiting.entry((link, salt)).or_default();
         if list.len() < SHORT_IDS_PER_FRAME_MAX {
@@ -60,14 +61,14 @@ impl Announcements {
         self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
     }
 
-    /// These links are told in waves from then on.
+    /// Schedules announcements to these links in waves of `wave` links, starting at `at`.
     pub(crate) fn add_later(&mut self, id: TxId, wave: usize, links: Vec<LinkId>, at: Time) {
         if !links.is_empty() && self.later.len() < WAVES_MAX {
             self.later.insert((at, id), (wave, links));
         }
     }
 
-    /// The next waves that are due; the ones after them follow an `interval` later.
+    /// Takes the waves that are due, and schedules the following ones an `interval` later.
     pub(crate) fn due_waves(&mut self, now: Time, interval: Duration) -> Vec<(TxId, Vec<LinkId>)> {
         let mut waves = Vec::new();
         while let Some(entry) = self.later.first_entry()
@@ -81,19 +82,19 @@ impl Announcements {
         waves
     }
 
-    /// Everything that waits, by link and salt.
+    /// Takes all queued short ids, by link and salt.
     pub(crate) fn take(&mut self) -> BTreeMap<(LinkId, u64), Vec<[u8; 8]>> {
         self.due = None;
         std::mem::take(&mut self.waiting)
     }
 
-    /// When something goes out next.
+    /// When the next announcement is due.
     pub(crate) fn next(&self) -> Option<Time> {
         self.due.into_iter().chain(self.later.first_key_value().map(|((at, _), _)| *at)).min()
     }
 }
 
-/// Of the links that may be told below the grid, those that are: the ones whose ids come next after the own one.
+/// Without a grid: picks from `pool` the links to announce to, those of the peers whose ids follow this peer's.
 pub(crate) fn direct<'a>(me: &PeerId, pool: impl Iterator<Item = (&'a PeerId, LinkId)>) -> Vec<LinkId> {
     let mut pool: Vec<(u64, LinkId)> =
         pool.map(|(peer, link)| (peer.prefix().wrapping_sub(me.prefix()), link)).collect();
@@ -101,9 +102,9 @@ pub(crate) fn direct<'a>(me: &PeerId, pool: impl Iterator<Item = (&'a PeerId, Li
     pool.into_iter().take(DIRECT_LINKS).map(|(_, link)| link).collect()
 }
 
-/// Links that each of them tells. While many pushes are missed, more in the proportion in which more are told at `first`; and fewer where this
-/// peer cannot be dialled, for all that it has links to are told by many. (Simulated, four of five behind NAT, a fifth of all frames
-/// lost, 100 peers at 20 ms: p95 to the last 433 instead of 683 ms.)
+/// Links per later wave. While many pushes are missed, the number scales with `first`. It is lower then if this peer cannot be dialled,
+/// because its neighbours get announcements from many peers. (Simulated, four of five behind NAT, a fifth of all frames lost, 100 peers at
+/// 20 ms: p95 to the last 433 instead of 683 ms.)
 pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: bool) -> usize {
     match (lossy, is_dialable) {
         (false, _) => WAVE_LINKS,
@@ -112,8 +113,8 @@ pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: b
     }
 }
 
-/// Links that a first receiver tells at once: ceil(ln N) + 2, and in proportion more where it has more links than
-/// the grid asks for (docs/internals/dissemination.md): such a peer is known to many that have few links.
+/// Links in the first wave: ceil(ln N) + 2, and proportionally more if this peer has more links than the grid needs
+/// (docs/internals/dissemination.md). Such a peer is linked to many peers that have few links.
 pub(crate) fn first_links(peers: usize, links: usize, links_expected: usize) -> usize {
     let base = self::links(peers);
     (base * links / links_expected.max(1)).clamp(base, base * WELL_LINKED_MAX)
@@ -123,12 +124,12 @@ fn links(peers: usize) -> usize {
     (peers.max(1) as f64).ln().ceil() as usize + 2
 }
 
-/// The salt of the epoch around this time.
+/// The salt of the epoch that contains this time.
 pub fn salt(network: &str, now: WallTime) -> u64 {
     salt_of_epoch(network, now.as_unix_ms() / EPOCH_MS)
 }
 
-/// Whether a salt is of the present epoch or of one beside it: clocks differ.
+/// Whether a salt belongs to the current epoch or, to allow for clock skew, an adjacent one.
 pub(crate) fn is_salt(network: &str, now: WallTime, salt: u64) -> bool {
     let epoch = now.as_unix_ms() / EPOCH_MS;
     (epoch.saturating_sub(1)..=epoch.saturating_add(1)).any(|epoch| salt_of_epoch(network, epoch) == salt)

@@ -1,7 +1,7 @@
-//! Large bodies on their way in: chunk by chunk, each verified with its proof, from several holders (docs/internals/dissemination.md).
+//! Receives large bodies chunk by chunk from several holders, and verifies each chunk's proof (docs/internals/dissemination.md).
 //!
-//! What has come of a body is there for others at once: a peer that asks for a chunk that is still on its way waits for it here.
-//! Knows holders as peers, not links: a transfer goes on when a holder is linked again.
+//! Received chunks are available to other peers at once, and a request for a chunk that has not arrived yet waits here. Holders are tracked
+//! as peers, not links, so a transfer resumes when a holder reconnects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use crate::view::Size;
 
 /// A transfer without progress for this long is given up; reconciliation starts it again.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
-/// Transfers that wait for memory; beyond it they are left to reconciliation.
+/// Transfers, including those that wait for memory; further ones are left to reconciliation.
 const WAITING_MAX: usize = 2048;
-/// Of these, so many of one origin: it may send headers whose bodies no peer has, and they go on before that is known.
+/// The share of one origin: it may send headers whose bodies no peer has, and headers are relayed before that is known.
 const OF_ONE_ORIGIN_MAX: usize = WAITING_MAX / 2;
 
-/// What a chunk did.
+/// The result of receiving a chunk.
 #[derive(Debug)]
 pub(crate) enum ChunkOutcome {
-    /// Its sender was not known to have it, or it is there already.
+    /// Ignored: its sender is not a known holder, or the chunk is a duplicate.
     Nothing,
-    /// It does not fit its root: evidence against its sender, which is not asked again.
+    /// It does not match the body root: evidence against its sender, which is not asked again.
     Bad,
-    /// One more, which these links wait for.
+    /// Accepted; these links wait for it.
     Progress(Vec<LinkId>),
-    /// The last one, which these links wait for.
+    /// Accepted, and the body is complete; these links wait for the chunk.
     Whole(Arc<Body>, Vec<VerifiedChunk>, Vec<LinkId>),
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Bodies {
 }
 
 impl Bodies {
-    /// How full it is.
+    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "large bodies on their way in", len: self.transfers.len(), max: WAITING_MAX }
     }
@@ -54,7 +54,7 @@ impl Bodies {
         self.transfers.len()
     }
 
-    /// Starts a transfer; it waits while the others take all the memory. `false`: too many wait, or too many of its origin.
+    /// Starts a transfer, which waits if the memory budget is used up. Returns `false` if there are too many, in total or of its origin.
     pub(crate) fn start(
         &mut self,
         id: TxId,
@@ -77,38 +77,38 @@ impl Bodies {
         true
     }
 
-    /// All its chunks are on their way from this peer, as if they had been asked for.
+    /// Marks all chunks as requested from this peer, which pushes them after the header.
     pub(crate) fn follow(&mut self, id: &TxId, from: &PeerId, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
             transfer.follow(from, now);
         }
     }
 
-    /// A chunk that has come, of a body that has not come whole.
+    /// A received chunk of an incomplete body.
     pub(crate) fn piece(&self, id: &TxId, index: u32) -> Option<VerifiedChunk> {
         self.transfers.get(id)?.piece(index).cloned()
     }
 
-    /// A chunk is asked for on a link: `true` where it is on its way, and goes there when it comes.
+    /// Registers a link's request for a chunk. Returns `true` if the chunk is still expected; it is then sent there when it arrives.
     pub(crate) fn wait_for(&mut self, id: &TxId, index: u32, link: LinkId) -> bool {
         self.transfers.get_mut(id).is_some_and(|transfer| transfer.wait_for(index, link))
     }
 
-    /// One more peer has the whole body.
+    /// Adds a peer that has the whole body.
     pub(crate) fn add_holder(&mut self, id: &TxId, holder: PeerId) {
         if let Some(transfer) = self.transfers.get_mut(id) {
             transfer.add_holder(holder);
         }
     }
 
-    /// A peer does not have it after all; what it was asked for is asked of others.
+    /// Removes a holder that does not have the body after all. Its outstanding chunks are requested from other holders.
     pub(crate) fn drop_holder(&mut self, id: &TxId, holder: &PeerId) {
         if let Some(transfer) = self.transfers.get_mut(id) {
             transfer.drop_holder(holder);
         }
     }
 
-    /// The link to a peer is gone: what it was asked for is asked again.
+    /// Handles the loss of the link to a peer: its outstanding chunks are requested again.
     pub(crate) fn unlinked(&mut self, peer: &PeerId) {
         self.transfers.values_mut().for_each(|transfer| transfer.unlinked(peer));
     }
@@ -132,7 +132,7 @@ impl Bodies {
         Some(transfer)
     }
 
-    /// Takes a chunk.
+    /// Verifies and stores a received chunk.
     pub(crate) fn chunk(
         &mut self,
         id: &TxId,
@@ -158,7 +158,7 @@ impl Bodies {
         ChunkOutcome::Whole(body, pieces, waiting)
     }
 
-    /// What to ask for now. `link` gives a holder's link and how long its answer may take.
+    /// Returns the requests to send now. `link` gives a holder's link and its timeout.
     pub(crate) fn requests(
         &mut self,
         now: Time,
@@ -171,7 +171,7 @@ impl Bodies {
         requests
     }
 
-    /// Transfers that made no progress for too long, and the links that wait for chunks of them; they are gone.
+    /// Removes the transfers that made no progress for too long. Returns them with the links that wait for their chunks.
     pub(crate) fn stalled(&mut self, now: Time) -> Vec<(TxId, BTreeSet<LinkId>)> {
         let stalled = |transfer: &Transfer| transfer.active && now.since(transfer.progress) >= STALLED_AFTER;
         let ids: Vec<TxId> =
@@ -180,7 +180,7 @@ impl Bodies {
         removed.map(|(id, transfer)| (id, transfer.into_waiting())).collect()
     }
 
-    /// When to look for chunks that did not come.
+    /// When to check for overdue chunks.
     pub(crate) fn next(&self, now: Time) -> Option<Time> {
         (!self.transfers.is_empty()).then(|| now + CHUNK_WAIT_MIN / 2)
     }

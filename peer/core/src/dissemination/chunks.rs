@@ -1,4 +1,4 @@
-//! Large bodies: fetched in chunks from the peers that have them, and passed on chunk by chunk as they come.
+//! Large bodies: fetched in chunks from the peers that have them, and relayed chunk by chunk as they arrive.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
 impl Dissemination {
-    /// Chunks are asked for, or follow their header (`live`); those on their way here go on when they come.
+    /// Sends chunks that were requested or that follow their header (`live`). Chunks that have not arrived yet are sent when they do.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
@@ -31,7 +31,7 @@ impl Dissemination {
         self.queue_bulk(link, here.into_iter().map(|index| Item::Chunk(id, index)), live, net);
     }
 
-    /// Whether the chunks of a transaction on its way in are so few that they follow their header.
+    /// Whether an arriving transaction has so few chunks that they are pushed after the header without a request.
     fn follows(&self, id: &TxId) -> bool {
         self.intake.get(id).is_some_and(|incoming| {
             tree::chunk_count(incoming.push.envelope.header().body_bytes) as u32 <= CHUNKS_PUSHED_MAX
@@ -47,7 +47,7 @@ impl Dissemination {
         }
     }
 
-    /// The header is verified: its body is fetched from the peers that have it, unless its chunks follow anyway.
+    /// Starts to fetch the body of a verified header from its holders, unless its chunks are being pushed anyway.
     pub(super) fn fetch_body(&mut self, id: TxId, net: &mut Network<'_>) {
         let Some(incoming) = self.intake.get(&id) else { return };
         let (header, now) = (incoming.push.envelope.header(), net.ctx.now.time);
@@ -68,7 +68,7 @@ impl Dissemination {
         ctx.signal(Signal::Arrived { id, is_kept: false });
     }
 
-    /// Asks for the next chunks, and gives up bodies that do not come.
+    /// Requests the next chunks, and abandons stalled transfers.
     pub(crate) fn request_chunks(&mut self, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         for (id, waiting) in self.bodies.stalled(now) {
@@ -109,7 +109,7 @@ impl Dissemination {
                 waiting
             }
         };
-        // It is on its way through, and follows its header if it is one of few.
+        // Relay the chunk. If the body has few chunks, it is sent as part of the push.
         let live = index < CHUNKS_PUSHED_MAX && self.follows(&id);
         for link in waiting {
             self.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), live, net);
@@ -118,14 +118,14 @@ impl Dissemination {
         self.request_chunks(net.links, net.ctx);
     }
 
-    /// The packed bytes of a chunk do not unpack: like any others that do not match their header.
+    /// Handles a chunk that fails to decompress, in the same way as one that does not match its header.
     pub(crate) fn refuse_chunk(&mut self, from: PeerId, id: &TxId, detail: String, net: &mut Network<'_>) {
         net.ctx.report(from, EvidenceKind::BadBody, detail);
         self.bodies.drop_holder(id, &from);
         self.request_chunks(net.links, net.ctx);
     }
 
-    /// Another peer does not have what it was asked for.
+    /// Handles a peer's reply that it does not have the requested transactions.
     pub(crate) fn unavailable(&mut self, from: PeerId, ids: &[TxId], links: &mut Links, ctx: &mut Context) {
         for id in ids {
             self.bodies.drop_holder(id, &from);

@@ -1,4 +1,5 @@
-//! Lazy repair, asking side: announced, not yet come, or come with a certificate that is not known here. Waits, asks the nearest announcer, then two at a time (docs/internals/dissemination.md).
+//! Lazy repair, requesting side: fetches transactions that were announced but have not arrived, or whose certificate is unknown. Waits,
+//! asks the nearest announcer, then two at a time (docs/internals/dissemination.md).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use crate::types::bounds::SHORT_IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Time};
 use crate::view::Size;
 
-/// Of announced ids.
+/// Limits for fetches of announced ids.
 pub(crate) const ANNOUNCED: Bounds = Bounds {
     name: "announced ids that are missing",
     missing_max: 8192,
@@ -15,10 +16,10 @@ pub(crate) const ANNOUNCED: Bounds = Bounds {
 };
 /// Announcers remembered for one id.
 const ANNOUNCERS_MAX: usize = 8;
-/// Asked at a time, after the first.
+/// Announcers asked at a time, after the first one.
 const ASKED_AT_ONCE: usize = 2;
-/// All announcers are asked so often: a request or its answer may be lost. Where a fifth of all frames is, a third of such
-/// exchanges fail, and of three in a row one in twenty (simulated, 1,000 peers, half of them behind NAT: 99.995 instead of 99.93 %
+/// How many times each announcer is asked, since a request or its answer may be lost. If a fifth of all frames is lost, a third of these
+/// exchanges fail, and three in a row fail one time in twenty (simulated, 1,000 peers, half of them behind NAT: 99.995 instead of 99.93 %
 /// within 3 s).
 const ROUNDS_MAX: u8 = 3;
 
@@ -29,58 +30,58 @@ pub(crate) type ShortId = (u64, [u8; 8]);
 struct Missing {
     /// When the next announcers are asked.
     due: Time,
-    /// When all are asked once more, if there is no other.
+    /// When the next round starts, if no announcer is left to ask in this one.
     again: Time,
     announcers: Vec<LinkId>,
-    /// The first so many announcers were asked.
+    /// How many of `announcers`, from the front, were asked in this round.
     asked: usize,
-    /// How often all of them were asked before.
+    /// Completed rounds of asking all announcers.
     rounds: u8,
 }
 
-/// What is missing, by short id or by id.
+/// Missing transactions, by short id or by id.
 #[derive(Debug)]
 pub(crate) struct Fetches<K> {
     missing: BTreeMap<K, Missing>,
     bounds: Bounds,
 }
 
-/// How much there may be.
+/// Limits of a set of fetches.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
-    /// What is bounded.
+    /// Name under which the size is reported.
     pub(crate) name: &'static str,
-    /// Missing at once; beyond it reconciliation has to do.
+    /// Missing transactions tracked at once; further ones are left to reconciliation.
     pub(crate) missing_max: usize,
-    /// Asked for in one frame.
+    /// Transactions requested in one frame.
     pub(crate) per_frame_max: usize,
 }
 
-/// What is to be asked now.
+/// The fetches that are due.
 #[derive(Debug)]
 pub(crate) struct DueFetches<K> {
-    /// What is missing, in order, by the link to ask on.
+    /// Missing transactions, in order, by the link to request them on.
     pub(crate) requests: BTreeMap<LinkId, Vec<K>>,
-    /// Announcers that were all asked in vain.
+    /// Announcers that were asked for an abandoned transaction and did not send it.
     pub(crate) in_vain: Vec<LinkId>,
-    /// What is not asked for any more.
+    /// Transactions whose fetch is abandoned.
     pub(crate) given_up: Vec<K>,
-    /// When to look again.
+    /// When to check again.
     pub(crate) next: Option<Time>,
 }
 
 impl<K: Ord + Copy> Fetches<K> {
-    /// Nothing is missing.
+    /// Creates an empty set.
     pub(crate) fn new(bounds: Bounds) -> Self {
         Self { missing: BTreeMap::new(), bounds }
     }
 
-    /// How full it is.
+    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: self.bounds.name, len: self.missing.len(), max: self.bounds.missing_max }
     }
 
-    /// Another peer holds a transaction that is not known here. Returns when it is asked for.
+    /// Records that a link announced an unknown transaction. Returns when the fetch is due; `None` if too many are missing.
     pub(crate) fn announced(&mut self, key: K, by: LinkId, due: Time) -> Option<Time> {
         if let Some(missing) = self.missing.get_mut(&key) {
             if missing.announcers.len() < ANNOUNCERS_MAX && !missing.announcers.contains(&by) {
@@ -95,7 +96,7 @@ impl<K: Ord + Copy> Fetches<K> {
         Some(due)
     }
 
-    /// It came. Returns the links that have announced it.
+    /// Cancels the fetch of a transaction that has arrived. Returns the links that announced it.
     pub(crate) fn arrived(&mut self, key: &K) -> Vec<LinkId> {
         self.missing.remove(key).map(|missing| missing.announcers).unwrap_or_default()
     }
@@ -104,7 +105,7 @@ impl<K: Ord + Copy> Fetches<K> {
         self.missing.is_empty()
     }
 
-    /// What to ask for now. `wait` says how long a link's answer may take; `None`: the link is gone.
+    /// Returns the fetches that are due. `wait` gives a link's timeout; `None` if the link is closed.
     pub(crate) fn due(&mut self, now: Time, wait: impl Fn(LinkId) -> Option<Duration>) -> DueFetches<K> {
         let mut asks = DueFetches {
             requests: BTreeMap::<LinkId, Vec<K>>::new(),
@@ -143,7 +144,7 @@ impl<K: Ord + Copy> Fetches<K> {
                 asks.given_up.push(*key);
                 return false;
             };
-            // It may be load that is waited for.
+            // Exponential backoff: the announcer may be overloaded.
             let longest = longest * 2_u32.pow(missing.rounds.into());
             (missing.due, missing.again) = (now + longest, now + longest * 2);
             asks.next = Some(asks.next.map_or(missing.due, |next: Time| next.min(missing.due)));

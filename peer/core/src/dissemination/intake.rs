@@ -93,7 +93,7 @@ pub(crate) struct Intake {
 }
 
 impl Intake {
-    /// How full it is.
+    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 3] {
         [
             Size { name: "transactions with early chunks", len: self.early.len(), max: EARLY_MAX },
@@ -173,8 +173,8 @@ impl Intake {
         self.record_duplicate(&id, push, from, ack)
     }
 
-    /// Records who sent another copy and which frame to acknowledge, without comparing envelopes. Returns whether that will be done, together
-    /// with the frame of the first copy.
+    /// Records the sender of another copy and the frame to acknowledge, without comparing envelopes. Returns whether that frame will be
+    /// acknowledged together with the frame of the first copy.
     pub(crate) fn record_duplicate<E>(
         &mut self,
         id: &TxId,

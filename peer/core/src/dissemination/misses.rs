@@ -1,7 +1,7 @@
-//! How often a push goes missing, and what follows from it: heads per row, waves of announcements, waits (docs/internals/dissemination.md).
+//! Estimates how often pushes are lost, which sets heads per row, announcement waves and fetch delays (docs/internals/dissemination.md).
 //!
-//! The estimate is of one way from an origin over one head. It counts only transactions whose push never
-//! arrived: counting what was fetched would mistake lateness for loss, and drift.
+//! The estimate is for one path from an origin through one head. It counts only transactions whose push never arrived: counting all fetched
+//! ones would mistake lateness for loss, and drift.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,25 +11,25 @@ use crate::view::Size;
 
 /// Weight of one transaction in the estimate (docs/internals/dissemination.md).
 const GAIN: f64 = 0.05;
-/// Share of peers that all pushes together may miss. A whole number of heads with at most 0.1: with 20 % of
-/// frames dropped that is three, 2.4 copies, more than the bar of 2.2, and with two the slowest tenth waits for announcements. A
-/// mean over rows between the two meets both bars (simulated, 1,000 peers at 80 ms: 0.14 2.22 copies, 0.16 2.13; at 60 ms p95 to 90 %
-/// of them 277 and 285 ms).
+/// Share of peers that may miss all pushes of a transaction. With 20 % of frames dropped, a whole number of heads and a share of 0.1 need
+/// three heads: 2.4 copies, above the target of 2.2. With two, the slowest tenth waits for announcements. A mean over rows between the two
+/// meets both targets (simulated, 1,000 peers at 80 ms: 0.14 gives 2.22 copies, 0.16 gives 2.13; at 60 ms p95 to 90 % of peers is 277 and
+/// 285 ms).
 const MISSED_MAX: f64 = 0.16;
-/// Heads beyond the first for each missed push, whatever is enough: where a tenth is missed, the tenth that comes last does not all
-/// wait for announcements (docs/internals/dissemination.md).
+/// Extra heads per unit of loss, even if fewer would satisfy `MISSED_MAX`: at 10 % loss, the slowest tenth of the peers should not all wait
+/// for announcements (docs/internals/dissemination.md).
 const HEADS_FOR_MISSED: f64 = 2.3;
-/// From this estimate on announcements are repeated and waited for less (docs/internals/dissemination.md).
+/// From this estimate on, announcements are repeated more and fetches start sooner (docs/internals/dissemination.md).
 const LOSSY_MIN: f64 = 0.1;
 /// Heads per row at most (docs/internals/dissemination.md): a third still helps, a fourth costs more than announcements do.
 const HEADS_MAX: f64 = 3.0;
 /// A push that comes later than this after the transaction counts as missing. Guess: ten times what two hops take
 /// on a WAN.
 const JUDGED_AFTER: Duration = Duration::from_secs(3);
-/// Transactions that wait for their verdict; beyond it they are not counted. 3 s at 1,000 transactions/s.
+/// Transactions that wait to be classified as pushed or missed; further ones are not counted. 3 s at 1,000 transactions/s.
 const JUDGING_MAX: usize = 4096;
 
-/// The estimate, and what is still to be counted.
+/// The estimated loss rate, and the transactions that are not counted in it yet.
 #[derive(Debug, Default)]
 pub(crate) struct LossEstimate {
     estimate: f64,
@@ -38,7 +38,7 @@ pub(crate) struct LossEstimate {
 }
 
 impl LossEstimate {
-    /// How full it is.
+    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "transactions to be judged", len: self.order.len(), max: JUDGING_MAX },
@@ -46,7 +46,7 @@ impl LossEstimate {
         ]
     }
 
-    /// A transaction has come; `pushed`: by a push, not by repair.
+    /// Records a received transaction. `pushed`: it arrived by a push, not by repair.
     pub(crate) fn received(&mut self, id: TxId, pushed: bool, now: Time) {
         self.judge(now);
         if self.order.len() < JUDGING_MAX && self.pushed.insert(id, pushed).is_none() {
@@ -54,7 +54,7 @@ impl LossEstimate {
         }
     }
 
-    /// A push of it has come, if only now.
+    /// Records a push of a transaction that was already received.
     pub(crate) fn pushed(&mut self, id: &TxId) {
         if let Some(pushed) = self.pushed.get_mut(id) {
             *pushed = true;
@@ -67,7 +67,7 @@ impl LossEstimate {
         {
             self.order.pop_front();
             let missed = f64::from(u8::from(self.pushed.remove(&id) == Some(false)));
-            // Over rows the origin's heads are one of two whole numbers.
+            // The number of heads is a mean: each row gets one of the two nearest whole numbers.
             let (heads, above) = (self.heads().floor(), self.heads().fract());
             let expected =
                 (1.0 - above) * self.estimate.powf(heads) + above * self.estimate.powf(heads + 1.0);
@@ -75,20 +75,19 @@ impl LossEstimate {
         }
     }
 
-    /// Heads that an origin gives a transaction to in each row, on average over rows: so many that few enough peers miss
-    /// all their pushes.
+    /// Heads per row that an origin pushes to, on average over rows: enough that few peers miss all pushes.
     pub(crate) fn heads(&self) -> f64 {
         let enough = MISSED_MAX.ln() / self.estimate.clamp(0.001, 0.99).ln();
         enough.max(1.0 + HEADS_FOR_MISSED * self.estimate).min(HEADS_MAX)
     }
 
-    /// One way in ten or more fails.
+    /// Whether at least one path in ten loses its push.
     pub(crate) fn is_lossy(&self) -> bool {
         self.estimate >= LOSSY_MIN
     }
 
-    /// How much a push is to be waited for: 0 where none is missed, 1 from half of that on. Announcements may be asked for sooner than
-    /// their waves need to be repeated.
+    /// Loss on a scale from 0 (none) to 1 (half of `LOSSY_MIN` or more). It shortens the wait before a fetch, which pays off at a lower
+    /// loss than repeating announcements does.
     pub(crate) fn lossiness(&self) -> f64 {
         (self.estimate / (LOSSY_MIN / 2.0)).min(1.0)
     }
@@ -102,7 +101,7 @@ mod tests {
         TxId::of_header(&number.to_le_bytes())
     }
 
-    /// Feeds transactions of which this share misses each way, over as many ways as there are heads.
+    /// Feeds `count` transactions, each over one path per head, where a path loses the share `lost`.
     fn after(count: u64, lost: f64) -> LossEstimate {
         let mut misses = LossEstimate::default();
         let mut debt = 0.0;

@@ -1,4 +1,4 @@
-//! How transactions travel: pushed along the grid, announced, fetched where a push was missed, served to those that ask.
+//! Spreads transactions: pushes them along the grid, announces them, fetches those whose push was missed, and serves requests.
 
 mod announce;
 mod bodies;
@@ -47,14 +47,14 @@ pub(crate) use self::seen::TransactionStatus;
 pub(crate) use self::send::{push_again, replace_link};
 pub(crate) use self::transfer::VerifiedChunk;
 
-/// What an effect is for.
+/// The purpose of a pending effect.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Verify(TxId),
     Persist(TxId),
-    /// Whether a transaction that came in is held already.
+    /// Checks whether a received transaction is already stored.
     LookUp(TxId),
-    /// Whether these are held, for the other side of a link.
+    /// Checks which of these are stored, to answer the remote peer of a link.
     AnswerHolds {
         link: LinkId,
         ids: Vec<TxId>,
@@ -70,7 +70,7 @@ pub(crate) enum Operation {
     },
 }
 
-/// The subsystem.
+/// State of the dissemination subsystem.
 #[derive(Debug)]
 pub(crate) struct Dissemination {
     pub(crate) seen: RecentTransactions,
@@ -82,7 +82,7 @@ pub(crate) struct Dissemination {
     digests: CertificateDigests,
     pub(crate) bodies: Bodies,
     origins: OriginSequences,
-    /// Links that wait for a chunk which is being read; each has `LOADS_MAX` under way at most.
+    /// Links that wait for a chunk that is being read from the store. Each link has at most `LOADS_MAX` reads in progress.
     chunk_loads: BTreeMap<(TxId, u32), Vec<LinkId>>,
     pub(crate) operations: Operations<Operation>,
 }
@@ -104,17 +104,17 @@ impl Dissemination {
         }
     }
 
-    /// A transaction of this peer's is durable.
+    /// Records that a transaction of this peer is durable.
     pub(crate) fn own_persisted(&mut self, envelope: &Envelope, ctx: &mut Context) {
         let SyncKey { published, id } = envelope.key();
         self.seen.held(id, published, ctx.now.time);
         ctx.store.held += 1;
-        // Its own row gets it from here: no other head has to ask for that.
+        // The origin pushes to its own row itself, so a later push that makes it a head must not be relayed.
         self.seen.relay(&id);
         self.origins.used(envelope.header(), id);
     }
 
-    /// Sends a transaction of this peer's on its way: hop 1.
+    /// Pushes a transaction of this peer: hop 1.
     pub(crate) fn publish(&mut self, envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
         let origin = push::Origin {
             me: &net.ctx.me,
@@ -127,7 +127,7 @@ impl Dissemination {
         self.push_to(&targets, push, net);
     }
 
-    /// These are not held any more: the disk has changed them.
+    /// Forgets transactions that were corrupted on disk and are no longer stored.
     pub(crate) fn forget(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids {
             self.seen.forget(id);
@@ -135,7 +135,7 @@ impl Dissemination {
         ctx.store.held = ctx.store.held.saturating_sub(ids.len() as u64);
     }
 
-    /// A link stands: it may lead to a holder of a body.
+    /// Handles a newly established link, which may lead to a holder of a body that is being fetched.
     pub(crate) fn link_ready(&self, ctx: &mut Context) {
         if self.bodies.len() > 0 {
             ctx.wake_at(Timer::Bodies, ctx.now.time);

@@ -1,19 +1,19 @@
-//! Which transaction stands under which number of an origin: two under one number are equivocation.
+//! Detects equivocation: two transactions with the same origin, incarnation and sequence.
 //!
-//! Knows numbers and ids, no peers that relay: a peer that passes both on is not at fault, their origin is.
+//! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::envelope::Header;
 use crate::types::{PeerId, TxId};
 
-/// Numbers remembered, about 2 MB; the oldest goes. Guess: some minutes of a busy network, within which a second
-/// transaction under the same number comes where a state directory was copied or rolled back.
+/// Numbers remembered, about 2 MB; the oldest is evicted. Guess: some minutes of a busy network, within which a reused number shows up
+/// after a state directory was copied or rolled back.
 const NUMBERS_MAX: usize = 16_384;
 
 type Number = (PeerId, u64, u64);
 
-/// The numbers used lately.
+/// Recently used sequence numbers of all origins.
 #[derive(Debug, Default)]
 pub(crate) struct OriginSequences {
     used: BTreeMap<Number, TxId>,
@@ -21,7 +21,7 @@ pub(crate) struct OriginSequences {
 }
 
 impl OriginSequences {
-    /// A verified transaction stands under this number. Answers the other one that does, where there is one.
+    /// Records the number of a verified transaction. Returns a different transaction with the same number, if there is one.
     pub(crate) fn used(&mut self, header: &Header, id: TxId) -> Option<TxId> {
         let number = (header.origin, header.incarnation, header.sequence);
         if let Some(other) = self.used.get(&number) {

@@ -1,29 +1,29 @@
-//! To which peers a transaction goes: from the origin to a head in every row, from a head to its row (docs/internals/dissemination.md).
+//! Chooses push targets: from the origin to a head in every row, and from a head to its row (docs/internals/dissemination.md).
 //!
-//! Knows ids, rows and links; no transaction is kept here.
+//! Works on ids, rows and links only; stores no transactions.
 
 use std::collections::BTreeSet;
 
 use crate::grid::{self, Grid};
 use crate::types::{LinkId, PeerId, TxId};
 
-/// Peers that a newcomer hands its transactions to, beside its own pushes. Guess: one may be down.
+/// Peers that a newcomer hands its transactions to, in addition to its own pushes. Guess: one may be down.
 const HAND_OFFS: usize = 2;
 
-/// Heads in each row that a sender with fewer rows did not see: they are a hop later than others, and one of two comes
-/// sooner than one (simulated, 1,000 peers of differing views at 60 ms).
+/// Heads in each row that a sender with fewer rows did not see. These rows are a hop behind, and the faster of two heads beats a single one
+/// (simulated, 1,000 peers of differing views at 60 ms).
 const SIBLING_HEADS: f64 = 2.0;
 
-/// One standing link, as the push sees it.
+/// An established link, as input for choosing push targets.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Neighbour {
     pub(crate) peer: PeerId,
     pub(crate) link: LinkId,
-    /// Row count that it last named.
+    /// The row count that the remote peer last reported.
     pub(crate) rows: u32,
-    /// It has said something lately.
+    /// The remote peer has sent something recently and is not graylisted.
     pub(crate) live: bool,
-    /// Others can dial it: its row is linked to it.
+    /// Other peers can dial it, so its whole row is linked to it.
     pub(crate) reachable: bool,
 }
 
@@ -32,11 +32,11 @@ pub(crate) struct Neighbour {
 pub(crate) struct Target {
     pub(crate) link: LinkId,
     pub(crate) head: bool,
-    /// Row count to be named in the frame.
+    /// Row count to put in the frame.
     pub(crate) rows: u32,
 }
 
-/// The peer that sends a transaction first, and by what it chooses.
+/// The peer that sends a transaction first, and its inputs for choosing targets.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin<'a> {
     pub(crate) me: &'a PeerId,
@@ -47,8 +47,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) heads: f64,
 }
 
-/// Hop 1: the own row, so many `heads` in every other row, and a hand-off where the own view is not complete. Who
-/// cannot be dialled is linked to the reachable part of its row alone, and gives it heads like any other row.
+/// Hop 1: the origin's row, `heads` peers in every other row, and a hand-off if the origin's view is incomplete. An origin that cannot be
+/// dialled is linked only to the reachable part of its row, so it uses heads there too.
 pub(crate) fn from_origin(origin: &Origin<'_>, tx: &TxId, neighbours: &[Neighbour]) -> Vec<Target> {
     let Origin { me, reachable, grid, heads } = *origin;
     let own = if reachable { Row::All } else { Row::Heads };
@@ -65,7 +65,7 @@ pub(crate) fn from_origin(origin: &Origin<'_>, tx: &TxId, neighbours: &[Neighbou
     targets
 }
 
-/// Below the grid: everyone; so many `helpers` pass it on to those that only they are linked to.
+/// Without a grid: pushes to every neighbour. `helpers` of them relay it to the peers that the origin has no link to.
 fn to_all(tx: &TxId, neighbours: &[Neighbour], helpers: usize) -> Vec<Target> {
     let mut ranked: Vec<&Neighbour> = neighbours.iter().collect();
     if helpers > 0 {
@@ -75,15 +75,15 @@ fn to_all(tx: &TxId, neighbours: &[Neighbour], helpers: usize) -> Vec<Target> {
     ranked.iter().enumerate().map(target).collect()
 }
 
-/// Below the grid: the peer that passes a transaction on in the place of a head that does not acknowledge it. The last of those that can
-/// be dialled, as the first are heads already.
+/// Without a grid: picks a replacement for a head that does not acknowledge. It is the last-ranked peer that can be dialled, because the
+/// first-ranked ones are heads already.
 pub(crate) fn another_head(tx: &TxId, neighbours: &[Neighbour], silent: LinkId) -> Option<LinkId> {
     let serves = |to: &&Neighbour| to.live && to.reachable && to.link != silent;
     neighbours.iter().filter(serves).max_by_key(|to| grid::rank(tx, &to.peer)).map(|to| to.link)
 }
 
-/// Hop 2, at a head: the own row, and heads of the sibling rows that a sender with fewer rows did not see. `named`: the rows that the
-/// sender named. `holders` have it already. In the grid, a peer that is not live gets it by announcements, should it live after all.
+/// Hop 2, at a head: its own row, and heads of the sibling rows that a sender with fewer rows did not see. `named`: the grid of the
+/// sender's row count. `holders` have it already. In a grid, a peer that is not live is skipped; if it is alive, announcements reach it.
 pub(crate) fn from_head(
     me: &PeerId,
     grid: &Grid,
@@ -94,8 +94,8 @@ pub(crate) fn from_head(
 ) -> Vec<Target> {
     let lacks = |to: &&Neighbour| !holders.contains(&to.peer);
     if grid.rows <= 1 && named.rows <= 1 {
-        // The sender cannot be dialled, so it is not linked to others that cannot. One of them that is silent may be alive, and
-        // has few others to get it from.
+        // The sender cannot be dialled, so it has no link to other such peers. Silent ones are included: they may be alive, and have few
+        // other sources.
         let hidden = neighbours.iter().filter(lacks).filter(|to| !to.reachable);
         return hidden.map(|to| Target { link: to.link, head: false, rows: 1 }).collect();
     }
@@ -156,8 +156,8 @@ fn to_rows(
     targets
 }
 
-/// Most neighbours see four times as many rows or more (twice as many is what views that differ a little make of it,
-/// and heads delegate), or a quarter of the rows has no link yet.
+/// Whether this peer's view is incomplete: most neighbours see at least four times as many rows, or a quarter of the rows has no link yet.
+/// Twice as many rows is normal for slightly different views, and heads cover for that.
 fn is_newcomer(grid: &Grid, neighbours: &[Neighbour]) -> bool {
     let larger = neighbours.iter().filter(|to| to.rows / 4 >= grid.rows).count();
     if larger * 2 > neighbours.len() {
@@ -169,7 +169,7 @@ fn is_newcomer(grid: &Grid, neighbours: &[Neighbour]) -> bool {
     grid.rows > 1 && reached.len() * 4 < grid.len() * 3
 }
 
-/// A push that names one row and makes its receiver a head is delegated by it to every row that it knows.
+/// Hands a transaction to established peers. The receiver of a push with `rows: 1` and `head: true` relays it to every row that it knows.
 fn hand_off(neighbours: &[Neighbour], targets: &mut Vec<Target>) {
     let mut established: Vec<&Neighbour> = neighbours.iter().filter(|to| to.rows > 1).collect();
     established.sort_by_key(|to| (!to.live, std::cmp::Reverse(to.rows), to.link));
@@ -195,7 +195,7 @@ mod tests {
         Origin { me, reachable: true, grid, heads: f64::from(heads) }
     }
 
-    /// Everyone linked to everyone; links are numbered as peers.
+    /// A full mesh; each link has the index of its peer.
     fn neighbours(peers: &[PeerId], me: usize, rows: u32) -> Vec<Neighbour> {
         let link = |at: usize| LinkId(at as u64);
         let all = peers.iter().enumerate().filter(|(at, _)| *at != me);
@@ -248,7 +248,7 @@ mod tests {
         }
     }
 
-    /// Four of five can only dial, and see one another by those that can be dialled.
+    /// Four of five peers can only dial out, and reach one another through those that can be dialled.
     #[test]
     fn everyone_gets_it_though_rows_have_nobody_to_be_dialled_and_views_differ() {
         let peers = peers(100);

@@ -1,4 +1,4 @@
-//! Other peers' transactions on their way in: seen before? -> checked -> relayed and made durable -> acknowledged and announced.
+//! Receives transactions from other peers: deduplicate, verify, relay and persist, then acknowledge and announce.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use crate::tree::Body;
 use crate::types::bounds::{BODY_BYTES_MAX, PUBLISHED_AHEAD_MS_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
 
-/// A transaction that is not taken is not asked for before this time is over: trust may have been renewed then. Guess.
+/// How long a refused transaction is not requested again; the trusted certificates may have changed by then. Guess.
 const REFUSED_FOR: Duration = Duration::from_secs(10 * 60);
 
-/// What came is no transaction of this network as its header says. It is not acknowledged, or its sender would take it for held here.
+/// Refuses an invalid transaction and reports its sender. It is not acknowledged, or the sender would count this peer as a holder.
 pub(crate) fn refuse(link: LinkId, id: TxId, kind: EvidenceKind, detail: String, net: &mut Network<'_>) {
     net.ctx.signal(Signal::Arrived { id, is_kept: false });
     let Some(session) = net.links.get_mut(link) else { return };
@@ -33,7 +33,7 @@ pub(crate) fn refuse(link: LinkId, id: TxId, kind: EvidenceKind, detail: String,
 /// Whether a push is a transaction of this network, in a form that this peer reads.
 fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net: &mut Network<'_>) -> bool {
     if matches!(push.envelope, Carried::Referring(_)) && net.ctx.config.references_after.is_none() {
-        // Not acknowledged: it is not held.
+        // Not acknowledged, because it is not stored.
         let detail = "a push refers to its certificate, which this peer does not read";
         net.links.fault(link, detail.to_owned(), net.ctx);
         return false;
@@ -53,7 +53,7 @@ fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net: &mut Netw
     true
 }
 
-/// Whether the body of a push is as its header says, or may be.
+/// Checks the size and the body of a push against its header. A push without a body passes if the size is allowed.
 fn check_body(link: LinkId, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
     let (id, header) = (push.envelope.id(), push.envelope.header());
     if header.body_bytes > BODY_BYTES_MAX {
@@ -72,7 +72,7 @@ fn check_body(link: LinkId, push: &Push<Carried>, net: &mut Network<'_>) -> bool
 }
 
 impl Dissemination {
-    /// A push came in as frame `sequence` of a link. `is_wanted`: whether reconciliation has found that a transaction is not held.
+    /// Handles a push that arrived as frame `sequence` of a link. `is_wanted`: whether reconciliation has found a transaction missing.
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
@@ -93,7 +93,7 @@ impl Dissemination {
         let ack = push.body.is_some().then_some((link, sequence));
         let (SyncKey { published, id }, now) = (push.envelope.key(), net.ctx.now.time);
         if published < net.ctx.store.floor {
-            // Gone from here, or never held, and not taken. No fault of its sender.
+            // Older than the retention floor, so it is dropped. The sender is not at fault.
             if ack.is_none() {
                 net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
             }
@@ -118,8 +118,8 @@ impl Dissemination {
                 self.misses.pushed(&id);
             }
             if push.head && is_held && self.seen.relay(&id) {
-                // It came another way before, but the row counts on this peer. What travels on is the
-                // stored envelope: this one is not checked.
+                // It arrived earlier by another path, but this peer must still relay it to its row. The stored envelope is relayed, because
+                // this copy is not verified.
                 let holders = vec![from, push.envelope.header().origin];
                 let (rows, hops) = (push.rows, push.hops.saturating_add(1));
                 let op = self.operations.begin(Operation::LoadForRow { rows, hops, holders }, net.ctx);
@@ -150,7 +150,7 @@ impl Dissemination {
                 let maybe_held = known == TransactionStatus::MaybeHeld && !is_wanted(&id);
                 self.take_in(incoming, maybe_held, net.links, net.ctx);
             }
-            // A reference leads to nothing here: the sender is not to blame, but can give the whole.
+            // The referenced certificate is unknown. The sender is not at fault, and can supply the full envelope.
             Err(push) => {
                 let on = self.take_announcers(&id).into_iter().chain([link]);
                 net.ctx.wake_at(Timer::Fetch, self.unresolved.came(id, &push, ack, on, now));
@@ -167,7 +167,7 @@ impl Dissemination {
             let ahead = key.published.as_unix_ms() - ctx.now.wall.as_unix_ms();
             let detail = format!("transaction {} is published {ahead} ms from now", key.id);
             ctx.report(incoming.push.envelope.header().origin, EvidenceKind::ClockAhead, detail);
-            // Held back, not held: not acknowledged.
+            // It is held back and not stored, so it is not acknowledged.
             incoming.acks.clear();
             self.intake.hold_back(incoming);
             ctx.signal(Signal::Arrived { id: key.id, is_kept: false });
@@ -193,7 +193,7 @@ impl Dissemination {
         }
     }
 
-    /// The store says which ids it holds.
+    /// Handles the store's answer to a lookup of ids.
     pub(crate) fn looked_up(&mut self, op: OpId, held: &[bool], net: &mut Network<'_>) {
         let id = match self.operations.end(op) {
             Some(Operation::LookUp(id)) => id,
@@ -234,7 +234,7 @@ impl Dissemination {
             }
             Verdict::Valid => match incoming.push.body.clone() {
                 Some(body) => {
-                    // One chunk, which is held against the header when it comes in (`check_body`): its hash is the root.
+                    // The body is a single chunk, so its hash is the root. `check_body` compared it with the header on arrival.
                     let leaves = vec![incoming.push.envelope.header().body_root];
                     self.complete(id, Arc::new(Body::from_verified(body, leaves)), Vec::new(), net);
                 }
@@ -251,7 +251,7 @@ impl Dissemination {
             }
             Verdict::Untrusted(reason) => {
                 let until = net.ctx.now.time + REFUSED_FOR;
-                // Kept aside, not held: not acknowledged, or its origin would take it for held here.
+                // Quarantined and not acknowledged, or its origin would count this peer as a holder.
                 if let Some(Incoming { push, from, .. }) = self.intake.remove(&id) {
                     net.ctx.signal(Signal::Untrusted { push, from, reason });
                     net.ctx.wake_at(Timer::Quarantine, until);
@@ -262,7 +262,7 @@ impl Dissemination {
         }
     }
 
-    /// The header of a body that comes in chunks: it goes on at once, the chunks follow as they come.
+    /// Handles the verified header of a chunked body: relays the header at once, and the chunks as they arrive.
     fn header_verified(&mut self, id: TxId, net: &mut Network<'_>) {
         let early = self.intake.take_early(&id);
         let Some(incoming) = self.intake.get_mut(&id) else { return };
@@ -291,7 +291,7 @@ impl Dissemination {
         net.ctx.output(Output::Persist { op, envelope, body, submitted: None });
     }
 
-    /// Passes a verified transaction on its way in to the own row, once, where this peer is its head.
+    /// Relays a verified incoming transaction to this peer's row, once, if this peer is the row's head for it.
     fn relay(&mut self, id: &TxId, net: &mut Network<'_>) {
         let Some(incoming) = self.intake.get(id).filter(|incoming| incoming.push.head) else { return };
         let is_large = incoming.push.envelope.header().body_bytes > PUSH_BODY_BYTES_MAX as u64;
@@ -307,7 +307,7 @@ impl Dissemination {
         }
     }
 
-    /// A transaction is durable, or could not be made so. `is_wanted`: whether reconciliation waits for it.
+    /// Handles the result of persisting a transaction. `is_wanted`: whether reconciliation waits for it.
     pub(crate) fn persisted(
         &mut self,
         op: OpId,
@@ -318,7 +318,7 @@ impl Dissemination {
         let Some(Operation::Persist(id)) = self.operations.end(op) else { return };
         let incoming = self.intake.remove(&id);
         if !is_durable {
-            // Not held, so not acknowledged: the sender or reconciliation brings it again.
+            // Not stored, so not acknowledged: the sender or reconciliation delivers it again.
             self.seen.release(&id);
             net.ctx.signal(Signal::Arrived { id, is_kept: false });
             return;
@@ -345,7 +345,7 @@ impl Dissemination {
         net.ctx.reputation.credit(&incoming.from);
         net.ctx.event(Event::Received { id, from: incoming.from, hops, body_bytes, age_ms });
         if incoming.pushed || !is_wanted {
-            // What reconciliation brings was often published while this peer was away.
+            // Transactions from reconciliation do not count as missed pushes: many were published while this peer was offline.
             self.misses.received(id, incoming.pushed, now.time);
         }
         self.announce(&incoming, net);
@@ -354,10 +354,10 @@ impl Dissemination {
         }
     }
 
-    /// Takes a transaction in once more that was kept aside.
+    /// Processes a quarantined transaction again.
     pub(crate) fn reconsider(&mut self, push: Push, from: PeerId, links: &Links, ctx: &mut Context) {
         self.seen.release(&push.envelope.id());
-        // Hops of its own time say nothing now, and chunks that followed are gone.
+        // The original hop count no longer means anything, and the chunks that followed the push were dropped.
         let push = Push { hops: 0, head: false, chunks_follow: false, ..push };
         self.take_in(Incoming::new(push, from, None), true, links, ctx);
     }
@@ -370,7 +370,7 @@ impl Dissemination {
         }
     }
 
-    /// Takes in transactions from the future whose time has come.
+    /// Processes future-dated transactions whose time has come.
     pub(crate) fn release_held_back(&mut self, links: &Links, ctx: &mut Context) {
         let now = ctx.now;
         let until = WallTime::from_unix_ms(now.wall.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX));

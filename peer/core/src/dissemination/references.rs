@@ -1,4 +1,4 @@
-//! Certificates by reference: what may travel so, and what is made of it (docs/internals/encoding.md).
+//! Replaces the certificate of an outgoing envelope by a reference, and resolves incoming references (docs/internals/encoding.md).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,18 +13,18 @@ use crate::membership::{Directory, Network};
 use crate::message::Push;
 use crate::types::{Hash, LinkId, PeerId};
 
-/// Origins remembered; beyond it all are forgotten and hashed anew, some microseconds each. A certificate that is kept here may
-/// keep the frame that it came in: 4 MiB of them at most. Guess.
+/// Origins in the cache. When it is full it is cleared, and rehashing takes a few microseconds each. A cached certificate may keep the
+/// frame that it arrived in alive: at most 4 MiB in total. Guess.
 const ORIGINS_MAX: usize = 64;
 
-/// Certificates of the origins named last, with their digests: the same few are named again and again.
+/// Cache of the certificates and digests of recent origins: the same few are used repeatedly.
 #[derive(Debug, Default)]
 pub(crate) struct CertificateDigests {
     known: BTreeMap<PeerId, (Bytes, Hash)>,
 }
 
 impl CertificateDigests {
-    /// The digest of this certificate, which is one of this peer's.
+    /// Returns the digest of a certificate that belongs to `peer`.
     pub(crate) fn of(&mut self, peer: &PeerId, certificate: &Bytes) -> Hash {
         if let Some((known, digest)) = self.known.get(peer)
             && known == certificate
@@ -40,7 +40,7 @@ impl CertificateDigests {
     }
 }
 
-/// As an envelope travels on this link; `reference` as [`Dissemination::reference_to`] gave it.
+/// Returns the form in which an envelope is sent on this link. `reference` comes from [`Dissemination::reference_to`].
 pub(super) fn carried_on(
     link: LinkId,
     envelope: &Arc<Envelope>,
@@ -56,8 +56,8 @@ pub(super) fn carried_on(
 }
 
 impl Dissemination {
-    /// The envelope with its certificate by reference, where its origin's record carries the same one and others had time to
-    /// learn that record.
+    /// Returns the envelope with its certificate by reference, if the origin's record has the same certificate and other peers have had
+    /// time to learn that record.
     pub(super) fn reference_to(&mut self, envelope: &Envelope, net: &Network<'_>) -> Option<Referring> {
         let (after, now) = (net.ctx.config.references_after?, net.ctx.now.time);
         let origin = envelope.header().origin;
@@ -68,7 +68,8 @@ impl Dissemination {
         Some(envelope.referring(self.digests.of(&origin, &certificate)))
     }
 
-    /// A push with its certificate, which is shared with the origin's record; the push itself where that is not known here.
+    /// Resolves the certificate of a push, sharing the bytes with the origin's record. Returns the push as the error if the certificate is
+    /// unknown.
     pub(super) fn resolve(
         &mut self,
         push: Push<Carried>,

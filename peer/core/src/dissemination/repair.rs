@@ -1,4 +1,4 @@
-//! What repairs missed pushes: announcements to a few links, and fetches of what was announced and does not come.
+//! Repairs missed pushes: announces transactions to a few links, and fetches announced transactions that do not arrive.
 
 use std::time::Duration;
 
@@ -19,27 +19,27 @@ use crate::timers::Timer;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
-/// Mean one-way delays that an announced transaction is waited for, while few pushes are missed and while many are.
-/// Of what is fetched before its push comes, 1.25 makes 1.081 copies of a transaction in 100 peers at 80 ms, 1.3 makes 1.07 (simulated).
+/// Wait before an announced transaction is fetched, in mean one-way delays, while few pushes are missed and while many are. Fetching before
+/// the push arrives causes duplicates: 1.25 gives 1.081 copies of a transaction in 100 peers at 80 ms, 1.3 gives 1.07 (simulated).
 const WAIT_DELAYS: f64 = 1.3;
 const WAIT_DELAYS_LOSSY: f64 = 0.9;
-/// Mean one-way delays between two waves of announcements, while few pushes are missed and while many are. Guess: the
-/// wave follows when those told before would have asked.
+/// Mean one-way delays between two waves of announcements, while few pushes are missed and while many are. Guess: by then the peers of the
+/// previous wave would have fetched.
 const WAVE_DELAYS: f64 = 1.5;
 const WAVE_DELAYS_LOSSY: f64 = 0.75;
-/// Shortest wait for an announced transaction whose push may be on its way: a scheduler's hiccup. Guess.
+/// Shortest wait for an announced transaction whose push may be in flight; covers a scheduling delay. Guess.
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(10);
-/// What an announcer needs beside the round trip to answer: a read from its store. Guess.
+/// Time that an announcer needs to answer, on top of the round trip: one read from its store. Guess.
 const ANSWER_TIME: Duration = Duration::from_millis(30);
-/// Peers that are asked for transactions that the disk has lost: one may not hold it, and reconciliation asks all others (guess).
+/// Peers asked for transactions that the disk has lost: one peer may not hold them, and reconciliation covers all others (guess).
 const LOST_ASKED_MAX: usize = 3;
 
-/// How long a link's answer to a fetch may take; `None`: the link is gone.
+/// The timeout of a fetch on a link; `None` if the link is closed.
 fn answer_time(links: &Links) -> impl Fn(LinkId) -> Option<Duration> {
     |link| links.get(link).map(|session| session.rtt.answer() + ANSWER_TIME)
 }
 
-/// Evidence against those that did not send what they were asked for.
+/// Reports evidence against peers that did not answer a fetch.
 fn report_unanswered(in_vain: Vec<LinkId>, detail: &str, links: &Links, ctx: &mut Context) {
     for peer in in_vain.into_iter().filter_map(|link| links.get(link)).map(|session| session.peer.id) {
         ctx.report(peer, EvidenceKind::Unanswered, detail.to_owned());
@@ -47,7 +47,7 @@ fn report_unanswered(in_vain: Vec<LinkId>, detail: &str, links: &Links, ctx: &mu
 }
 
 impl Dissemination {
-    /// Tells a few links, in other rows where there are any, that a transaction is held here.
+    /// Announces a stored transaction to a few links, in other rows if there is more than one row.
     pub(super) fn announce(&mut self, incoming: &Incoming, net: &mut Network<'_>) {
         let (envelope, holders) = (&incoming.push.envelope, &incoming.holders);
         let (id, published) = (envelope.id(), envelope.header().published);
@@ -86,7 +86,7 @@ impl Dissemination {
             let may_tell = elsewhere(peer) && !holders.contains(peer);
             let session = links.get(*link).filter(|_| may_tell);
             let answers = session.filter(|session| !session.is_suspect(now.time, interval));
-            // A peer that cannot be dialled has fewer links to be pushed over, and is drawn twice as often.
+            // A peer that cannot be dialled has fewer links to receive pushes on, so it is drawn twice as often.
             if answers.is_some_and(|session| session.reachable && ctx.rng.random_bool(0.5)) {
                 continue;
             }
@@ -133,7 +133,7 @@ impl Dissemination {
         self.wake_for_announcements(ctx);
     }
 
-    /// Another peer holds these: they are fetched from it unless they come by a push soon.
+    /// Handles an announcement: unknown transactions are fetched from the announcer unless a push brings them soon.
     pub(crate) fn hear_announcement(
         &mut self,
         link: LinkId,
@@ -144,7 +144,7 @@ impl Dissemination {
     ) {
         let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
         if !announce::is_salt(&ctx.config.network, ctx.now.wall, salt) {
-            // Another epoch: the clocks differ by more than ten minutes, reconciliation has to do.
+            // The salt is of another epoch: the clocks differ by more than ten minutes. Reconciliation brings these transactions.
             return;
         }
         let delays = WAIT_DELAYS + (WAIT_DELAYS_LOSSY - WAIT_DELAYS) * self.misses.lossiness();
@@ -159,7 +159,7 @@ impl Dissemination {
         }
     }
 
-    /// The links that announced an id which has come; it is not asked for any more.
+    /// Cancels the fetch of a transaction that has arrived. Returns the links that announced it.
     pub(super) fn take_announcers(&mut self, id: &TxId) -> Vec<LinkId> {
         if self.fetches.is_empty() {
             return Vec::new();
@@ -168,7 +168,7 @@ impl Dissemination {
         self.seen.salts().flat_map(|salt| fetches.arrived(&(salt, short_id(salt, id)))).collect()
     }
 
-    /// Asks for what was announced and has not come, and for transactions whose certificate is not known here.
+    /// Fetches announced transactions that have not arrived, and transactions whose certificate is unknown.
     pub(crate) fn fetch(&mut self, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let DueFetches { requests, in_vain, given_up, next } = self.unresolved.due(now, answer_time(links));

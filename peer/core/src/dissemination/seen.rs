@@ -1,6 +1,6 @@
-//! Which transactions are known here: a bounded memory of recent ids, and their short forms.
+//! A bounded cache of recent transaction ids, with their status and short forms.
 //!
-//! What fell out of it may still be held: [`TransactionStatus::MaybeHeld`] says that the store has to be asked.
+//! An evicted transaction may still be stored: [`TransactionStatus::MaybeHeld`] means that the store must be checked.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -9,30 +9,30 @@ use crate::message::short_id;
 use crate::types::{Time, TxId, WallTime};
 use crate::view::Size;
 
-/// Ids remembered; the oldest goes first. 65,536 are about 6 MB and 65 s at 1,000 tx/s.
+/// Ids remembered; the oldest is evicted first. 65,536 are about 6 MB and 65 s at 1,000 tx/s.
 const IDS_MAX: usize = 65_536;
-/// Newest ids that are found by their short forms: announcements come within seconds.
+/// Newest ids that are indexed by their short forms: announcements arrive within seconds.
 const SHORT_MAX: usize = 8_192;
-/// A look into the store that began before something was durable has ended by then. Guess: many times what it takes.
+/// A store read that began before a transaction became durable has finished after this time. Guess: many times what a read takes.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 /// Salts in use at once: those of three epochs.
 const SALTS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// On its way in.
+    /// Arriving, not durable yet.
     Pending,
-    /// Since then.
+    /// Durable since this time.
     Held(Time),
-    /// Not wanted until then.
+    /// Refused until this time.
     Refused(Time),
 }
 
-/// One id.
+/// The cache entry of one id.
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     state: State,
-    /// It was passed on to the own row.
+    /// It was relayed to this peer's row.
     relayed: bool,
     published: WallTime,
 }
@@ -40,34 +40,34 @@ struct Entry {
 /// What is known of an id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TransactionStatus {
-    /// Never heard of.
+    /// Never seen.
     New,
     /// Not remembered, but it may be in the store.
     MaybeHeld,
-    /// On its way in.
+    /// Arriving, not durable yet.
     Pending,
     /// Durable here.
     Held,
-    /// Turned down not long ago.
+    /// Refused recently.
     Refused,
 }
 
-/// The bounded memory.
+/// The cache of recent transactions.
 #[derive(Debug, Default)]
 pub(crate) struct RecentTransactions {
-    /// Each is looked up some ten times on its way, and in a tree of this size that is ten times five places in memory.
+    /// A hash map, because each id is looked up about ten times, and a tree of this size takes five memory accesses per lookup.
     // tidy: never iterated
     states: HashMap<TxId, Entry>,
     order: VecDeque<TxId>,
-    /// Everything published since then, and seen, is still remembered.
+    /// Every transaction that was seen and published since this time is still in the cache.
     complete_since: WallTime,
-    /// Of the newest ids, by salt.
+    /// Short forms of the newest ids, by salt.
     // tidy: never iterated
     short: Vec<(u64, HashMap<[u8; 8], TxId>)>,
 }
 
 impl RecentTransactions {
-    /// How full it is.
+    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 3] {
         let short = self.short.iter().map(|(_, index)| index.len());
         [
@@ -77,13 +77,13 @@ impl RecentTransactions {
         ]
     }
 
-    /// A memory that starts now: what was published earlier may be in the store.
+    /// Creates an empty cache. Transactions published before `wall` may be in the store.
     pub(crate) fn new(wall: WallTime) -> Self {
         Self { complete_since: wall, ..Self::default() }
     }
 
-    /// What is known of this id, published at that time. Where it was published again since it was seen, that is little: it may be
-    /// gone, and its age counts anew.
+    /// The status of an id with this publication time. If it was republished since it was seen, the cached status is unreliable: retention
+    /// may have removed it, and its age counts from the new time.
     pub(crate) fn known(&self, id: &TxId, published: WallTime, now: Time) -> TransactionStatus {
         let entry = self.states.get(id);
         let is_again = entry.is_some_and(|entry| entry.published < published);
@@ -97,7 +97,7 @@ impl RecentTransactions {
         }
     }
 
-    /// What is remembered of this id, whenever it was published: it is on its way, held, refused, or new as far as is known here.
+    /// The cached status of an id, regardless of its publication time: pending, held, refused, or new as far as the cache knows.
     pub(crate) fn remembered(&self, id: &TxId, now: Time) -> TransactionStatus {
         match self.states.get(id).map(|entry| entry.state) {
             Some(State::Pending) => TransactionStatus::Pending,
@@ -107,47 +107,47 @@ impl RecentTransactions {
         }
     }
 
-    /// It has been held for so long that the store shows it wherever it is looked for.
+    /// Whether a transaction has been durable for so long that every store read includes it.
     pub(crate) fn is_settled(&self, id: &TxId, now: Time) -> bool {
         let state = self.states.get(id).map(|entry| entry.state);
         matches!(state, Some(State::Held(since)) if since + SETTLED_AFTER <= now)
     }
 
-    /// On its way in.
+    /// Marks a transaction as arriving.
     pub(crate) fn pending(&mut self, id: TxId, published: WallTime) {
         self.set(id, published, State::Pending);
     }
 
-    /// Durable here.
+    /// Marks a transaction as durable.
     pub(crate) fn held(&mut self, id: TxId, published: WallTime, now: Time) {
         self.set(id, published, State::Held(now));
     }
 
-    /// Turned down until then.
+    /// Marks a transaction as refused until the given time.
     pub(crate) fn refused(&mut self, id: TxId, published: WallTime, until: Time) {
         self.set(id, published, State::Refused(until));
     }
 
-    /// It came to nothing and may come again.
+    /// Forgets a pending transaction that was not stored, so that it can be received again.
     pub(crate) fn release(&mut self, id: &TxId) {
         if self.states.get(id).is_some_and(|entry| entry.state == State::Pending) {
             self.states.remove(id);
         }
     }
 
-    /// It is not here any more, and may come again.
+    /// Forgets a transaction that is no longer stored, so that it can be received again.
     pub(crate) fn forget(&mut self, id: &TxId) {
         self.states.remove(id);
     }
 
-    /// It is about to be passed on to the own row: `true` the first time, as far as is remembered.
+    /// Marks a transaction as relayed to this peer's row. Returns `true` if it is in the cache and was not relayed before.
     pub(crate) fn relay(&mut self, id: &TxId) -> bool {
         self.states.get_mut(id).is_some_and(|entry| !std::mem::replace(&mut entry.relayed, true))
     }
 
     fn set(&mut self, id: TxId, published: WallTime, state: State) {
         if let Some(known) = self.states.get_mut(&id) {
-            // What is published again is passed on again.
+            // A republished transaction is relayed again.
             known.relayed &= known.published == published;
             (known.state, known.published) = (state, published);
             return;
@@ -168,8 +168,8 @@ impl RecentTransactions {
         }
     }
 
-    /// The id with this short form, among the newest. A salt is indexed when it is first used; the caller
-    /// takes only salts of the present epochs, so that no peer can have one computed at will.
+    /// Finds the id with this short form among the newest. A salt is indexed on first use; the caller accepts only salts of the current
+    /// epochs, so that a remote peer cannot force new indexes to be built.
     pub(crate) fn by_short(&mut self, salt: u64, short: [u8; 8]) -> Option<TxId> {
         if !self.short.iter().any(|(known, _)| *known == salt) {
             if self.short.len() >= SALTS_MAX {

@@ -1,4 +1,4 @@
-//! Pushes on their way out: to which peers, in which form, and again where no acknowledgement comes.
+//! Sends pushes: chooses the targets and the form, and retries if no acknowledgement arrives.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::types::{LinkId, PeerId, Time};
 /// An outbox retry goes to this many links at most: one holder is enough to leave the outbox. Guess.
 const RETRY_LINKS_MAX: usize = 8;
 
-/// Standing links as the push sees them.
+/// The established links, as input for choosing push targets.
 pub(super) fn neighbours(links: &Links, ctx: &Context) -> Vec<Neighbour> {
     let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
     let neighbour = |session: &Session| Neighbour {
@@ -35,7 +35,7 @@ pub(super) fn neighbours(links: &Links, ctx: &Context) -> Vec<Neighbour> {
 }
 
 impl Dissemination {
-    /// Sends a transaction from the head of a row to the others of it: hop 2. The push names the rows that the origin named.
+    /// Relays a transaction from the head of a row to the rest of it: hop 2. `push.rows` is the row count that the origin used.
     pub(super) fn push_to_row(&mut self, push: Push, holders: &[PeerId], net: &mut Network<'_>) {
         let (grid, rows) = (&net.directory.in_use, push.rows);
         let near = neighbours(net.links, net.ctx);
@@ -48,7 +48,7 @@ impl Dissemination {
         let reference = self.reference_to(&push.envelope, net);
         let chunks = tree::chunk_count(push.envelope.header().body_bytes) as u32;
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);
-        // Where pushes are often missed each goes to several heads: then bodies travel when they are asked for.
+        // Under high loss each push goes to several heads, so chunks are then sent only on request.
         let chunks_follow = body.is_none() && chunks <= CHUNKS_PUSHED_MAX && !self.misses.is_lossy();
         let push = Push { body, chunks_follow, ..push };
         for Target { link, head, rows } in targets.iter().copied() {
@@ -59,7 +59,7 @@ impl Dissemination {
         }
     }
 
-    /// Sends again what was not acknowledged in time, and goes on with what is sent in bulk.
+    /// Retries pushes that were not acknowledged in time, and continues bulk transfers.
     pub(crate) fn resend(&mut self, net: &mut Network<'_>) {
         let (mut again, mut pings) = (Vec::new(), Vec::new());
         let mut next: Option<Time> = None;
@@ -94,9 +94,8 @@ impl Dissemination {
     }
 }
 
-/// Sends a push, by reference where the link's other side reads that; what goes out again goes whole, for it may have come to nothing for
-/// want of its certificate. Below the grid a push is watched and goes out again where no acknowledgement comes; in the grid announcements
-/// repair what is lost.
+/// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full certificate, in case the
+/// reference caused the failure. Without a grid a push is retried until it is acknowledged; in a grid announcements repair losses.
 fn send_push(link: LinkId, push: Push, reference: Option<&Referring>, sends: u8, net: &mut Network<'_>) {
     let watched = net.directory.in_use.rows <= 1;
     let again = watched.then(|| (Box::new(push.clone()), sends));
@@ -122,7 +121,7 @@ pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &m
     }
 }
 
-/// `old` gives way to `new`; what it had not delivered for certain goes out again.
+/// Replaces link `old` by `new`, and resends the pushes that `old` has not acknowledged.
 pub(crate) fn replace_link(old: LinkId, new: LinkId, net: &mut Network<'_>) {
     let pushes = net.links.get_mut(old).map(Session::unacknowledged).unwrap_or_default();
     net.links.retire(old, GoodbyeReason::Duplicate, net.ctx);

@@ -1,4 +1,4 @@
-//! What other peers ask for: transactions and chunks, read from the store as each link lets through, and whether something is held.
+//! Serves other peers' requests: for transactions and chunks, read from the store as each link's window allows, and for what is stored.
 
 use super::intake::VerifiedPart;
 use super::references::carried_on;
@@ -13,11 +13,11 @@ use crate::timers::Timer;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, OpId, TxId};
 
-/// Bytes of a bulk frame beside its payload, roughly.
+/// Approximate bytes of a bulk frame in addition to its payload.
 const FRAME_OVERHEAD_BYTES: usize = 128;
 
 impl Dissemination {
-    /// Transactions are asked for by name or short form; `whole`: with their certificates.
+    /// Serves a fetch by id or short id. `whole`: send certificates in full, not by reference.
     pub(crate) fn serve_fetch(
         &mut self,
         link: LinkId,
@@ -37,12 +37,12 @@ impl Dissemination {
         self.queue_bulk(link, items, true, net);
     }
 
-    /// Transactions are asked for by reconciliation.
+    /// Serves transactions requested by reconciliation.
     pub(crate) fn serve_sync(&mut self, link: LinkId, wanted: Vec<TxId>, net: &mut Network<'_>) {
         self.queue_bulk(link, wanted.into_iter().map(Item::Envelope), false, net);
     }
 
-    /// `live`: it is waited for, and it is little.
+    /// Queues items for a link. `live`: they are small and the remote peer is waiting for them.
     pub(super) fn queue_bulk(
         &mut self,
         link: LinkId,
@@ -59,7 +59,7 @@ impl Dissemination {
         self.send_bulk(link, net);
     }
 
-    /// Loads as much for a link, and for those that wait for their turn, as windows let through.
+    /// Loads queued items for this link, and for the links that wait for their turn, as far as their send windows allow.
     pub(crate) fn send_bulk(&mut self, link: LinkId, net: &mut Network<'_>) {
         let now = net.ctx.now.time;
         while let Some(item) = net.links.next_live(link, now) {
@@ -83,7 +83,7 @@ impl Dissemination {
         let (id, what) = match item {
             Item::Envelope(id) | Item::Fetched(id) | Item::Whole(id) => (id, LoadWhat::Envelope),
             Item::Chunk(id, index) => {
-                // Many ask for the same at the same time: it is read once.
+                // Many links request the same chunk at the same time, so it is read only once.
                 let waiting = self.chunk_loads.entry((id, index)).or_default();
                 waiting.push(link);
                 if waiting.len() > 1 {
@@ -119,7 +119,7 @@ impl Dissemination {
         self.send_bulk(link, net);
     }
 
-    /// Sends what was asked for, or says that it is not here.
+    /// Sends a requested item, or `Unavailable` if it was not found.
     fn serve(&mut self, link: LinkId, item: Item, found: Option<Loaded>, net: &mut Network<'_>) {
         let Some(session) = net.links.get_mut(link) else { return };
         session.bulk.loaded(item);
@@ -141,7 +141,7 @@ impl Dissemination {
                 let bytes = payload + envelope.certificate_len();
                 let is_bulk = matches!(item, Item::Envelope(_));
                 let class = if is_bulk { SendPriority::Bulk } else { SendPriority::Push };
-                // 0 hops: repair, so that the other side does not take it for a push of the grid.
+                // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
                 let rows = net.directory.in_use.rows;
                 let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow: false };
                 (class, Message::Push(push), bytes)
@@ -168,7 +168,7 @@ impl Dissemination {
         }
     }
 
-    /// What this peer passed on before it was durable here.
+    /// Returns a verified transaction that is not durable yet, which this peer may already have relayed.
     fn passed_on(&self, id: &TxId) -> Option<Loaded> {
         let incoming = self.intake.get(id)?;
         let VerifiedPart::Whole(body, _) = incoming.verified.clone() else { return None };
@@ -176,10 +176,10 @@ impl Dissemination {
         Some(Loaded::Envelope { envelope: incoming.push.envelope.clone(), body })
     }
 
-    /// The other side asks which of these are held here.
+    /// Handles the remote peer's question which of these transactions are stored here.
     pub(crate) fn answer_holds(&mut self, link: LinkId, ids: Vec<TxId>, net: &mut Network<'_>) {
         let Some(session) = net.links.get_mut(link) else { return };
-        // What is being written is told once it is durable.
+        // Transactions that are still being written are reported once they are durable.
         for id in &ids {
             self.intake.note_question(id, link);
         }

@@ -1,4 +1,4 @@
-//! One large body on its way in: which peers have it, which chunks have come, which are asked for, and which links wait for them.
+//! The transfer of one large body: its holders, the chunks received and requested, and the links that wait for chunks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use crate::tree::{self, Body};
 use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX};
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 
-/// Chunks asked of one holder and not yet come: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
+/// Outstanding chunks per holder: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
 const WINDOW_CHUNKS: usize = 32;
 /// Holders remembered for one body.
 const HOLDERS_MAX: usize = 16;
-/// Shortest wait for a chunk: a holder serves others too.
+/// Shortest timeout for a chunk: a holder serves other peers too.
 pub(super) const CHUNK_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Requests of others that wait for chunks of one body; beyond it they are told that it is not here. 128 peers of
-/// a row, each with its window.
+/// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row,
+/// each with a full window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
 
-/// A verified chunk, as it came.
+/// A verified chunk, in the form in which it was received.
 #[derive(Debug, Clone)]
 pub(crate) struct VerifiedChunk {
     pub(crate) data: Payload,
@@ -40,29 +40,29 @@ pub(crate) struct Request {
 #[derive(Debug)]
 struct Holder {
     peer: PeerId,
-    /// How often its chunks came too late: each time its window is halved and others come first.
+    /// How often its chunks timed out. Each timeout halves its window and lowers its priority.
     late: u32,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// Asked last: all the others would ask it too.
+    /// Asked last, because all other peers would ask it too.
     pub(super) origin: PeerId,
     pub(super) length: u64,
     root: Hash,
     count: u32,
     pieces: Vec<Option<(Hash, VerifiedChunk)>>,
     received: u32,
-    /// Links on which a chunk was asked for that has not come.
+    /// Links that have requested a chunk that has not arrived, by chunk index.
     waiting: BTreeMap<u32, Vec<LinkId>>,
     waiting_count: usize,
-    /// Below it every chunk was asked for at least once, or came unasked.
+    /// Every chunk below this index was requested at least once, or arrived unrequested.
     next: u32,
     again: BTreeSet<u32>,
     asked: BTreeMap<u32, (PeerId, Time)>,
     holders: Vec<Holder>,
     pub(super) progress: Time,
-    /// It has its share of the memory.
+    /// Its memory is reserved, so chunks may be requested.
     pub(super) active: bool,
 }
 
@@ -93,12 +93,12 @@ impl Transfer {
         self.holders.iter().any(|known| known.peer == *peer)
     }
 
-    /// What this peer was asked for is asked again.
+    /// Requeues the chunks that were requested from this peer.
     pub(super) fn unlinked(&mut self, peer: &PeerId) {
         self.take_back(|asked, _| asked == peer);
     }
 
-    /// All chunks are on their way from this peer, as if they had been asked for.
+    /// Marks all chunks as requested from this peer, which pushes them after the header.
     pub(super) fn follow(&mut self, from: &PeerId, now: Time) {
         while let Some(index) = self.next_index() {
             self.asked.insert(index, (*from, now));
@@ -109,7 +109,7 @@ impl Transfer {
         self.pieces.get(index as usize)?.as_ref().map(|(_, piece)| piece)
     }
 
-    /// `true` where the chunk is on its way, and goes to this link when it comes.
+    /// Returns `true` if the chunk is still expected; it is then sent on this link when it arrives.
     pub(super) fn wait_for(&mut self, index: u32, link: LinkId) -> bool {
         if index >= self.count || self.piece(index).is_some() || self.waiting_count >= WAITING_FOR_CHUNKS_MAX
         {
@@ -128,14 +128,14 @@ impl Transfer {
         self.waiting.into_values().flatten().collect()
     }
 
-    /// Whether a chunk of this peer is taken. A second holder sends some unasked: whose come first are taken.
+    /// Whether to accept this chunk from this peer. A second holder may push chunks unrequested; the first copy wins.
     pub(super) fn wants(&self, index: u32, from: &PeerId) -> bool {
         let is_known = self.is_holder(from) || self.again.contains(&index);
         index < self.count && is_known && self.piece(index).is_none()
     }
 
-    /// Takes a chunk and answers the links that wait for it; `None` where it does not fit the root. Memory grows with what has come, not
-    /// with what a header claims.
+    /// Stores a chunk and returns the links that wait for it; `None` if it does not match the root. Memory grows with the chunks received,
+    /// not with the size that a header claims.
     pub(super) fn put(&mut self, index: u32, piece: VerifiedChunk, now: Time) -> Option<Vec<LinkId>> {
         let leaf = tree::leaf(piece.data.plain());
         let (at, count) = (index.into(), self.count.into());
@@ -161,7 +161,7 @@ impl Transfer {
         self.received == self.count
     }
 
-    /// The body, and the chunks as they came, whose plain bytes are the body's.
+    /// Assembles the body. Also returns the chunks as received, whose plain bytes now share the body's buffer.
     pub(super) fn into_body(self) -> (Arc<Body>, Vec<VerifiedChunk>) {
         let (leaves, mut pieces): (_, Vec<VerifiedChunk>) = self.pieces.into_iter().flatten().unzip();
         let mut bytes = Vec::with_capacity(self.length as usize);
@@ -178,7 +178,7 @@ impl Transfer {
         (Arc::new(Body::from_verified(bytes, leaves)), pieces)
     }
 
-    /// What to ask for now.
+    /// Appends the requests to send now.
     pub(super) fn request(
         &mut self,
         id: TxId,
@@ -239,7 +239,7 @@ impl Transfer {
         None
     }
 
-    /// Takes back what did not come in time.
+    /// Requeues the chunks that timed out.
     fn expire(&mut self, now: Time, link: &impl Fn(&PeerId) -> Option<(LinkId, Duration)>) {
         let wait =
             |peer: &PeerId| link(peer).map_or(CHUNK_WAIT_MIN, |(_, wait)| (wait * 4).max(CHUNK_WAIT_MIN));

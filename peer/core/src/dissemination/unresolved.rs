@@ -1,6 +1,6 @@
-//! Transactions that came with a reference to a certificate which is not known here: asked for whole (docs/internals/encoding.md).
+//! Transactions that arrived with a reference to an unknown certificate, and are fetched again in full (docs/internals/encoding.md).
 //!
-//! Keeps no transaction: how each was to go on, and which links to ask.
+//! Stores only how each was to be relayed and which links to ask, not the transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
 
-/// Asked for at once; a further one is dropped, and comes whole when it is sent again, or by reconciliation. Guess: a link that was
-/// answered "whole" once sends no more references for a while, so there is never more than a round trip's worth.
+/// Limits on pending fetches. A further transaction is dropped, and arrives in full on a retry or by reconciliation. Guess: after one
+/// `whole` fetch a link sends no references for a while, so at most one round trip's worth is pending.
 const BOUNDS: Bounds = Bounds {
     name: "transactions without their certificate",
     missing_max: 2048,
     per_frame_max: IDS_PER_FRAME_MAX,
 };
 
-/// How a transaction was on its way: the answer to a fetch does not say it again.
+/// The routing fields of the original push, which the answer to a fetch does not repeat.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Route {
     rows: u32,
     head: bool,
     hops: u32,
-    /// The frame that it came in first, to be acknowledged once it is durable.
+    /// The frame that first carried the transaction, to be acknowledged once it is durable.
     ack: Option<(LinkId, u64)>,
 }
 
-/// All of them.
+/// All pushes with an unresolved certificate reference.
 #[derive(Debug)]
 pub(crate) struct UnresolvedPushes {
     fetches: Fetches<TxId>,
@@ -43,12 +43,12 @@ impl Default for UnresolvedPushes {
 }
 
 impl UnresolvedPushes {
-    /// How full it is.
+    /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         self.fetches.size()
     }
 
-    /// A transaction came on these links, the last of them that it came on first. Returns when it is asked for.
+    /// Records an unresolved push, and the links (`on`) from which it can be fetched. Returns when the fetch is due.
     pub(crate) fn came<E>(
         &mut self,
         id: TxId,
@@ -70,8 +70,8 @@ impl UnresolvedPushes {
         due
     }
 
-    /// It came whole, in answer to a fetch or otherwise: goes on as the first was to. Returns the first one's frame, to be
-    /// acknowledged once it is durable.
+    /// Restores the original routing fields on a copy that arrived in full, by a fetch or otherwise. Returns the frame of the first copy,
+    /// to be acknowledged once the transaction is durable.
     pub(crate) fn arrived<E>(&mut self, id: &TxId, push: &mut Push<E>) -> Option<(LinkId, u64)> {
         let way = self.remove(id)?;
         if push.hops == 0 || way.head && !push.head {
@@ -80,14 +80,14 @@ impl UnresolvedPushes {
         way.ack
     }
 
-    /// It is not wanted any more.
+    /// Cancels the fetch of a transaction.
     pub(crate) fn remove(&mut self, id: &TxId) -> Option<Route> {
         let way = self.ways.remove(id)?;
         self.fetches.arrived(id);
         Some(way)
     }
 
-    /// What to ask for now, see [`Fetches::due`].
+    /// The fetches that are due, see [`Fetches::due`].
     pub(crate) fn due(&mut self, now: Time, wait: impl Fn(LinkId) -> Option<Duration>) -> DueFetches<TxId> {
         let asks = self.fetches.due(now, wait);
         for id in &asks.given_up {
