@@ -4,12 +4,12 @@
 /// Positions of a run, both included.
 pub type Run = (u64, u64);
 
-/// Where a cursor stands.
+/// The acknowledged positions of a cursor.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CursorState {
     /// Everything up to here is acknowledged.
     pub position: u64,
-    /// So is this, beyond it: ascending, neither touching nor overlapping.
+    /// Acknowledged runs beyond `position`: ascending, neither touching nor overlapping.
     pub ahead: Vec<Run>,
 }
 
@@ -35,12 +35,12 @@ impl CursorState {
         }
     }
 
-    /// Everything up to this is acknowledged.
+    /// Acknowledges everything up to this position.
     pub fn add_up_to(&mut self, position: u64) {
         self.add((self.position.saturating_add(1), position));
     }
 
-    /// Takes over what another state of the same cursor has acknowledged: nothing is taken back.
+    /// Adds what another state of the same cursor has acknowledged. No acknowledgement is undone.
     pub fn merge(&mut self, other: &Self) {
         self.add_up_to(other.position);
         for run in &other.ahead {
@@ -53,12 +53,12 @@ impl CursorState {
         position <= self.position || self.ahead.iter().any(|(from, to)| (*from..=*to).contains(&position))
     }
 
-    /// Positions acknowledged beyond the first that is not.
+    /// Number of acknowledged positions beyond the first unacknowledged one.
     pub fn ahead_len(&self) -> u64 {
         self.ahead.iter().map(|(from, to)| to - from + 1).sum()
     }
 
-    /// What of these positions is not acknowledged.
+    /// The parts of this run that are not acknowledged.
     pub fn lacks(&self, (from, to): Run) -> Vec<Run> {
         let mut left = Vec::new();
         let mut next = from.max(self.position + 1);

@@ -102,7 +102,7 @@ impl Feed {
         self.window_begin = if self.read_to == 0 { WallTime::default() } else { earliest.unwrap_or(now) };
     }
 
-    /// The next step, where the store holds transactions up to `head`.
+    /// The next step, given that the store holds transactions up to `head`.
     pub fn next_step(&mut self, head: u64, now: Time) -> FeedStep {
         let is_waiting = self.order.lowest_waiting().is_some_and(|lowest| lowest <= self.held_at_start);
         if !self.is_caught_up && self.read_to >= self.held_at_start && !is_waiting {
@@ -157,8 +157,8 @@ impl Feed {
         self.order.skip_unassigned(to.saturating_sub(from) + 1);
     }
 
-    /// The positions of `run` that were not acknowledged when the subscription began. Where retention has removed them, these are the
-    /// gap to report.
+    /// The positions of `run` that were not acknowledged when the subscription began. If retention has removed them, these are the gap to
+    /// report.
     pub fn unacknowledged_in(&self, run: Run) -> Vec<Run> {
         self.state.lacks(run)
     }

@@ -78,13 +78,13 @@ struct OriginQueue {
     incarnation: u64,
     /// Sequence to deliver next.
     next: u64,
-    /// Position from which `next` was learned; 0 where it is unknown.
+    /// Position from which `next` was learned; 0 if it is unknown.
     learned_at: u64,
     waiting: BTreeMap<Number, Waiting>,
 }
 
 impl OriginQueue {
-    /// Continues with the lowest of the sequences at hand. Returns the gap before it, where the previous sequence is known.
+    /// Continues with the lowest of the sequences at hand. Returns the gap before it, if the previous sequence is known.
     fn continue_at_lowest(
         &mut self,
         origin: PeerId,
@@ -126,9 +126,9 @@ pub(super) struct OriginOrder {
     waiting: usize,
     /// Lowest number in the start window, of origins without a delivered transaction.
     upcoming: BTreeMap<PeerId, Number>,
-    /// Last position whose transaction retention has removed; 0 where there is none.
+    /// Last position whose transaction retention has removed; 0 if there is none.
     removed_to: u64,
-    /// Last position that reconciliation has filled, and how long others wait for what it brings next.
+    /// Last position that reconciliation has filled, and until when waiting transactions wait for more from it.
     reconciled: (u64, Time),
 }
 
@@ -202,7 +202,7 @@ impl OriginOrder {
             let following = following.filter(|other| other.origin == origin).map(number);
             let waiting = queue.waiting.keys().next().copied();
             let at_hand = following.chain(upcoming).chain(waiting).chain([number(header)]);
-            // Where nothing was removed, an origin that is seen from its first sequence on begins with 1.
+            // If nothing was removed, an origin that is seen from its first sequence on begins with 1.
             if removed_to > 0 || queue.learned_at > 0 || !is_from_first {
                 items.extend(queue.continue_at_lowest(origin, at_hand));
             }
@@ -221,7 +221,7 @@ impl OriginOrder {
         items
     }
 
-    /// Transactions that have waited long enough: because of the positions read since, or, where everything `is_read`, of their deadline.
+    /// Releases transactions that have waited long enough: by the positions read since or, once everything `is_read`, by their deadline.
     pub(super) fn take_overdue(&mut self, read_to: u64, is_read: bool, now: Time) -> Vec<FeedItem> {
         let mut items = Vec::new();
         while self.waiting > 0 {

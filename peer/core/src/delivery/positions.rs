@@ -18,8 +18,8 @@ const START_DISTANCE: u64 = 1 << 30;
 /// Stores that are created without a clock begin at random in the upper half of 2^52.
 const RANDOM_START_MIN: u64 = 1 << 51;
 
-/// The position before the first one of a store that is opened now. `last`: the last position that it holds, 0 where it is new.
-/// `random` serves machines that boot without a clock each time.
+/// The position before the first one of a store that is opened now. `last`: the last position that it holds, 0 if it is new. `random` is
+/// for machines that always boot without a clock.
 pub fn position_before_start(last: u64, wall: WallTime, random: u64) -> u64 {
     let by_clock = wall.as_unix_ms().saturating_mul(POSITIONS_PER_MS);
     match last {

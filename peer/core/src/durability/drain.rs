@@ -1,35 +1,34 @@
-//! Leaving nothing behind: what no staying peer is known to hold, while this peer accepts nothing any more.
+//! Tracks a drain: which transactions no staying peer is known to hold, while this peer accepts no more submissions.
 //!
-//! Knows ids, peers and times, no links. The first complete round with a staying peer since the drain began says what
-//! is not held there; those ids are asked about one by one. What comes in later came from a peer that holds it.
+//! Works on ids, peers and times, not links. The first complete reconciliation round with a staying peer after the drain began shows which
+//! ids that peer lacks; these are then queried by id. A transaction that arrives later came from a peer that holds it.
 
 use std::collections::BTreeSet;
 
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{PeerId, Time, TxId};
 
-/// Peers that leave too at most; the rest is ignored, and so may be counted on.
+/// Most peers that can be listed as leaving too. Further ones are ignored, and so may count as holders.
 pub(crate) const LEAVING_MAX: usize = 10_000;
 
-/// A drain under way or done.
+/// A drain, in progress or finished.
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
     leaving: BTreeSet<PeerId>,
-    /// The others are told to forget this peer when it is done.
+    /// When the drain is done, other peers are told to forget this peer.
     pub(crate) leave: bool,
-    /// The event was sent that everything is held elsewhere.
+    /// `Event::Drained` was emitted.
     pub(crate) is_told: bool,
-    /// Since when nothing is under way any more that was accepted before.
+    /// When the last submission that was accepted before the drain finished.
     pub(super) began: Option<Time>,
-    /// When the last round for it was opened.
+    /// When the last reconciliation round for the drain was opened.
     pub(crate) opened: Option<Time>,
-    /// None until a round has said.
+    /// Ids that no staying peer is known to hold; `None` until a round has completed.
     unproven: Option<BTreeSet<TxId>>,
 }
 
 impl Drain {
-    /// It is asked for, for the first time or again: what is proven stays proven unless a peer that was counted on
-    /// leaves now.
+    /// Starts or updates the drain. Its progress is kept, unless a peer that counted as staying is now listed as leaving.
     pub(crate) fn ask(&mut self, leaving: impl IntoIterator<Item = PeerId>, leave: bool) {
         let leaving: BTreeSet<PeerId> = leaving.into_iter().take(LEAVING_MAX).collect();
         if !leaving.is_subset(&self.leaving) {
@@ -41,17 +40,17 @@ impl Drain {
         self.leave |= leave;
     }
 
-    /// Nothing that was accepted is under way any more.
+    /// Records that no accepted submission is in progress any more.
     pub(crate) fn begin(&mut self, now: Time) {
         self.began.get_or_insert(now);
     }
 
-    /// Whether what this peer holds counts.
+    /// Whether `peer` stays, and so counts as a holder.
     pub(crate) fn counts(&self, peer: &PeerId) -> bool {
         !self.leaving.contains(peer)
     }
 
-    /// A peer holds everything that was held here when a round began, but for these.
+    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`.
     pub(crate) fn covered(&mut self, peer: &PeerId, began: Time, uncovered: &[TxId]) {
         if !self.counts(peer) || self.began.is_none_or(|since| began < since) {
             return;
@@ -63,14 +62,14 @@ impl Drain {
         }
     }
 
-    /// A peer holds this.
+    /// Records that `peer` holds this transaction.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId) {
         if self.counts(peer) {
             self.discarded(id);
         }
     }
 
-    /// These are not asked for any more.
+    /// Stops waiting for this transaction.
     pub(crate) fn discarded(&mut self, id: &TxId) {
         if let Some(unproven) = &mut self.unproven {
             unproven.remove(id);
@@ -82,7 +81,7 @@ impl Drain {
         self.unproven.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    /// How much is not known to be held by a staying peer; none while no round has said.
+    /// How many transactions no staying peer is known to hold; `None` until a round has completed.
     pub(crate) fn remaining(&self) -> Option<u64> {
         self.unproven.as_ref().map(|unproven| unproven.len() as u64)
     }

@@ -1,34 +1,32 @@
-//! How many other peers hold a transaction durably: for those accepted here lately, and for those that a caller waits
-//! for.
+//! Counts the other peers that hold a transaction durably, for recently accepted transactions and those that a caller waits for.
 //!
-//! Knows ids, peers and times, no links. A peer counts when it has acknowledged the push of a whole body, has said
-//! that it holds it, or was found to hold it by a complete round of reconciliation.
+//! Works on ids, peers and times, not links. A peer counts once it has acknowledged the push of a whole body, has reported that it holds
+//! the transaction, or was found to hold it by a complete reconciliation round.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::types::{PeerId, Time, TxId};
 
-/// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each; the oldest that no caller waits for goes.
+/// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each. The oldest that no caller waits for is evicted.
 const KNOWN_MAX: usize = 4096;
 /// Holders counted of one transaction; that many is enough for every acknowledgement level.
 pub(crate) const HOLDERS_MAX: usize = 64;
-/// Entries looked at for one that may go; where all of them are waited for, one more is kept.
+/// Entries checked per eviction. If callers wait for all of them, none is evicted and the map grows by one.
 const LOOKED_AT_MAX: usize = 32;
-/// Waits at a time; one more is answered at once with what is known.
+/// Concurrent waits; a further one is answered at once with the current count.
 const WAITS_MAX: usize = 8192;
-/// Others are asked this long after a caller has begun to wait: what is submitted together is asked about in one frame. Guess: less than
-/// one disk takes.
+/// Delay before peers are first queried, so that transactions submitted together share one frame. Guess: less than one disk write.
 const ASK_AFTER: Duration = Duration::from_millis(2);
-/// Between the first two questions about one transaction; each further pause is twice as long, up to `ASK_AGAIN_MAX`. A peer that is
-/// writing the transaction answers again when it is durable, but older versions do not. Guess: what a disk takes.
+/// Initial backoff between queries about one transaction; it doubles up to `ASK_AGAIN_MAX`. A peer that is writing the transaction answers
+/// again when it is durable, but older versions do not. Guess: one disk write.
 const ASK_AGAIN_MIN: Duration = Duration::from_millis(10);
 /// See `ASK_AGAIN_MIN`. Guess: a WAN round trip and a read of a store.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(500);
-/// Longest wait of a caller; beyond it the answer is asked for again.
+/// Longest wait of a caller; to wait longer, the caller must ask again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
-/// A caller wants to know when enough peers hold it.
+/// A caller that waits until enough peers hold a transaction.
 #[derive(Debug)]
 struct Wait {
     id: TxId,
@@ -36,7 +34,7 @@ struct Wait {
     until: Time,
 }
 
-/// One transaction. Peers by the first bytes of their ids, which are hashes.
+/// The holders of one transaction. Peers are identified by the first bytes of their ids, which are hashes.
 #[derive(Debug, Default)]
 struct Entry {
     peers: Vec<u64>,
@@ -48,7 +46,7 @@ struct Entry {
     asked: u32,
 }
 
-/// All of them.
+/// Holder counts of all tracked transactions, and the callers that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
     known: BTreeMap<TxId, Entry>,
@@ -58,11 +56,11 @@ pub(crate) struct Holders {
     asks: BTreeSet<(Time, TxId)>,
 }
 
-/// An answer to a caller, by its token, with how many peers hold it.
+/// An answer to a caller: its token, and the number of holders.
 pub(crate) type HoldersAnswer = (u64, usize);
 
 impl Holders {
-    /// A transaction of this peer's is durable here.
+    /// Starts to track a transaction of this peer that has become durable.
     pub(crate) fn accepted(&mut self, id: TxId, now: Time) {
         self.entry(id, now);
     }
@@ -78,7 +76,7 @@ impl Holders {
     }
 
     fn make_room(&mut self) {
-        // Those that are waited for stay: there are at most `WAITS_MAX`.
+        // Entries that a caller waits for are kept; there are at most `WAITS_MAX`.
         for _ in 0..LOOKED_AT_MAX {
             let Some(oldest) = self.order.pop_front() else { return };
             if self.known.get(&oldest).is_some_and(|entry| !entry.waits.is_empty()) {
@@ -90,7 +88,7 @@ impl Holders {
         }
     }
 
-    /// Answers `token` when this many others hold it, or at `now + wait` with how many do. `None`: later.
+    /// Waits until `wanted` other peers hold a transaction, for at most `wait`. Returns the answer now, or `None` if it follows later.
     pub(crate) fn wait(
         &mut self,
         token: u64,
@@ -118,7 +116,7 @@ impl Holders {
         None
     }
 
-    /// A peer holds it. Answers the callers that waited for that.
+    /// Records that `peer` holds a transaction. Returns the answers to the waits that this completes.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId) -> Vec<HoldersAnswer> {
         let Some(entry) = self.known.get_mut(id) else { return Vec::new() };
         if entry.peers.len() >= HOLDERS_MAX || entry.peers.contains(&peer.prefix()) {
@@ -131,7 +129,7 @@ impl Holders {
         done.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
-    /// A wait is over.
+    /// Ends a wait and returns its answer.
     fn end(&mut self, token: u64) -> Option<HoldersAnswer> {
         let Wait { id, until, .. } = self.waits.remove(&token)?;
         self.ends.remove(&(until, token));
@@ -143,7 +141,7 @@ impl Holders {
         Some((token, entry.peers.len()))
     }
 
-    /// A peer holds everything that was held here when a round began, but for these.
+    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`.
     pub(crate) fn covered(&mut self, peer: &PeerId, began: Time, uncovered: &[TxId]) -> Vec<HoldersAnswer> {
         let uncovered: BTreeSet<&TxId> = uncovered.iter().collect();
         let covered: Vec<TxId> = self
@@ -155,14 +153,14 @@ impl Holders {
         covered.iter().flat_map(|id| self.confirmed(peer, id)).collect()
     }
 
-    /// Waits whose time is over.
+    /// Ends the waits that have timed out.
     pub(crate) fn expired(&mut self, now: Time) -> Vec<HoldersAnswer> {
         let over: Vec<u64> =
             self.ends.iter().take_while(|(until, _)| *until <= now).map(|(_, token)| *token).collect();
         over.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
-    /// Transactions to ask about now, each with how many more holders are wanted. No answer comes within `round_trip`.
+    /// Transactions to query now, each with the number of holders still needed. A query is not repeated within `round_trip`.
     pub(crate) fn due(&mut self, round_trip: Duration, now: Time) -> Vec<(TxId, usize)> {
         let due: Vec<(Time, TxId)> = self.asks.iter().take_while(|(at, _)| *at <= now).copied().collect();
         let mut questions = Vec::new();
@@ -179,7 +177,7 @@ impl Holders {
         questions
     }
 
-    /// Whether this peer is known to hold it.
+    /// Whether `peer` is known to hold the transaction.
     pub(crate) fn is_held_by(&self, id: &TxId, peer: &PeerId) -> bool {
         self.known.get(id).is_some_and(|entry| entry.peers.contains(&peer.prefix()))
     }
@@ -189,7 +187,7 @@ impl Holders {
         peers.filter(|peer| self.is_held_by(id, peer)).copied().collect()
     }
 
-    /// When something is to be asked or answered next.
+    /// When the next query or timeout is due.
     pub(crate) fn next(&self) -> Option<Time> {
         let (end, ask) = (self.ends.first(), self.asks.first());
         end.map(|(at, _)| *at).into_iter().chain(ask.map(|(at, _)| *at)).min()

@@ -26,36 +26,36 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 use crate::view::DrainView;
 
-/// The store is told what has left the outbox within this time: what a crash takes of it is only asked about once more. Guess: many
-/// leave together.
+/// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
+/// enough to batch many.
 const TELL_AFTER: Duration = Duration::from_secs(1);
-/// A drain looks this often at what it waits for: a caller waits for its end. Guess: a few round trips.
+/// How often a drain checks its progress; a caller is waiting for it. Guess: a few round trips.
 const DRAIN_EVERY: Duration = Duration::from_millis(100);
-/// Between two rounds of one drain: what was sent is durable there by then. Guess.
+/// Interval between two reconciliation rounds of a drain, long enough for sent transactions to become durable there. Guess.
 const DRAIN_ROUND_EVERY: Duration = Duration::from_secs(1);
 
-/// What an effect is for.
+/// The purpose of a pending effect.
 #[derive(Debug)]
 pub(crate) enum Operation {
-    /// To push a transaction of the outbox once more.
+    /// Loads a transaction of the outbox to push it again.
     Retry,
-    /// To know what the outbox in the store lists.
+    /// Lists the outbox in the store.
     List,
-    /// To publish a transaction again: it is read, signed and written.
+    /// Republishes a transaction: it is read, signed and written.
     Read(TxId),
     Sign(TxId, Option<Payload>),
     Write(Arc<Envelope>, Option<Payload>),
 }
 
-/// What another peer has shown to hold in a round of reconciliation in which both sides have said all.
+/// What a complete reconciliation round has shown another peer to hold.
 #[derive(Debug)]
 pub(crate) struct Coverage<'a> {
     pub(crate) peer: PeerId,
-    /// What was held here then is held there,
+    /// Start of the round. The peer holds what was stored here at that time, with the two exceptions below.
     pub(crate) began: Time,
-    /// but for what was published before this, of which the two said nothing,
+    /// Transactions published before this were not compared.
     pub(crate) floor: WallTime,
-    /// and but for these.
+    /// Transactions that the peer is not known to hold.
     pub(crate) uncovered: &'a [TxId],
 }
 
@@ -64,17 +64,17 @@ pub(crate) struct Coverage<'a> {
 pub(crate) struct HandOver {
     pub(crate) link: LinkId,
     pub(crate) peer: PeerId,
-    /// It is time for a round of reconciliation with it.
+    /// A reconciliation round with this peer is due.
     pub(crate) wants_round: bool,
-    /// Which of these it holds.
+    /// Ids to ask the peer about.
     pub(crate) questions: Vec<TxId>,
 }
 
-/// The subsystem.
+/// State of the durability subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
     pub(crate) outbox: Outbox,
-    /// What was published before this is published again while the outbox has some of it.
+    /// Transactions in the outbox that were published before this are republished.
     renew_before: WallTime,
     pub(crate) holders: Holders,
     drain: Option<Drain>,
@@ -82,12 +82,12 @@ pub(crate) struct Durability {
     pub(crate) operations: Operations<Operation>,
 }
 
-/// What this peer stores is durable, as far as it says.
+/// Whether `peer` stores transactions durably, according to its own report.
 fn is_keeper(peer: &PeerId, links: &Links) -> bool {
     links.of(peer).is_none_or(|session| session.keeps)
 }
 
-/// A random standing link that answers, to a peer that `counts`.
+/// Picks a random established link for which `counts` is true, preferring responsive ones.
 fn choose_link(counts: impl Fn(&Session) -> bool, links: &Links, ctx: &mut Context) -> Option<LinkId> {
     let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
     let standing = links.standing().filter(|session| counts(session));
@@ -114,7 +114,7 @@ impl Durability {
         self.tell_delivered(ctx);
     }
 
-    /// A transaction of this peer's is durable here.
+    /// Records that a transaction of this peer is durable.
     pub(crate) fn accepted(&mut self, key: SyncKey, ctx: &mut Context) {
         self.outbox.accepted(key, ctx.now.time);
         self.holders.accepted(key.id, ctx.now.time);
@@ -126,7 +126,7 @@ impl Durability {
         ctx.wake_at(Timer::Outbox, self.outbox.next());
     }
 
-    /// Another peer holds these transactions of this one's.
+    /// Records that `peer` holds these transactions.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         if ids.is_empty() || !is_keeper(peer, links) {
             return;
@@ -141,12 +141,12 @@ impl Durability {
         self.look_after_outbox(ctx);
     }
 
-    /// Another peer answers which transactions it holds.
+    /// Handles a peer's answer about which transactions it holds.
     pub(crate) fn hear_holds(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         self.confirmed(peer, ids, links, ctx);
         self.outbox.denied(peer, ids);
         if !ids.is_empty() && is_keeper(peer, links) {
-            // There may be more to ask about; where nothing was held there, waiting is better.
+            // There may be more to ask about. If the peer held none, the usual delay applies instead.
             self.outbox.answered();
             self.wake_for_outbox(ctx);
         }
@@ -155,7 +155,7 @@ impl Durability {
         }
     }
 
-    /// A round of reconciliation has said what another peer holds.
+    /// Applies what a reconciliation round has shown another peer to hold.
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, uncovered, .. } = coverage;
         if !is_keeper(peer, links) {
@@ -165,12 +165,12 @@ impl Durability {
         let floor = coverage.floor.max(ctx.store.floor);
         self.outbox.covered(*began, floor, uncovered);
         self.look_after_outbox(ctx);
-        // A round between floors says nothing of what lies below them.
+        // A round with a floor proves nothing about older transactions.
         if coverage.floor == WallTime::default() {
             answer_holders(self.holders.covered(peer, *began, uncovered), ctx);
         }
         if let Some(drain) = &mut self.drain {
-            // What was accepted here and was not compared may be nowhere else.
+            // Transactions accepted here that were not compared may exist nowhere else.
             let uncovered: Vec<TxId> = uncovered.iter().chain(self.outbox.below(floor)).copied().collect();
             drain.covered(peer, *began, &uncovered);
             ctx.wake_at(Timer::Drain, ctx.now.time);
@@ -178,7 +178,7 @@ impl Durability {
         self.publish_again(floor, ctx);
     }
 
-    /// A caller waits until enough other peers hold a transaction.
+    /// Registers a caller that waits until enough other peers hold a transaction.
     pub(crate) fn await_holders(
         &mut self,
         token: u64,
@@ -191,7 +191,7 @@ impl Durability {
         ctx.wake_at(Timer::Holders, self.holders.next());
     }
 
-    /// Asks peers that are not known to hold what callers wait for, and answers those whose time is over.
+    /// Queries peers about the transactions that callers wait for, and answers the callers that have timed out.
     pub(crate) fn ask_for_holders(&mut self, links: &mut Links, ctx: &mut Context) {
         answer_holders(self.holders.expired(ctx.now.time), ctx);
         let mut questions: BTreeMap<LinkId, Vec<TxId>> = BTreeMap::new();
@@ -202,7 +202,7 @@ impl Durability {
             let mut open: Vec<(bool, LinkId)> =
                 open.map(|session| (session.was_sent(&id), session.link)).collect();
             open.shuffle(&mut ctx.rng);
-            // A peer that was sent it from here has it first.
+            // Prefer peers that this peer pushed it to: they have it first.
             open.sort_by_key(|(was_sent, _)| !was_sent);
             // One more than needed: one may not have it.
             for (_, link) in open.into_iter().take(more + 1) {
@@ -218,11 +218,11 @@ impl Durability {
         ctx.wake_at(Timer::Holders, self.holders.next());
     }
 
-    /// Asks a peer about what is in the outbox. One that keeps nothing is not asked: its answer would not count.
+    /// Asks a peer about the transactions in the outbox. A peer without durable storage is not asked: its answer would not count.
     pub(crate) fn ask_about_outbox(&mut self, links: &mut Links, ctx: &mut Context) {
         let ids = self.outbox.due(ctx.now.time);
         if !ids.is_empty() {
-            // Without such a link the next one that stands sets the timer.
+            // If there is no such link, the timer is set when the next link is established.
             let Some(link) = choose_link(|session| session.keeps, links, ctx) else { return };
             let peer = links.get(link).map(|session| session.peer.id);
             self.outbox.asked(peer, &ids, ctx.now.time);
@@ -231,7 +231,7 @@ impl Durability {
         self.wake_for_outbox(ctx);
     }
 
-    /// Some may have left the outbox: the store hears of them soon, and is asked for more where there are.
+    /// Schedules the store update for transactions that have left the outbox, or runs it at once if there are many.
     fn look_after_outbox(&mut self, ctx: &mut Context) {
         match self.outbox.delivered.len() {
             0 => {}
@@ -240,7 +240,7 @@ impl Durability {
         }
     }
 
-    /// Tells the store what has left the outbox, and asks for the next of its list.
+    /// Removes delivered transactions from the store's outbox, and requests the next page of it if needed.
     pub(crate) fn tell_delivered(&mut self, ctx: &mut Context) {
         let delivered = self.outbox.take_delivered();
         if !delivered.is_empty() {
@@ -268,7 +268,7 @@ impl Durability {
         }
     }
 
-    /// Has transactions of the outbox read, to be pushed once more.
+    /// Loads transactions of the outbox to push them again.
     pub(crate) fn retry_outbox(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids.iter().take(IDS_PER_FRAME_MAX) {
             if self.outbox.retry(id) {
@@ -278,7 +278,7 @@ impl Durability {
         }
     }
 
-    /// No peer is to be asked about these any more.
+    /// Removes these transactions from the outbox and the drain, without confirmation from a peer.
     pub(crate) fn discard_outbox(&mut self, ids: &[TxId], ctx: &mut Context) {
         for id in ids {
             self.outbox.discarded(id);
@@ -289,11 +289,11 @@ impl Durability {
         self.look_after_outbox(ctx);
     }
 
-    /// A linked peer that keeps takes nothing published before `floor`. What is older here may be known to no other peer, for this
-    /// peer was away for so long: it is published again now, and so as young as if it had just been accepted. The same helps what
-    /// was signed after the certificate's end, as this peer could not have it renewed either.
+    /// Republishes outbox transactions older than `floor`, which a linked peer with durable storage no longer accepts. After a long time
+    /// offline no other peer may have them, and republishing resets their age. It also helps transactions signed after the certificate
+    /// expired, which this peer could not renew while offline.
     fn publish_again(&mut self, floor: WallTime, ctx: &mut Context) {
-        // Where a clock is wrong what is published now would not be taken either.
+        // A floor in the future means that a clock is wrong, and a transaction published now would be refused too.
         self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
         for id in self.outbox.renew(self.renew_before, ctx.now.time) {
             let op = self.operations.begin(Operation::Read(id), ctx);
@@ -301,7 +301,7 @@ impl Durability {
         }
     }
 
-    /// A transaction of the outbox was read. Answers it where it is to be pushed once more.
+    /// Handles a loaded transaction of the outbox. Returns it if it is to be pushed again.
     pub(crate) fn loaded(
         &mut self,
         op: OpId,
@@ -324,7 +324,7 @@ impl Durability {
         None
     }
 
-    /// A transaction was signed again.
+    /// Handles the result of signing a transaction again.
     pub(crate) fn signed_again(
         &mut self,
         op: OpId,
@@ -337,8 +337,8 @@ impl Durability {
         ctx.output(Output::Replace { op, envelope });
     }
 
-    /// The store has answered whether a transaction is written with its new time; [`Durability::renewed`] has to follow. Answers the
-    /// transaction, and whether it may be pushed: many are left to reconciliation, which brings them as fast as others take them.
+    /// Handles the store's answer to writing a republished transaction; the caller must then call [`Durability::renewed`]. Returns the
+    /// transaction and whether to push it: large batches are left to reconciliation, which sends at the receivers' pace.
     pub(crate) fn written_again(&mut self, op: OpId) -> Option<(Arc<Envelope>, Option<Payload>, bool)> {
         match self.operations.end(op)? {
             Operation::Write(envelope, body) => Some((envelope, body, self.outbox.renews_few)),
@@ -346,11 +346,11 @@ impl Durability {
         }
     }
 
-    /// A transaction was published again, at that time, or could not be.
+    /// Records that a transaction was republished at `published`; `None` if that failed.
     pub(crate) fn renewed(&mut self, id: TxId, published: Option<WallTime>, ctx: &mut Context) {
         let was_last = self.outbox.renewed(&id, published);
         self.look_after_outbox(ctx);
-        // What could not be published again waits for the next round.
+        // After a failure, republishing resumes with the next reconciliation round.
         if was_last && published.is_some() {
             self.publish_again(self.renew_before, ctx);
             self.compare_soon(ctx);
@@ -364,13 +364,13 @@ impl Durability {
         ctx.wake_at(Timer::Drain, ctx.now.time);
     }
 
-    /// Ends a drain. Answers whether there was one.
+    /// Cancels a drain. Returns whether there was one.
     pub(crate) fn resume(&mut self, ctx: &mut Context) -> bool {
         ctx.lifecycle.is_draining = false;
         self.drain.take().is_some()
     }
 
-    /// Goes on with a drain. Answers whether it is done and the members are to forget this peer.
+    /// Advances a drain. Returns whether it is done and the members must now be told to forget this peer.
     pub(crate) fn go_on_draining(&mut self, submissions: usize, ctx: &mut Context) -> bool {
         let Some(drain) = &mut self.drain else { return false };
         if drain.is_done() {
@@ -386,7 +386,7 @@ impl Durability {
         false
     }
 
-    /// What to ask a staying peer now, while a drain goes on.
+    /// Returns what to ask a staying peer now, during a drain.
     pub(crate) fn hand_over(&mut self, links: &Links, ctx: &mut Context) -> Option<HandOver> {
         let drain = self.drain.as_mut().filter(|drain| drain.began.is_some() && !drain.is_done())?;
         if ctx.lifecycle.phase != Phase::Running {

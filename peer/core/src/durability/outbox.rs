@@ -1,7 +1,7 @@
 //! Transactions accepted here that no other peer is known to hold durably.
 //!
-//! Knows ids and times, no links. The store keeps the list of them, over restarts too; the oldest are followed here one by one. An id
-//! goes when another peer has acknowledged its push or says that it holds it, or when a round of reconciliation has covered it.
+//! Works on ids and times, not links. The store persists the full list, and the oldest entries are tracked here in memory. An id is removed
+//! when another peer acknowledges its push or reports that it holds it, or when a reconciliation round has covered it.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,25 +13,24 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::{OutboxView, Size};
 
-/// Ids followed one by one, 5 MB; further ones wait in the store's list.
+/// Ids tracked in memory, 5 MB; further ones wait in the store's list.
 pub(crate) const FOLLOWED_MAX: usize = 65_536;
-/// So many have left when the store is told at once. Guess: one write of some ms.
+/// With this many removals pending, the store is updated at once. Guess: one write of some ms.
 pub(crate) const DELIVERED_MANY: usize = 4096;
-/// So few are followed when the next of the store's list are asked for: with half a page no round finds nothing to confirm.
+/// The next page of the store's list is loaded when this few ids are tracked. With half a page left, every round has ids to confirm.
 const FOLLOWED_FEW: usize = FOLLOWED_MAX / 2;
-/// An id is asked about when no acknowledgement has come for this long: longer than a push that was sent three times
-/// over a LAN and the disks at its end take. Guess.
+/// An id is queried if no acknowledgement has arrived for this long: longer than three sends over a LAN plus the disk write. Guess.
 const ASK_AFTER: Duration = Duration::from_secs(1);
-/// Between two questions to which no answer has come. Guess: a few round trips and a read of a store.
+/// Interval between unanswered queries. Guess: a few round trips and a read of a store.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
-/// Linked peers that have said so often that they do not hold it will not take it as it is, where also `UNDELIVERABLE_AFTER` has
-/// passed. Guess: a large body on a slow line is given minutes, since its questions are as rare as those of all others. Each time
-/// that it is published again twice as many are waited for.
+/// A transaction counts as undeliverable after linked peers have denied holding it this many times and `UNDELIVERABLE_AFTER` has passed.
+/// Guess: a large body on a slow line gets minutes, since it is queried no more often than any other. Each republication doubles the
+/// denials needed for the next one.
 const DENIED_MIN: u32 = 10;
 /// See `DENIED_MIN`.
 const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 
-/// One of them.
+/// A transaction in the outbox.
 #[derive(Debug, Default)]
 struct OutboxEntry {
     at: Time,
@@ -41,24 +40,24 @@ struct OutboxEntry {
     renewals: u32,
     /// It is being published again.
     is_renewed: bool,
-    /// Another peer holds it; it leaves once it has been published again, as the store knows it by its time.
+    /// Another peer holds it. It is removed after republishing has finished, because the store's key includes the publication time.
     is_held: bool,
 }
 
-/// All of them.
+/// The tracked part of the outbox, and the size of the rest.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     followed: BTreeMap<TxId, OutboxEntry>,
     by_age: BTreeSet<(Time, TxId)>,
-    /// In the store's list and not followed.
+    /// Entries in the store's list that are not tracked in memory.
     beyond: u64,
-    /// The store was asked for its list.
+    /// A request for the store's list is pending.
     is_listing: bool,
-    /// Being published again.
+    /// Number of transactions that are being republished.
     renewed: usize,
-    /// There were few of those.
+    /// The current batch to republish is not full.
     pub(super) renews_few: bool,
-    /// Not among them any more, which the store has not been told.
+    /// Removed from the outbox, but not yet from the store's list.
     pub(super) delivered: Vec<SyncKey>,
     asked: Option<Time>,
     /// The last question, until it is answered.
@@ -66,19 +65,19 @@ pub(crate) struct Outbox {
 }
 
 impl OutboxEntry {
-    /// Linked peers do not take it.
+    /// Whether linked peers keep denying that they hold it.
     fn is_stuck(&self, now: Time) -> bool {
         self.denied >= DENIED_MIN && now.since(self.at) >= UNDELIVERABLE_AFTER
     }
 
-    /// What has changed since it was signed may let them take it: the certificate, a clock.
+    /// Whether to republish it: the certificate or a clock may have changed since it was signed, so that peers would accept it now.
     fn may_be_taken_now(&self, now: Time) -> bool {
         self.is_stuck(now) && self.denied >= DENIED_MIN.saturating_mul(1 << self.renewals.min(20))
     }
 }
 
 impl Outbox {
-    /// How full it is.
+    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 3] {
         [
             Size { name: "ids followed in the outbox", len: self.followed.len(), max: FOLLOWED_MAX },
@@ -91,24 +90,24 @@ impl Outbox {
         ]
     }
 
-    /// After a start with so many in the store's list.
+    /// Creates the outbox at startup, with `listed` entries in the store's list.
     pub(crate) fn new(listed: u64) -> Self {
         Self { beyond: listed, ..Self::default() }
     }
 
-    /// How many there are.
+    /// Number of transactions in the outbox, tracked or not.
     pub(crate) fn len(&self) -> u64 {
         self.followed.len() as u64 + self.beyond
     }
 
-    /// A transaction of this peer's is durable here, and in the store's list.
+    /// Adds a transaction of this peer that is durable and in the store's list.
     pub(crate) fn accepted(&mut self, key: SyncKey, now: Time) {
         if !self.follow(key, now) {
             self.beyond += 1;
         }
     }
 
-    /// False where too many are followed.
+    /// Tracks a transaction in memory. Returns `false` if `FOLLOWED_MAX` is reached.
     fn follow(&mut self, key: SyncKey, now: Time) -> bool {
         if self.followed.len() >= FOLLOWED_MAX {
             return false;
@@ -120,14 +119,14 @@ impl Outbox {
         true
     }
 
-    /// Whether the store is to be asked for its list now, which [`Self::listed`] answers.
+    /// Whether to request the store's list now. Pass the answer to [`Self::listed`].
     pub(crate) fn wants_list(&mut self) -> bool {
         let wants = self.beyond > 0 && self.followed.len() <= FOLLOWED_FEW && !self.is_listing;
         self.is_listing |= wants;
         wants
     }
 
-    /// What the store has listed; `None`: it could not be read.
+    /// Takes the store's list; `None` if it could not be read.
     pub(crate) fn listed(&mut self, list: Option<OutboxList>, now: Time) {
         self.is_listing = false;
         let Some(OutboxList { oldest, len }) = list else { return };
@@ -137,8 +136,8 @@ impl Outbox {
         self.beyond = len.saturating_sub(self.followed.len() as u64);
     }
 
-    /// Another peer says that it holds it. Of what was published before `floor`, which retention would remove at once, one word is
-    /// not enough: it is published again first, and then all have time to get it.
+    /// Records that another peer reports holding a transaction. One report is not enough if it was published before `floor`, since
+    /// retention would then remove it at once: it is republished first, so that all peers have time to get it.
     pub(crate) fn confirmed(&mut self, id: &TxId, floor: WallTime) {
         let is_safe = |followed: &OutboxEntry| followed.is_renewed || followed.published >= floor;
         if self.followed.get(id).is_some_and(is_safe) {
@@ -146,7 +145,7 @@ impl Outbox {
         }
     }
 
-    /// It is not asked for any more.
+    /// Removes a transaction from the outbox. If it is being republished, the removal waits for that.
     pub(crate) fn discarded(&mut self, id: &TxId) {
         if let Some(followed) = self.followed.get_mut(id).filter(|followed| followed.is_renewed) {
             followed.is_held = true;
@@ -156,12 +155,12 @@ impl Outbox {
         }
     }
 
-    /// Those that have left since this was last asked: the store strikes them off its list.
+    /// Takes the entries removed since the last call, for the store to delete from its list.
     pub(crate) fn take_delivered(&mut self) -> Vec<SyncKey> {
         std::mem::take(&mut self.delivered)
     }
 
-    /// Another peer holds everything that was held here when a round began, but for these, and for what was published
+    /// Records that another peer holds everything that was stored here when a round began, except `uncovered` and transactions published
     /// before `floor`.
     pub(crate) fn covered(&mut self, began: Time, floor: WallTime, uncovered: &[TxId]) {
         let kept: BTreeSet<&TxId> = uncovered.iter().collect();
@@ -183,13 +182,13 @@ impl Outbox {
         old.take(IDS_PER_FRAME_MAX).map(|(_, id)| *id).collect()
     }
 
-    /// A peer was asked about these.
+    /// Records that a peer was asked about these ids.
     pub(crate) fn asked(&mut self, peer: Option<PeerId>, ids: &[TxId], now: Time) {
         self.asked = Some(now);
         self.question = peer.map(|peer| (peer, ids.to_vec()));
     }
 
-    /// A peer has said which it holds: of what it was asked about it does not hold the rest.
+    /// Counts a denial for each id that `peer` was asked about and did not report in `held`.
     pub(crate) fn denied(&mut self, peer: &PeerId, held: &[TxId]) {
         let Some((_, ids)) = self.question.take_if(|(asked, _)| asked == peer) else { return };
         for id in ids.iter().filter(|id| !held.contains(id)) {
@@ -199,12 +198,12 @@ impl Outbox {
         }
     }
 
-    /// Those published before `floor`: a round with a peer of that floor says nothing of them.
+    /// Ids published before `floor`, which a round with a peer of that floor does not compare.
     pub(crate) fn below(&self, floor: WallTime) -> impl Iterator<Item = &TxId> {
         self.followed.iter().filter(move |(_, followed)| followed.published < floor).map(|(id, _)| id)
     }
 
-    /// Some of those published before `floor` and of those that linked peers do not take, to be published again; none while others are.
+    /// Picks the next batch to republish: transactions older than `floor`, and undeliverable ones. Empty while a batch is in progress.
     pub(crate) fn renew(&mut self, floor: WallTime, now: Time) -> Vec<TxId> {
         if self.renewed > 0 {
             return Vec::new();
@@ -222,7 +221,7 @@ impl Outbox {
         ids
     }
 
-    /// It was published again at that time, or could not be. Answers whether it was the last of those under way.
+    /// Records that a transaction was republished at `published`; `None` if that failed. Returns whether it was the last of its batch.
     pub(crate) fn renewed(&mut self, id: &TxId, published: Option<WallTime>) -> bool {
         let Some(followed) = self.followed.get_mut(id).filter(|followed| followed.is_renewed) else {
             return false;
@@ -239,14 +238,14 @@ impl Outbox {
         self.renewed == 0
     }
 
-    /// It is to be brought to others once more. Answers whether it is followed.
+    /// Resets the denials of a transaction that is to be pushed again. Returns whether it is tracked.
     pub(crate) fn retry(&mut self, id: &TxId) -> bool {
         let Some(followed) = self.followed.get_mut(id) else { return false };
         followed.denied = 0;
         true
     }
 
-    /// The oldest of them, for people.
+    /// The oldest entries, for display.
     pub(crate) fn views(&self, limit: usize, now: Now) -> Vec<OutboxView> {
         let view = |(at, id): &(Time, TxId)| {
             let followed = self.followed.get(id);
@@ -267,7 +266,7 @@ impl Outbox {
         self.by_age.iter().take(limit).map(view).collect()
     }
 
-    /// An answer came: the next question need not wait for it.
+    /// Records an answer, so that the next query need not wait.
     pub(crate) fn answered(&mut self) {
         self.asked = None;
     }
@@ -300,7 +299,7 @@ mod tests {
         SyncKey { published: wall(number * 10), id: id(number) }
     }
 
-    /// So many, accepted at 1, 2, ... ms and published at ten times that.
+    /// An outbox of `count` transactions, accepted at 1, 2, ... ms and published at ten times that.
     fn outbox(count: u64) -> Outbox {
         let mut outbox = Outbox::new(0);
         (1..=count).for_each(|number| outbox.accepted(key(number), at(number)));

@@ -1,7 +1,7 @@
-//! Retention: when the store is asked to remove, and how much.
+//! Retention: decides when the store removes old transactions, and how many.
 //!
-//! The store knows what is oldest, and passes over what no other peer is known to hold: that stays however old it is
-//! and however full the disk, and a full disk refuses what is new instead. Nothing goes for its age while the clock is in doubt.
+//! The store removes the oldest first and skips those that no other peer is known to hold. They stay regardless of age and disk usage; a
+//! full disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted.
 
 use std::time::Duration;
 
@@ -11,23 +11,22 @@ use crate::links::Links;
 use crate::timers::Timer;
 use crate::types::{Now, OpId, Time, WallTime};
 
-/// How often the store is asked; a question that finds nothing costs it two reads. Guess: an age of an hour is not meant to the second.
+/// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need not be exact to the second.
 const EVERY: Duration = Duration::from_secs(5);
-/// What is younger stays, however many bytes there are: it may be on its way to a row that counts on this peer. Guess: longer than
-/// anything is under way.
+/// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to its row. Guess: longer than any
+/// transaction is in flight.
 const YOUNGEST: Duration = Duration::from_secs(60);
 
-/// The wall clock is believed once it has gone evenly for this long, or for the age itself where that is shorter: one that is
-/// a year ahead for a while must not cost everything that is held. Guess: what a start or a resumed machine brings is set
-/// right by then.
+/// The wall clock is trusted once it has run without a jump for this long, or for the retention age if that is shorter. A clock that is
+/// briefly a year ahead must not delete everything. Guess: a wrong clock after a boot or resume is corrected by then.
 const EVEN_FOR: Duration = Duration::from_secs(600);
-/// What the wall clock gains or loses between two looks without being doubted: more than any correction in small steps.
+/// Largest drift of the wall clock between two checks that does not count as a jump: more than any gradual correction.
 const STEP_MS: u64 = 10_000;
 
 /// Later than any deadline.
 const END: Time = Time::from_micros(u64::MAX);
 
-/// When the store was last asked, and since when the wall clock goes as the monotonic one does.
+/// When retention last ran, and since when the wall clock has kept pace with the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct Retention {
     looked_at: Now,
@@ -40,7 +39,7 @@ impl Retention {
         Self { looked_at: now, even_since: now.time, operations: Operations::default() }
     }
 
-    /// How long the wall clock has gone evenly.
+    /// Returns how long the wall clock has run without a jump.
     fn check_clock(&mut self, now: Now) -> Duration {
         let passed = u64::try_from(now.time.since(self.looked_at.time).as_millis()).unwrap_or(u64::MAX);
         let expected = self.looked_at.wall.as_unix_ms().saturating_add(passed);
@@ -51,7 +50,7 @@ impl Retention {
         now.time.since(self.even_since)
     }
 
-    /// Asks the store to remove what is not kept any more.
+    /// Asks the store to remove the transactions beyond the retention limits.
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let (age, wall) = (ctx.config.retention_age, ctx.now.wall);
         let is_believed = self.check_clock(ctx.now) >= age.unwrap_or(EVEN_FOR).min(EVEN_FOR);
@@ -64,9 +63,10 @@ impl Retention {
             limits.before = age.map_or(limits.before, |age| before(wall, age));
             limits.floor_max = wall;
         }
-        // What goes now must not be acknowledged afterwards: neither what came before, nor what comes once more until the store answers.
+        // A removed transaction must not be acknowledged afterwards. So send pending acknowledgements now, and raise the floor before the
+        // store answers.
         links.send_acks(END, ctx);
-        // A clock that was ahead left the floor ahead: only this moves it back.
+        // A clock that was ahead may have left the floor in the future; this is the only place that lowers it.
         let floor = ctx.store.floor.min(limits.floor_max);
         ctx.store.floor = floor.max(limits.floor(floor));
         let op = self.operations.begin((), ctx);
@@ -85,7 +85,7 @@ impl Retention {
     }
 }
 
-/// Sets when the store is first asked, where anything is to be removed at all.
+/// Schedules the first run, if a retention limit is configured.
 pub(super) fn start(ctx: &mut Context) {
     if ctx.config.retention_age.is_some() || ctx.config.retention_bytes.is_some() {
         ctx.wake_in(Timer::Retention, EVERY);

@@ -1,8 +1,7 @@
 //! Transactions of local applications: admitted, numbered, signed, durable, answered.
 //!
-//! Numbers: a submission takes the lowest free sequence when it is signed. Where it comes to nothing the number is free again
-//! and the next submission takes it. A gap remains if no further submission comes in this incarnation, and where the store
-//! cannot say whether anything was written.
+//! A submission takes the lowest free sequence number when it is signed. If it fails, the number is freed for the next submission. A gap
+//! remains if no further submission follows in this incarnation, or if the store cannot tell whether anything was written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,31 +14,31 @@ use crate::tree::Body;
 use crate::types::bounds::{BODY_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, REGISTER_BYTES_MAX};
 use crate::types::{OpId, TxId};
 
-/// Others that wait for the same idempotency key; one more is told that the peer is busy.
+/// Further submissions that may wait on the same idempotency key; the next one is refused as busy.
 const FOLLOWERS_MAX: usize = 64;
-/// When a submission that found the peer busy may come back: a few group commits. Guess.
+/// Retry delay suggested to a submission that is refused as busy: a few group commits. Guess.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// One submission under way.
 #[derive(Debug)]
 pub(crate) struct Submission {
     submit: Submit,
-    /// Its number, from signing on.
+    /// Its sequence number, assigned at signing.
     sequence: Option<u64>,
-    /// Once it is signed.
+    /// Set once it is signed.
     envelope: Option<Arc<Envelope>>,
     /// Tokens of further submissions with the same key.
     followers: Vec<u64>,
 }
 
-/// The subsystem.
+/// State of the submission subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
     /// All submissions under way, each with the effect that it waits for.
     pub(crate) waiting: Operations<Submission>,
     keys: BTreeMap<String, OpId>,
     last_sequence: u64,
-    /// Numbers up to the last that stand for no transaction.
+    /// Numbers up to `last_sequence` that no transaction uses.
     free: BTreeSet<u64>,
 }
 
@@ -58,7 +57,7 @@ impl Submissions {
         }
     }
 
-    /// Lets a submission in, or says why not. `None`: one with the same key is under way, and both are answered together.
+    /// Admits or refuses a submission. `None`: one with the same key is in progress, and both are answered together.
     fn admit(&mut self, submit: Submit, ctx: &Context) -> Result<Option<Submission>, SubmitRefused> {
         if ctx.lifecycle.phase != Phase::Running || ctx.lifecycle.is_draining {
             return Err(SubmitRefused::Draining);
@@ -89,7 +88,7 @@ impl Submissions {
         Ok(Some(Submission { submit, sequence: None, envelope: None, followers: Vec::new() }))
     }
 
-    /// The submission goes on when an effect is answered.
+    /// Parks a submission until the effect with the returned id is answered.
     fn wait(&mut self, submission: Submission, ctx: &mut Context) -> OpId {
         let key = submission.submit.idempotency_key.clone();
         let op = self.waiting.begin(submission, ctx);
@@ -105,7 +104,7 @@ impl Submissions {
         Some(submission)
     }
 
-    /// The store says which transaction was accepted under an idempotency key.
+    /// Handles the store's answer about which transaction, if any, was accepted under an idempotency key.
     pub(crate) fn key_looked_up(
         &mut self,
         op: OpId,
@@ -119,7 +118,7 @@ impl Submissions {
                 answer(&submission, Ok(accepted), ctx);
             }
             Ok(None) => self.sign(submission, ctx),
-            // Going on could make a second transaction of one.
+            // Continuing could create a duplicate transaction.
             Err(fault) => answer(&submission, Err(SubmitRefused::Store(fault)), ctx),
         }
     }
@@ -137,7 +136,7 @@ impl Submissions {
             incarnation: ctx.incarnation,
             sequence,
             register: register.clone(),
-            // A clock that was set back must not make a transaction that is too old at once.
+            // A clock that was set back must not produce a transaction that is already below the floor.
             published: ctx.now.wall.max(ctx.store.floor),
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
@@ -146,7 +145,7 @@ impl Submissions {
         ctx.output(Output::Sign { op, header });
     }
 
-    /// A header is signed, or could not be. Answers the transaction that is being made durable.
+    /// Handles the result of signing. Returns the key of the transaction that is now being persisted.
     pub(crate) fn signed(
         &mut self,
         op: OpId,
@@ -172,7 +171,7 @@ impl Submissions {
         }
     }
 
-    /// A transaction is durable: its submission is answered. Answers it, to be sent on its way.
+    /// Answers the submission of a transaction that has become durable. Returns the transaction, to be published.
     pub(crate) fn persisted(&mut self, op: OpId, ctx: &mut Context) -> Option<(Arc<Envelope>, Arc<Body>)> {
         let submission = self.take(op)?;
         let envelope = submission.envelope.clone()?;
@@ -181,10 +180,10 @@ impl Submissions {
         Some((envelope, submission.submit.body))
     }
 
-    /// A transaction could not be made durable. Answers which.
+    /// Refuses the submission of a transaction that could not be persisted. Returns its id.
     pub(crate) fn not_persisted(&mut self, op: OpId, fault: StoreFault, ctx: &mut Context) -> Option<TxId> {
         let submission = self.take(op)?;
-        // After a fault of the device it may be there all the same, and its number must not stand for two transactions.
+        // After a device error it may have been written anyway, and its number must not be used for two transactions.
         if !matches!(fault, StoreFault::Failed(_)) {
             self.free.extend(submission.sequence);
         }

@@ -1,19 +1,18 @@
 //! How far back this peer keeps transactions: its floor, as a publication time.
 //!
-//! Below its floor a peer holds nothing and takes nothing, so a floor stands for a tombstone of everything that was
-//! ever published before it: what retention has removed on one side cannot come back from another. Two peers
-//! compare only what lies above both floors. Knows times; when something is removed others decide.
+//! A peer neither stores nor accepts transactions below its floor, so the floor acts as a tombstone for everything published before it:
+//! what retention has removed cannot come back from another peer. Two peers compare only what lies above both floors. Retention decides
+//! when transactions are removed, not this module.
 
 use crate::message::{Fingerprint, SyncBound, SyncContent, SyncRange};
 use crate::types::WallTime;
 
-/// The point below which nothing is published at or after `floor`.
+/// The lowest bound of the transactions published at or after `floor`.
 pub(crate) fn bound(floor: WallTime) -> SyncBound {
     SyncBound { published: floor, id: [0; 32] }
 }
 
-/// Lifts what the other side said of its ranges above `floor`: what lies below it is left out, and a range that
-/// reaches below is taken as different in what remains of it.
+/// Clips the remote peer's ranges at `floor`. Ranges below it are dropped, and the rest of a range that crosses it counts as different.
 pub(crate) fn lift(ranges: Vec<SyncRange>, floor: WallTime) -> Vec<SyncRange> {
     let floor = bound(floor);
     let above = ranges.into_iter().filter(|range| range.upper > floor);

@@ -1,8 +1,8 @@
-//! A long gap, as after a day away: filled from its begin by one other, with lists and transactions on their way together.
+//! Fills a long gap, as after a day offline: from its start and from one peer, pipelining id lists and transactions.
 //!
-//! A round of reconciliation finds where it begins, and asks for as much as one message names. From there on this side holds
-//! nothing up to what has come since it is back, so nothing is to be compared: the other side lists what it has, some frames at
-//! a time, ahead of what is asked for. What is missed is found by the round that follows.
+//! A reconciliation round finds the start of the gap and requests one message's worth of transactions. From there up to what has arrived
+//! since it came back, this peer holds nothing, so no comparison is needed: the remote peer lists its ids, a few frames at a time, ahead of
+//! the requests. The next round finds anything that was missed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,61 +13,61 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX, SYNC_LISTS_MAX};
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
 
-/// Ids wanted and not yet come.
+/// Ids that are requested and have not arrived.
 pub(super) const WANTED_MAX: usize = 8192;
-/// Ids listed and not yet asked for, below which more lists are wanted.
+/// More lists are requested when at most this many listed ids are left to request.
 const LISTED_LOW: usize = 4096;
-/// What is listed at most: what is left, and as many lists.
+/// Most listed ids at a time: the remainder, plus one full batch of lists.
 const LISTED_MAX: usize = LISTED_LOW + SYNC_LISTS_MAX as usize * SYNC_IDS_MAX;
 
-/// Transactions asked for by one message: half of what it may name, as fewer wait here then.
+/// Transactions requested in one message: half of the frame's limit, so that fewer are queued here.
 const ASKED_AT_ONCE: usize = IDS_PER_FRAME_MAX / 2;
 
-/// The end of a list that is longer than one message asks for: the rest of a range that is held there and not here.
+/// Detects a gap: returns the upper bound of the first id list that is too long to request in one message.
 pub(super) fn begin(said: &[SyncRange]) -> Option<SyncBound> {
     let is_long =
         |range: &&SyncRange| matches!(&range.content, SyncContent::Ids(ids) if ids.len() > IDS_PER_FRAME_MAX);
     said.iter().find(is_long).map(|range| range.upper)
 }
 
-/// The end of the only range that is asked about.
+/// The upper bound of the range, if the message has exactly one.
 pub(super) fn asked(said: &[SyncRange]) -> Option<SyncBound> {
     if let [range] = said { Some(range.upper) } else { None }
 }
 
-/// What remains of a range that ends at `upper`, once this step has listed its begin.
+/// The rest of a range that ends at `upper`, after `step` has listed its first part.
 pub(super) fn rest(upper: SyncBound, step: &Step) -> Option<SyncRange> {
     let [listed] = &step.ranges[..] else { return None };
     let goes_on = step.partial && matches!(listed.content, SyncContent::Ids(_)) && listed.upper < upper;
     goes_on.then(|| SyncRange { lower: listed.upper, upper, content: SyncContent::Ids(Vec::new()) })
 }
 
-/// One, on an own round's link.
+/// A gap that is being filled over the link of a round that this peer opened.
 #[derive(Debug, Default)]
 pub(crate) struct Gap {
     pub(crate) link: LinkId,
-    /// It is listed up to here.
+    /// The gap is listed up to this bound.
     from: SyncBound,
     listed: VecDeque<TxId>,
     /// Listed ids that were already requested from other peers. Those that have not arrived are requested here at the end.
     elsewhere: Vec<TxId>,
     lists: ListState,
-    /// Asked for so far.
+    /// Number of transactions requested so far.
     asked: u64,
-    /// A message that is waited for: when it went out, what was asked for before, and how many were on their way.
+    /// The request that is being timed: when it was sent, how many transactions were requested before it, and how many were in flight.
     timed: Option<(Time, u64, usize)>,
 }
 
 #[derive(Debug, PartialEq, Eq, Default)]
 enum ListState {
-    /// To be asked for when there is room.
+    /// More lists are requested when there is room.
     #[default]
     Wanted,
-    /// The own store is asked how far they go.
+    /// The local store is being asked where the gap ends.
     Measured,
-    /// So many frames may come yet, with this number.
+    /// Lists are requested: their round number, and how many frames may still arrive.
     Coming(u64, u32),
-    /// The end is listed, or the other side does not go on.
+    /// The gap is listed to its end, or the remote peer has stopped listing.
     Ended,
 }
 
@@ -77,7 +77,7 @@ impl Gap {
         Self { link, from, listed: listed.into(), ..Self::default() }
     }
 
-    /// How full it is.
+    /// Current size and limit.
     pub(crate) fn size(gap: Option<&Self>) -> Size {
         let len = gap.map_or(0, |gap| gap.listed.len() + gap.elsewhere.len());
         Size { name: "ids listed of a gap", len, max: LISTED_MAX + WANTED_MAX }
@@ -88,7 +88,7 @@ impl Gap {
         self.lists == ListState::Ended && self.listed.is_empty() && self.elsewhere.is_empty()
     }
 
-    /// How long the first of a message took, where it has come now, and how many were on their way when it was asked for.
+    /// Once the first transaction of the timed request has arrived, returns how many were in flight when it was sent, and its latency.
     pub(crate) fn came(&mut self, on_their_way: usize, now: Time) -> Option<(usize, Duration)> {
         let (at, before, beside) = self.timed?;
         let has_come = self.asked.saturating_sub(on_their_way as u64) > before;
@@ -98,7 +98,7 @@ impl Gap {
         })
     }
 
-    /// What to ask for now, one message at a time, while so many are on their way of so many at most.
+    /// Returns the ids for the next request, unless that could put more than `most` in flight. `on_their_way` are in flight now.
     pub(crate) fn ask(
         &mut self,
         on_their_way: usize,
@@ -132,7 +132,7 @@ impl Gap {
         Some(ids)
     }
 
-    /// From where on the own store is to be asked for the gap's end, where more lists are wanted.
+    /// If more lists are needed, returns the bound from which to search the local store for the end of the gap.
     pub(crate) fn measure(&mut self) -> Option<SyncBound> {
         if self.lists != ListState::Wanted || self.listed.len() > LISTED_LOW {
             return None;
@@ -141,7 +141,7 @@ impl Gap {
         Some(self.from)
     }
 
-    /// The store has said where the gap ends. Answers what to ask lists of.
+    /// Takes the end of the gap from the store. Returns the range to request lists for.
     pub(crate) fn measured(&mut self, until: SyncBound, number: u64) -> Option<(SyncBound, SyncBound)> {
         if self.lists != ListState::Measured || until <= self.from {
             self.lists = ListState::Ended;
@@ -156,7 +156,7 @@ impl Gap {
         matches!(self.lists, ListState::Coming(awaited, _) if awaited == number)
     }
 
-    /// A frame of lists came: up to where, and what is there. `goes_on`: the gap does; `more`: and so do the lists.
+    /// Takes a frame of lists: its upper bound and its ids. `goes_on`: the gap continues; `more`: further frames follow.
     pub(crate) fn listed(&mut self, list: Option<(SyncBound, Vec<TxId>)>, goes_on: bool, more: bool) {
         let ListState::Coming(number, left) = self.lists else { return };
         let Some((until, ids)) = list.filter(|(until, _)| *until > self.from) else {

@@ -1,4 +1,4 @@
-//! Set reconciliation: what makes "nothing lost" true. Not the fast path.
+//! Set reconciliation, which guarantees that no transaction is lost. Not the fast path.
 //!
 //! Rounds are opened on new links and from time to time; the two sides compare what they hold and ask for what they lack.
 
@@ -23,10 +23,10 @@ use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
 
 pub(crate) use self::schedule::{Round, Side};
 
-/// A peer that has just started looks this soon for another that has what the last round did not bring. Guess.
+/// Delay before a peer that has not caught up since its start tries a round with another peer. Guess.
 const CATCH_UP_AFTER: std::time::Duration = std::time::Duration::from_millis(300);
 
-/// What the store is asked for.
+/// The purpose of a pending store query.
 #[derive(Debug)]
 pub(crate) enum Operation {
     /// To open a round.
@@ -34,7 +34,7 @@ pub(crate) enum Operation {
         link: LinkId,
         floor: WallTime,
     },
-    /// To learn how far nothing is held.
+    /// To find the end of a gap.
     MeasureGap(LinkId),
     Compare(Comparison),
 }
@@ -52,47 +52,47 @@ pub(crate) struct Comparison {
     lists: u32,
 }
 
-/// The subsystem.
+/// State of the reconciliation subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciliation {
     pub(crate) schedule: Schedule,
-    /// A round has shown that everything which another peer held was here.
+    /// A round has shown that this peer holds everything that another peer held.
     pub(crate) is_caught_up: bool,
     pub(crate) operations: Operations<Operation>,
 }
 
 impl Reconciliation {
-    /// A link stands for its peer.
+    /// Handles a newly established link to `peer`.
     pub(crate) fn link_ready(&mut self, peer: PeerId, ctx: &mut Context) {
-        // A peer that has just started finds out by itself what it has missed.
+        // The peer with the lower id opens the round. A peer that has not caught up since its start always opens one.
         if ctx.me < peer || !self.is_caught_up {
             self.schedule.enqueue(peer);
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         }
     }
 
-    /// The link is gone, and its rounds with it.
+    /// Ends the rounds of a closed link.
     pub(crate) fn link_ended(&mut self, link: LinkId, ctx: &mut Context) {
         for round in self.schedule.unlinked(link) {
             report_ended(&round, ctx);
         }
     }
 
-    /// A random linked peer is due for a round.
+    /// Queues a round with a random linked peer.
     pub(crate) fn enqueue_random(&mut self, links: &Links, ctx: &mut Context) {
         if let Some((peer, _)) = links.standing_links().choose(&mut ctx.rng) {
             self.schedule.enqueue(*peer);
         }
     }
 
-    /// Opens the next round beside one that is nearly over. Answers the link, and that round, which is over then.
+    /// Replaces a round that is nearly over by the next one. Returns the link and the replaced round, which has then ended.
     pub(crate) fn follow_round(&mut self, ctx: &mut Context) -> Option<(LinkId, Round)> {
         let link = self.schedule.nearly_over()?;
         let number = ctx.rng.random();
         Some((link, self.schedule.follow(link, number, ctx.now.time)?))
     }
 
-    /// An own round is over: this peer may have caught up.
+    /// Checks whether this peer has caught up, after a round that it opened has ended.
     pub(crate) fn note_caught_up(&mut self, round: &Round, ctx: &mut Context) {
         if self.is_caught_up {
             return;
@@ -104,7 +104,7 @@ impl Reconciliation {
         }
     }
 
-    /// A round is over: decides with which peer the next one is due. `has_outbox`: there are transactions that no other peer is known to hold.
+    /// Chooses the peer for the next round after one has ended. `has_outbox`: there are transactions that no other peer is known to hold.
     pub(crate) fn go_on_after(
         &mut self,
         side: Side,
@@ -114,8 +114,8 @@ impl Reconciliation {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        // What it found and did not bring is asked for by name: the next one needs several frames to find it again, and each may be lost as
-        // that was.
+        // Fetch by id what the round found but did not deliver. Another round would need several frames to find it again, and each of them
+        // could be lost too.
         let is_missing =
             |id: &&TxId| transactions.seen.remembered(id, ctx.now.time) == TransactionStatus::New;
         let ids: Vec<TxId> = round.left_over().filter(is_missing).copied().collect();
@@ -126,14 +126,14 @@ impl Reconciliation {
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);
         }
-        // As long as a round brings something there may be more. What was sent is no reason: the other side
-        // may be unable to keep it, and asks again where it is not.
+        // If the round received something, there may be more. Having sent something is no reason for another round: the remote peer may be
+        // unable to store it, and otherwise asks again itself.
         if round.received > 0 {
             self.schedule.enqueue(round.peer);
         } else if side == Side::Own && round.fell_silent() {
             self.enqueue_random(links, ctx);
         } else if side == Side::Answer && has_fetched(round, links) && has_outbox {
-            // It has come to the end of what it lacked: an own round with it learns that, and the outbox is confirmed.
+            // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and so confirms the outbox.
             self.schedule.enqueue(round.peer);
         }
     }
@@ -151,7 +151,7 @@ impl Reconciliation {
         ctx.reset_timer(Timer::SyncRound, self.schedule.next_timeout());
     }
 
-    /// Has the store sum up what it holds, for the first message of a round.
+    /// Requests the fingerprint of the store, for the first message of a round.
     pub(crate) fn open_round(&mut self, link: LinkId, ctx: &mut Context) {
         self.ask_store(link, Side::Own, ctx);
         let floor = ctx.store.floor;
@@ -166,7 +166,7 @@ impl Reconciliation {
         }
     }
 
-    /// The other side speaks of what it holds. Answers the transactions that it asks for, and what is to be compared afterwards.
+    /// Handles a `Sync` message. Returns the transactions that the remote peer requests, and the ranges to compare afterwards.
     pub(crate) fn hear(
         &mut self,
         link: LinkId,
@@ -177,7 +177,7 @@ impl Reconciliation {
     ) -> Option<(Vec<TxId>, Option<Comparison>)> {
         let (number, now) = (sync.round, ctx.now.time);
         if sync.opening && sync.ranges.is_empty() {
-            // Transactions of a gap are asked for without a word about ranges: there is no round in it.
+            // A request for the transactions of a gap has no ranges, and starts no round.
             if let Some(session) = links.get_mut(link) {
                 session.note_fetches(true);
             }
@@ -193,7 +193,7 @@ impl Reconciliation {
             say(link, number, nothing, false, links, ctx);
             return None;
         }
-        // Where nothing more is to be said, or the store is being asked, nothing is heard either.
+        // Ignore the message if the round's exchange has ended or a store query is pending.
         let hears = |round: &Round| round.talking && !round.asking;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| hears(round))?;
         if !round.hears() {
@@ -213,21 +213,21 @@ impl Reconciliation {
         }
         self.ask_store(link, side, ctx);
         ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout());
-        // Where nothing is left above the floor, the answer is an empty one: there is nothing to compare.
+        // If no range is left above the floor, there is nothing to compare and the answer is empty.
         let ranges = floor::lift(sync.ranges, ctx.store.floor.max(sync.floor));
         let lists = sync.lists.min(SYNC_LISTS_MAX - 1);
         let comparison = Comparison { link, side, round: number, ranges, listed, lists };
         Some((sync.want, Some(comparison)))
     }
 
-    /// Asks the store what it holds in these ranges; the answer says what to say next.
+    /// Queries the store about these ranges; the result determines the next message.
     pub(crate) fn compare(&mut self, comparison: Comparison, ctx: &mut Context) {
         let queries = ranges::queries(&comparison.ranges);
         let op = self.operations.begin(Operation::Compare(comparison), ctx);
         ctx.output(Output::SummarizeRanges { op, queries });
     }
 
-    /// The store says what it holds.
+    /// Handles the store's summaries of ranges.
     pub(crate) fn inspected(
         &mut self,
         op: OpId,
@@ -276,7 +276,7 @@ impl Reconciliation {
         let wants = |id: &_, is_absent| {
             let is_new = match transactions.seen.remembered(id, now) {
                 TransactionStatus::New => true,
-                // It is held under another time: it was published again.
+                // It is stored under another publication time, so it was republished.
                 TransactionStatus::Held => is_absent && transactions.seen.is_settled(id, now),
                 _ => false,
             };
@@ -308,7 +308,7 @@ impl Reconciliation {
         }
     }
 
-    /// Notes in the round what this side is about to say.
+    /// Records the outgoing step in its round.
     fn proceed(&mut self, link: LinkId, side: Side, mut step: Step, ctx: &mut Context) -> Step {
         self.schedule.want(link, side, &step.want);
         self.schedule.uncovered(link, side, std::mem::take(&mut step.uncovered));
@@ -321,7 +321,7 @@ impl Reconciliation {
         step
     }
 
-    /// Asks for what is listed of a long gap, and for more lists, as far as there is room.
+    /// Requests the listed transactions of a long gap, and more lists, as far as there is room.
     pub(crate) fn fill_gap(&mut self, transactions: &Dissemination, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let Some((link, came)) = self.schedule.gap_came(now) else { return };
@@ -336,18 +336,18 @@ impl Reconciliation {
                 transactions.seen.remembered(id, now) == TransactionStatus::New && !held_back.contains(id)
             };
             let Some(want) = self.schedule.ask_of_gap(most, wants, now) else { break };
-            // A round's begin to the other side, which says that it is about a part of all.
+            // Sent as the opening message of a round, marked as partial.
             say(link, 0, Step { want, partial: true, ..Step::default() }, true, links, ctx);
         }
         if let Some((link, lower)) = self.schedule.measure_gap(now) {
-            // How far nothing is held.
+            // Find the next stored transaction, which ends the gap.
             let query = RangeQuery { lower, upper: SyncBound::MAX, ids_max: 0, parts: 0, unless: None };
             let op = self.operations.begin(Operation::MeasureGap(link), ctx);
             ctx.output(Output::SummarizeRanges { op, queries: vec![query] });
         }
     }
 
-    /// The store has shown how far nothing is held: the other side is asked for lists of that.
+    /// Requests id lists of the gap from the remote peer, now that the store has shown where it ends.
     fn ask_for_lists(&mut self, link: LinkId, view: Option<RangeView>, links: &mut Links, ctx: &mut Context) {
         let number = ctx.rng.random();
         let until = match view.map(|view| view.detail) {
@@ -364,7 +364,7 @@ impl Reconciliation {
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
 
-    /// A list of a gap came that was asked for.
+    /// Handles a requested id list of a gap.
     fn list_gap(&mut self, link: LinkId, mut sync: Sync, ctx: &mut Context) {
         let list = sync.ranges.pop().and_then(|range| match range.content {
             SyncContent::Ids(ids) => Some((range.upper, ids)),
@@ -378,7 +378,7 @@ impl Reconciliation {
     }
 }
 
-/// Sets when a random peer is due for a round: after the usual interval, divided by `often`.
+/// Schedules the next round with a random peer, after the sync interval divided by `often`.
 pub(crate) fn plan_round(often: u32, ctx: &mut Context) {
     let next = ctx.jitter(ctx.config.sync_interval / often);
     ctx.wake_in(Timer::SyncPeriodic, next);

@@ -1,11 +1,10 @@
 //! One step of range-based set reconciliation (Meyer, "Range-Based Set Reconciliation", SRDS 2023).
 //!
-//! Pure: what the other side said of some ranges, and what the store holds there, give what to say next.
-//! Equal fingerprints end a range; small ranges are listed; large ones are split. A list is answered with
-//! what the answerer wants and with what the lister lacks, so that both sides ask for what they miss and
-//! no peer is sent what another already sends. Where much is held of what the other side has little or nothing of, as by a
-//! peer that was away, its first ids are listed instead of splitting further: the order is that of time, so a long gap
-//! fills from its begin.
+//! A pure function from the remote peer's ranges and the store's contents in them to the next message. Equal fingerprints end a range;
+//! small ranges are listed; large ones are split. A list is answered with the ids that the receiver wants and those that the sender lacks,
+//! so that both sides request what they miss and no peer is sent what another already sends. If the remote peer has little or nothing of a
+//! large range, as after time offline, the first ids are listed instead of splitting further. The order is by time, so a long gap fills
+//! from its start.
 
 use crate::event::{RangeDetail, RangeQuery, RangeView};
 use crate::message::{SyncBound, SyncContent, SyncRange};
@@ -17,12 +16,12 @@ const LIST_IDS_MAX: u32 = 64;
 /// Parts that a larger range is split into.
 const PARTS: u32 = 16;
 
-/// What to ask the store before a round about a range is opened: its fingerprint.
+/// The store query for opening a round about a range: only its fingerprint.
 pub(crate) fn opening_query(lower: SyncBound, upper: SyncBound) -> RangeQuery {
     RangeQuery { lower, upper, ids_max: 0, parts: 1, unless: None }
 }
 
-/// What to ask the store about ranges that the other side spoke of. The first that it has little of may fill a message.
+/// The store queries for the remote peer's ranges. The first range of which that peer has little may fill a whole message with ids.
 pub(crate) fn queries(said: &[SyncRange]) -> Vec<RangeQuery> {
     let mut ids_max = SYNC_IDS_MAX as u32;
     said.iter()
@@ -42,7 +41,7 @@ pub(crate) fn queries(said: &[SyncRange]) -> Vec<RangeQuery> {
         .collect()
 }
 
-/// All that the other side holds there, where it said so: a fingerprint of nothing does.
+/// All ids that the remote peer holds in a range, if known: from a list, or from a fingerprint with a count of 0.
 fn listed_ids(content: &SyncContent) -> Option<&[TxId]> {
     match content {
         SyncContent::Ids(ids) => Some(ids),
@@ -65,10 +64,10 @@ fn is_within(listed: &[ListedRange], lower: SyncBound, upper: SyncBound) -> bool
     listed.iter().any(|(from, to)| *from <= lower && upper <= *to)
 }
 
-/// A range that was listed to the other side: what it lists there next is final, and answered by no further list.
+/// A range that was listed to the remote peer. That peer's next list for it is final, and is not answered by another list.
 pub(crate) type ListedRange = (SyncBound, SyncBound);
 
-/// What to say next. What differs and does not fit is left to the next round.
+/// The next message of a round. Differences that do not fit are left to the next round.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) ranges: Vec<SyncRange>,
@@ -77,24 +76,23 @@ pub(crate) struct Step {
     pub(crate) listed: Vec<ListedRange>,
     /// Something that differs did not fit.
     pub(crate) partial: bool,
-    /// Held here, and not by what the other side said so far.
+    /// Ids held here that the remote peer has not reported so far.
     pub(crate) uncovered: Vec<TxId>,
-    /// Held there and not here, whether wanted or not.
+    /// Ids that the remote peer holds and this peer lacks, whether requested or not.
     pub(crate) missing: Vec<TxId>,
     /// Frames of lists that may follow this one (`sync/gap`).
     pub(crate) lists: u32,
 }
 
-/// The first word of a round about `lower..upper`: a fingerprint, whose silent answer says that the other side holds
-/// all of it.
+/// The first message of a round about `lower..upper`: a fingerprint. An empty answer means that the remote peer holds all of it.
 pub(crate) fn open(lower: SyncBound, upper: SyncBound, view: &RangeView) -> Step {
     let mut step = Step::default();
     step.add(SyncRange { lower, upper, content: SyncContent::Fingerprint(view.fingerprint) });
     step
 }
 
-/// Answers `theirs`; `views` are of the same ranges in the same order. `listed`: what this side listed last. `wants` is asked of
-/// ids that are listed there, and told whether the store has shown that they are not here.
+/// Answers `theirs`; `views` are of the same ranges in the same order. `listed`: what this side listed last. `wants` decides whether to
+/// request an id that the remote peer listed; its second argument is whether the store has shown that the id is absent.
 pub(crate) fn answer(
     theirs: Vec<SyncRange>,
     views: Vec<RangeView>,
@@ -109,7 +107,7 @@ pub(crate) fn answer(
             (SyncContent::Ids(ids), RangeDetail::Parts(_) | RangeDetail::First { .. })
                 if is_within(listed, lower, upper) =>
             {
-                // The range has grown since it was listed: what of it is here is known by its ids alone.
+                // The range has grown since it was listed, so the store's view has no full id list to compare with.
                 step.lack(ids, false, &mut wants);
             }
             (content, RangeDetail::First { ids: ours, until }) => {

@@ -1,7 +1,7 @@
-//! With which peer to reconcile and when; rounds under way; what was wanted and has not come.
+//! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that they wait for.
 //!
-//! One own round at a time, so that a peer that was away catches up from one other and not from all at
-//! once; a few rounds of others are answered beside it.
+//! This peer opens one round at a time (its "own" round), so that after time offline it catches up from one peer and not from all at once.
+//! It answers a few rounds of other peers concurrently.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,35 +13,34 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
 
-/// Rounds of others answered at once; one more is told that there is nothing.
+/// Rounds of other peers answered at once; a further one gets an empty, partial answer.
 const ANSWERING_MAX: usize = 4;
-/// Peers waiting for an own round; beyond it the periodic round has to do. Guess: what differs from some others differs from
-/// most, so a peer that links with hundreds learns nothing from asking each.
+/// Peers queued for an own round; further ones are left to the periodic round. Guess: what this peer lacks compared with a few peers it
+/// lacks compared with most, so a peer with hundreds of links gains nothing from asking each.
 const QUEUE_MAX: usize = 8;
-/// A round whose transactions do not come for this long is over.
+/// A round ends if none of its transactions arrives for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
-/// Transactions that are still to come of a round that is given up as soon as one that is not answered: another is as quickly
-/// asked for so few as this one is waited for. Guess.
+/// A round with at most this many outstanding transactions times out as fast as an unanswered one: requesting so few again is as quick as
+/// waiting for them. Guess.
 const FEW: usize = 64;
-/// A round in which the other side says nothing for this long is over, whatever its link's round trip. Guess: many round
-/// trips, and a read of a store.
+/// Longest timeout for the remote peer's next message, regardless of the link's round trip. Guess: many round trips, and a read of a store.
 const SILENT_MAX: Duration = Duration::from_secs(2);
-/// A round in which the other side says nothing is waited for at least this long. Guess: a read of a busy store.
+/// Shortest timeout for the remote peer's next message. Guess: a read of a busy store.
 const SILENT_MIN: Duration = Duration::from_millis(300);
-/// Silent rounds in a row that are taken for lost frames; with each one more the next waits twice as long, as it may be load
-/// that is waited for. Where a fifth of all frames is lost, four in a row are one in sixty.
+/// Consecutive timed-out rounds that are attributed to lost frames. Each further one doubles the timeout, as the cause may be load. If a
+/// fifth of all frames is lost, four in a row happen one time in sixty.
 const SILENCES_FREE: u32 = 3;
-/// Silent rounds that are counted: beyond, `SILENT_MAX` holds anyway.
+/// Cap on the count of timed-out rounds: beyond it `SILENT_MAX` applies anyway.
 const SILENCES_MAX: u32 = SILENCES_FREE + 3;
-/// A round is over after this time, whatever still comes: a peer that sends a little of what is wanted now and then must not keep this
-/// peer from asking others. Guess: many times what one message asks for takes over a slow link.
+/// A round ends after this time even if it makes progress: a peer that trickles transactions must not keep this peer from asking others.
+/// Guess: many times what one message's worth of transactions takes over a slow link.
 const ROUND_MAX: Duration = Duration::from_secs(60);
-/// While a long gap is filled, the next round opens when so many of the last one's transactions are still to come: most of
-/// what one message asks for, as a round takes about as long as they do. The next list (`SYNC_IDS_MAX`) begins with these and
-/// still has as many new ones.
+/// While a long gap is filled, the next round opens when this many transactions of the last one are outstanding. That is most of one
+/// request, because a round takes about as long as they do. The next list (`SYNC_IDS_MAX`) begins with these and still has as many new
+/// ones.
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
-/// A gap is filled too slowly where fewer a second come of it than this, once so much time has passed. Guess: whatever is slower others do
-/// as well.
+/// A gap fills too slowly below this many transactions a second, once `GAP_BEGINS` has passed. Guess: other peers would do at least as
+/// well.
 const GAP_LEAST: f64 = 100.0;
 const GAP_BEGINS: Duration = Duration::from_secs(3);
 /// Messages of the other side that are read in one round; one more ends it. A tree of 16 parts and 64 leaves over 16^8 transactions
@@ -58,11 +57,11 @@ pub(crate) struct Round {
     pub(crate) listed: Vec<ListedRange>,
     pub(crate) received: u64,
     pub(crate) sent: u64,
-    /// Messages still go to and fro.
+    /// The two peers are still exchanging messages.
     pub(crate) talking: bool,
     /// Messages of the other side so far.
     messages: u32,
-    /// When it began: what was held then is what it is about.
+    /// When it began. The round covers what was stored at that time.
     pub(crate) began: Time,
     /// Something was left out by either side.
     pub(crate) partial: bool,
@@ -70,17 +69,17 @@ pub(crate) struct Round {
     pub(crate) floor: WallTime,
     /// Held here, and not known to be held there.
     pub(crate) uncovered: Vec<TxId>,
-    /// Something that is held there has not come and is not on its way.
+    /// A transaction that the remote peer holds has not arrived and is not in flight.
     unsettled: bool,
-    /// The store is being asked; until it answers nothing more is taken from the other side.
+    /// A store query is pending; messages of the remote peer are ignored until it is answered.
     pub(crate) asking: bool,
     waiting: BTreeSet<TxId>,
     /// How many were asked for.
     asked: usize,
-    /// With a gap: when more lists of it were last asked for though much had come, and what had.
+    /// While a gap is filled: the time and the value of `received` when more lists were last requested after substantial progress.
     counted: (Time, u64),
     progress: Time,
-    /// How long the other side may say nothing.
+    /// Timeout for the remote peer's next message.
     patience: Duration,
 }
 
@@ -97,7 +96,7 @@ impl Round {
         }
     }
 
-    /// One more message of the other side came. Answers whether it is read: a side that goes on without end is answered no more.
+    /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange ends.
     pub(crate) fn hears(&mut self) -> bool {
         self.messages += 1;
         if self.messages > MESSAGES_MAX {
@@ -106,35 +105,35 @@ impl Round {
         self.talking
     }
 
-    /// When it is given up if nothing happens in it.
+    /// When the round times out if it makes no progress.
     fn timeout(&self) -> Time {
         let is_quick = !self.asking && (self.talking || self.waits_for_few());
         let idle = self.progress + if is_quick { self.patience } else { IDLE_MAX };
         idle.min(self.began.max(self.counted.0) + ROUND_MAX)
     }
 
-    /// Both sides have said all that there is to say: the other side holds what was held here when it began, but for
-    /// what is `uncovered`.
+    /// Whether the exchange has ended with nothing left out. The remote peer then holds what was stored here when the round began, except
+    /// `uncovered`.
     pub(crate) fn is_complete(&self) -> bool {
         !self.talking && !self.partial
     }
 
-    /// What was held there is held here.
+    /// Whether this peer now holds everything that the remote peer held.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.is_complete() && self.waiting.is_empty() && !self.unsettled
     }
 
-    /// What it found and was never sent, where that is little.
+    /// The transactions that the round found but never received, if they are few.
     pub(crate) fn left_over(&self) -> impl Iterator<Item = &TxId> {
         self.waiting.iter().filter(|_| self.waits_for_few())
     }
 
-    /// All is said, and little of what was asked for is still to come.
+    /// Whether the exchange has ended and few requested transactions are outstanding.
     fn waits_for_few(&self) -> bool {
         !self.talking && self.waiting.len() <= FEW
     }
 
-    /// It was given up: something said or sent in it was lost.
+    /// Whether a message or a transaction is still outstanding. For a round that has ended, this means that it timed out.
     pub(crate) fn fell_silent(&self) -> bool {
         self.talking || !self.waiting.is_empty()
     }
@@ -145,26 +144,26 @@ impl Round {
 pub(crate) enum Side {
     /// This peer opened it.
     Own,
-    /// It answers.
+    /// The remote peer opened it, and this peer answers.
     Answer,
 }
 
-/// All of it.
+/// The queue of peers, the rounds in progress, and the transactions that they wait for.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     queue: VecDeque<PeerId>,
     rounds: BTreeMap<(LinkId, Side), Round>,
     wanted: BTreeMap<TxId, (LinkId, Side)>,
-    /// What the own round has found the begin of.
+    /// The gap that the own round has found.
     gap: Option<Gap>,
-    /// What the last round that fell silent had found, and was asked for by name.
+    /// Transactions that the last timed-out round found, and that were then fetched by id.
     pub(super) by_name: BTreeSet<TxId>,
-    /// Own rounds in a row that fell silent.
+    /// Consecutive own rounds that timed out.
     silences: u32,
 }
 
 impl Schedule {
-    /// How full it is.
+    /// Current sizes and limits.
     pub(crate) fn sizes(&self) -> [Size; 5] {
         [
             Size { name: "peers waiting for a round", len: self.queue.len(), max: QUEUE_MAX },
@@ -175,7 +174,7 @@ impl Schedule {
         ]
     }
 
-    /// An own round with this peer is due.
+    /// Queues an own round with this peer.
     pub(crate) fn enqueue(&mut self, peer: PeerId) {
         if self.queue.len() < QUEUE_MAX && !self.queue.contains(&peer) {
             self.queue.push_back(peer);
@@ -195,7 +194,7 @@ impl Schedule {
         if is_busy { None } else { self.queue.pop_front() }
     }
 
-    /// Starts a round; `false` where too many are answered already.
+    /// Starts a round. Returns `false` if too many are being answered, or if the round that it would replace waits for the store.
     pub(crate) fn start(&mut self, link: LinkId, side: Side, peer: PeerId, number: u64, now: Time) -> bool {
         if self.rounds.get(&(link, side)).is_some_and(|round| round.asking) {
             return false;
@@ -210,7 +209,7 @@ impl Schedule {
         true
     }
 
-    /// Starts an own round on a link that is answered on within `answer`. The store behind it may take as long again.
+    /// Starts an own round on a link whose timeout is `answer`. The remote peer's store is allowed the same time again.
     pub(crate) fn open(
         &mut self,
         link: LinkId,
@@ -228,8 +227,8 @@ impl Schedule {
         is_open
     }
 
-    /// The link of an own round in which all is said, more was found than one message asks for, and little of that is
-    /// still to come: the next round may open beside it.
+    /// The link of an own round whose exchange has ended, that requested at least a full message of transactions, and that has at most
+    /// `NEXT_ROUND_AT` outstanding. The next round may then open.
     pub(crate) fn nearly_over(&self) -> Option<LinkId> {
         let is_nearly_over = |round: &Round| {
             !round.talking
@@ -244,8 +243,8 @@ impl Schedule {
         found.map(|((link, _), _)| *link)
     }
 
-    /// Opens the next own round on this link before all of the last one has come: the next waits for the rest too. Answers
-    /// the last one, which says nothing of what this side lacks.
+    /// Opens the next own round on this link, which takes over the outstanding transactions of the last one. Returns the last round, which
+    /// does not count as caught up.
     pub(crate) fn follow(&mut self, link: LinkId, number: u64, now: Time) -> Option<Round> {
         let round = self.rounds.get_mut(&(link, Side::Own))?;
         let next = Round { patience: round.patience, ..Round::new(round.peer, number, now) };
@@ -255,7 +254,7 @@ impl Schedule {
         Some(last)
     }
 
-    /// The own round on this link has found the begin of a long gap: it is listed up to `from`, and these were not asked for.
+    /// Starts to fill a long gap that the own round on this link has found. It is listed up to `from`; `listed` are not requested yet.
     pub(crate) fn begin_gap(&mut self, link: LinkId, from: SyncBound, listed: Vec<TxId>) {
         if let Some(round) = self.rounds.get_mut(&(link, Side::Own)) {
             round.partial = true;
@@ -268,14 +267,14 @@ impl Schedule {
         self.gap.as_mut().filter(|gap| gap.link == link)
     }
 
-    /// The link over which a gap is filled, and how long what was asked for over it took, with what was on its way then.
+    /// The link over which a gap is filled and, if there is a new one, a sample: transactions in flight, and the latency of a request.
     pub(crate) fn gap_came(&mut self, now: Time) -> Option<(LinkId, Option<(usize, Duration)>)> {
         let gap = self.gap.as_mut()?;
         let round = self.rounds.get(&(gap.link, Side::Own)).filter(|round| !round.talking)?;
         Some((gap.link, gap.came(round.waiting.len(), now)))
     }
 
-    /// What to ask for next of the gap, where no more than `most` are on their way.
+    /// The next ids to request of the gap, keeping at most `most` in flight.
     pub(crate) fn ask_of_gap(
         &mut self,
         most: usize,
@@ -290,8 +289,8 @@ impl Schedule {
         Some(ids)
     }
 
-    /// Whether a gap is being filled, and not too slowly: then nothing is asked of those whose rounds are answered. They would
-    /// make many small gaps of it.
+    /// Whether a gap is being filled fast enough. If so, nothing is requested in rounds that other peers opened, because that would split
+    /// it into many small gaps.
     pub(crate) fn fills_gap(&self, now: Time) -> bool {
         let round = self.gap.as_ref().and_then(|gap| self.rounds.get(&(gap.link, Side::Own)));
         round.is_some_and(|round| {
@@ -300,7 +299,8 @@ impl Schedule {
         })
     }
 
-    /// From where on the own store is to be asked where the gap ends. The round begins anew where much has come of it.
+    /// Returns the bound from which to search the local store for the end of the gap. Restarts the round's time limit if at least a full
+    /// message of transactions has arrived since the last restart.
     pub(crate) fn measure_gap(&mut self, now: Time) -> Option<(LinkId, SyncBound)> {
         let gap = self.gap.as_mut()?;
         let (link, from) = (gap.link, gap.measure()?);
@@ -320,29 +320,29 @@ impl Schedule {
         self.rounds.get_mut(&(link, side)).map(|round| (side, round))
     }
 
-    /// Something happened in the round.
+    /// Records progress in the round, which resets its idle timeout.
     pub(crate) fn progress(&mut self, link: LinkId, side: Side, now: Time) -> Option<&mut Round> {
         let round = self.rounds.get_mut(&(link, side))?;
         round.progress = now;
         Some(round)
     }
 
-    /// Whether an id is not yet wanted from anyone.
+    /// Whether an id may be requested: no round waits for it yet, and there is room.
     pub(crate) fn may_want(&self, id: &TxId) -> bool {
         self.wanted.len() < WANTED_MAX && !self.wanted.contains_key(id)
     }
 
-    /// Whether it was asked for or is waited for: the store did not hold it then.
+    /// Whether a round waits for this id, which means that the store did not hold it when the round compared.
     pub(crate) fn is_wanted(&self, id: &TxId) -> bool {
         self.wanted.contains_key(id)
     }
 
-    /// The same, or it was asked for by name.
+    /// Whether a round waits for this id, or it was fetched by id after a round timed out.
     pub(crate) fn awaits(&self, id: &TxId) -> bool {
         self.is_wanted(id) || self.by_name.contains(id)
     }
 
-    /// These were asked for.
+    /// Records that these ids were requested.
     pub(crate) fn want(&mut self, link: LinkId, side: Side, ids: &[TxId]) {
         if let Some(round) = self.rounds.get_mut(&(link, side)) {
             round.asked += ids.len();
@@ -353,7 +353,7 @@ impl Schedule {
         }
     }
 
-    /// These are held there and were not asked for. What is on its way in already is waited for.
+    /// Records ids that the remote peer holds and that were not requested. The round waits for those that are already arriving.
     pub(crate) fn lack(
         &mut self,
         link: LinkId,
@@ -372,7 +372,7 @@ impl Schedule {
         }
     }
 
-    /// Ids held here that the other side has not said to hold; beyond the bound the round is partial.
+    /// Records ids held here that the remote peer has not reported. Beyond `UNCOVERED_MAX` the round becomes partial.
     pub(crate) fn uncovered(&mut self, link: LinkId, side: Side, ids: Vec<TxId>) {
         let Some(round) = self.rounds.get_mut(&(link, side)) else { return };
         if round.uncovered.len() + ids.len() > UNCOVERED_MAX {
@@ -382,7 +382,7 @@ impl Schedule {
         }
     }
 
-    /// An id came in, by whatever way; `kept` says whether it is durable. Returns whether it was wanted.
+    /// Records that a transaction arrived, by any path; `kept` says whether it is durable. Returns whether it was wanted.
     pub(crate) fn arrived(&mut self, id: &TxId, kept: bool, now: Time) -> bool {
         let was_asked_for = self.by_name.remove(id);
         let Some(key) = self.wanted.remove(id) else { return was_asked_for };
@@ -395,19 +395,19 @@ impl Schedule {
         true
     }
 
-    /// A part of a wanted id came in.
+    /// Records that a part of a wanted transaction arrived.
     pub(crate) fn progressed(&mut self, id: &TxId, now: Time) {
         if let Some(round) = self.wanted.get(id).and_then(|key| self.rounds.get_mut(key)) {
             round.progress = now;
         }
     }
 
-    /// The link is gone, and its rounds with it.
+    /// Removes and returns the rounds of a closed link.
     pub(crate) fn unlinked(&mut self, link: LinkId) -> Vec<Round> {
         [Side::Own, Side::Answer].into_iter().filter_map(|side| self.remove((link, side))).collect()
     }
 
-    /// Rounds that are done, or made no progress for too long; they are gone.
+    /// Removes and returns the rounds that are done or have timed out.
     pub(crate) fn finished(&mut self, now: Time) -> Vec<(Side, Round)> {
         let gap = self.gap.as_ref().filter(|gap| !gap.is_over()).map(|gap| (gap.link, Side::Own));
         let over = |key: &_, round: &Round| {
@@ -431,7 +431,7 @@ impl Schedule {
         Some(round)
     }
 
-    /// When the idlest round is given up.
+    /// The earliest timeout of any round.
     pub(crate) fn next_timeout(&self) -> Option<Time> {
         self.rounds.values().map(Round::timeout).min()
     }
