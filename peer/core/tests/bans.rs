@@ -1,4 +1,4 @@
-//! Peers that are kept out: by what they did, by an operator, by configuration.
+//! Bans: automatic after misbehaviour, by a person, and by configuration.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn peer(bans: Vec<Ban>) -> Peer {
     Peer::new(config, identity, Start { incarnation: 1, seed: 1, bans, ..Start::default() }, at(0))
 }
 
-/// Opens a link from this peer; the reason, where it is refused at once.
+/// Opens an incoming link from the peer `uri`. Returns the goodbye reason if the link is refused at once.
 fn comes(peer: &mut Peer, link: u64, uri: &str, address: &str, now: Now) -> Option<GoodbyeReason> {
     let up = LinkUp {
         link: LinkId(link),
@@ -59,7 +59,7 @@ fn who_sends_what_no_honest_peer_does_is_banned_for_a_while_and_comes_back() {
             break said;
         }
     };
-    // The link ends first; it takes the same on the next ones to be banned.
+    // At first only the link is closed; the ban follows when the same happens on further links.
     assert!(said.is_some(), "after {frames}");
     let mut link = 1;
     while peer.bans().is_empty() {

@@ -1,4 +1,4 @@
-//! Peers whose wall clocks differ: which of them says that its clock is wrong, and until when.
+//! Peers whose wall clocks differ: which of them reports a wrong clock, and for how long.
 
 mod network;
 
@@ -28,7 +28,7 @@ fn faults(network: &Network) -> Vec<String> {
     network.nodes.iter().map(|node| node.peer().status().clock.fault.unwrap_or_default()).collect()
 }
 
-/// What each peer has reported: `true` where a fault began.
+/// The clock faults that a peer has reported: `true` if one began, `false` if one ended.
 fn reported(network: &Network, at: usize) -> Vec<bool> {
     let events = network.nodes[at].events.iter();
     events
@@ -85,7 +85,7 @@ fn one_lying_peer_of_five_alarms_no_other() {
         }
         true
     }));
-    // Each meets the lying peer first, and it alone for a moment.
+    // Each peer links to the lying peer first, and for a moment to no other.
     for at in 1..5 {
         network.kill(at);
     }

@@ -64,12 +64,12 @@ fn a_larger_body_is_asked_for_and_goes_on_chunk_by_chunk_before_it_is_whole_or_d
     let mut network = grid();
     network.trace.clear();
     let slow = network.nodes.len() - 1;
-    // No head has it on its disk before all others hold it.
+    // No head has it on its disk before all other peers have received it.
     network.submit(11, 1, vec![7; 40 * CHUNK_BYTES]);
     let id = network.accepted(11, 1);
     (0..=slow).filter(|node| *node != 11).for_each(|node| network.nodes[node].disk.slow = true);
     let all = |network: &Network| network.nodes.iter().all(|node| node.disk.has_come(&id));
-    // Header and request; the second window of the origin is asked for when half of the first has come.
+    // The time covers header and request; the second window is requested from the origin when half of the first has arrived.
     let took = network.run_until(SECOND, "all have it in memory", all);
     assert!(took <= 8 * network.delay, "{took:?}");
     assert_eq!(sent(&network, |message| matches!(message, Message::Unavailable { .. })), 0);

@@ -1,4 +1,4 @@
-//! What others are known to hold: the outbox, catching up, and drains that leave nothing behind.
+//! What other peers are known to hold: the outbox, catching up, and drains that leave nothing behind.
 
 mod network;
 
@@ -104,7 +104,7 @@ fn what_was_signed_with_an_ended_certificate_arrives_once_it_was_signed_anew() {
     let mut network = linked(3);
     network.cut.extend([(0, 1), (0, 2)]);
     network.break_all();
-    // Nothing but what is published again, by then with another certificate.
+    // Only republished transactions are trusted; they stand for those signed with a renewed certificate.
     network.verdict = |item| match item {
         Verifiable::Envelope(envelope) if envelope.again().is_none() => {
             Verdict::Untrusted("ended".to_owned())
@@ -166,7 +166,7 @@ fn a_peer_alone_is_caught_up() {
     assert!(network.nodes[0].peer().status().caught_up);
 }
 
-/// Something is always on its way: no two looks at two stores find the same.
+/// A transaction is always in flight, so the two stores never match when they are compared.
 #[test]
 fn a_peer_catches_up_and_drains_under_constant_traffic() {
     let mut network = linked(3);
@@ -228,7 +228,7 @@ fn a_drained_peer_accepts_nothing_and_all_that_it_held_is_at_those_that_stay() {
 #[test]
 fn peers_that_leave_together_do_not_count_on_each_other() {
     let mut network = linked(3);
-    // What the two that leave say to the one that stays is lost for now.
+    // For now, the two leaving peers cannot reach the one that stays.
     network.cut.extend([(0, 1), (0, 2), (1, 0), (2, 0)]);
     network.break_all();
     network.run_for(3 * SECOND);
@@ -307,7 +307,7 @@ fn whoever_waits_for_a_holder_has_its_answer_within_a_round_trip_whatever_the_si
         network.submit(0, 1, vec![7; bytes]);
         let id = network.accepted(0, 1);
         await_holders(&mut network, 0, 7, id, 1, 3 * SECOND);
-        // One way takes 5 ms; a large body follows its header, or is asked for.
+        // One way takes 5 ms; a large body is pushed after its header, or requested.
         let took = network.run_until(SECOND, "one holds it", |network| told(network, 0, 7) == Some(1));
         assert!(took <= Duration::from_millis(25), "{bytes} bytes: {took:?}");
     }

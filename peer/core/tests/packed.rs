@@ -1,4 +1,4 @@
-//! Bodies that travel packed: to those who read that, through relays as they came, and never to anybody else.
+//! Compressed bodies: sent only to peers that support the coding, and relayed as received.
 
 mod network;
 
@@ -13,13 +13,13 @@ use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Stands in for a codec, of which the core knows nothing.
+/// A fake codec: the core does not look into compressed bytes.
 fn half(plain: Bytes) -> Payload {
     let packed = plain.slice(..plain.len() / 2);
     Payload::packed(plain, Coding::Lz4Block, packed)
 }
 
-/// Peers that know one another; those of `older` say nothing of codings and read none.
+/// Peers that know one another; those in `older` support no codings.
 fn linked(count: usize, older: &[usize]) -> Network {
     let mut network = Network::with(count, |at, config| {
         if older.contains(&at) {
@@ -35,7 +35,7 @@ fn linked(count: usize, older: &[usize]) -> Network {
     network
 }
 
-/// Bodies and chunks that were sent from one to another, as (packed, all).
+/// Counts the bodies and chunks sent between matching (sender, receiver) pairs, as (packed, all).
 fn sent(network: &Network, matches: impl Fn(usize, usize) -> bool) -> (usize, usize) {
     let bodies = network.trace.iter().filter(|(from, to, _)| matches(*from, *to));
     let bodies: Vec<&Payload> = bodies.filter_map(|(_, _, message)| message.payload()).collect();

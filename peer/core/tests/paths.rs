@@ -1,4 +1,4 @@
-//! Paths that let small frames pass and swallow large ones, with all that follows on the same connection.
+//! Network paths that pass small frames but drop a large one, and everything after it on the same connection.
 
 mod network;
 
@@ -21,7 +21,7 @@ fn a_large_body_that_a_path_swallows_holds_up_small_transactions_for_seconds_onl
         let (repaired, mut is_dead) = (is_repaired.clone(), false);
         network.tamper = Some(Box::new(move |_, _, frame| {
             match &frame.message {
-                // Another connection.
+                // A new connection works again.
                 Message::Hello(_) => is_dead = false,
                 Message::Chunk { data, .. } if data.len() > 4096 && !repaired.get() => is_dead = true,
                 _ => {}

@@ -1,4 +1,4 @@
-//! Certificates by reference: to those who read that and know the record, and whole where anything is in doubt.
+//! Certificates are sent by reference to peers that support that and know the record, and in full if there is any doubt.
 
 mod network;
 
@@ -14,10 +14,10 @@ use sorcha_peer_core::types::{Hash, TxId};
 
 const SECOND: Duration = Duration::from_secs(1);
 const AFTER: Duration = Duration::from_secs(2);
-/// A round trip for the push, another one for the whole, and waits for company; no resend comes as soon.
+/// One round trip for the push, one for fetching the full envelope, and batching delays. No retry comes this soon.
 const AT_ONCE: Duration = Duration::from_millis(100);
 
-/// Peers that know one another for longer than `AFTER`; those of `older` say nothing of references.
+/// Peers that have known one another for longer than `AFTER`; those in `older` do not support references.
 fn linked(count: usize, older: &[usize]) -> Network {
     let mut network = Network::with(count, |at, config| {
         config.references_after = Some(AFTER).filter(|_| !older.contains(&at));
@@ -40,7 +40,7 @@ fn submit(network: &mut Network, at: usize, token: u64, bytes: usize) -> TxId {
     network.accepted(at, token)
 }
 
-/// Pushes from one to another, as (by reference, all).
+/// Counts the pushes between matching (sender, receiver) pairs, as (by reference, all).
 fn pushes(network: &Network, matches: impl Fn(usize, usize) -> bool) -> (usize, usize) {
     let pushes = network.trace.iter().filter_map(|(from, to, message)| match message {
         Message::Push(push) if matches(*from, *to) => Some(matches!(push.envelope, Carried::Referring(_))),
@@ -66,7 +66,7 @@ fn accused(network: &Network) -> Vec<(usize, EvidenceKind)> {
     nodes.flat_map(|(at, node)| node.events.iter().filter_map(of).map(move |kind| (at, kind))).collect()
 }
 
-/// What every node stores carries its certificate.
+/// Whether every transaction stored on every node carries this certificate.
 fn all_is_whole(network: &Network, certificate: &[u8]) -> bool {
     network
         .nodes
@@ -74,7 +74,7 @@ fn all_is_whole(network: &Network, certificate: &[u8]) -> bool {
         .all(|node| node.disk.held.values().all(|(held, _)| held.certificate() == certificate))
 }
 
-/// References on the way from one to another lead to nothing.
+/// Corrupts the certificate references between matching (sender, receiver) pairs, so that they cannot be resolved.
 fn misleads(network: &mut Network, matches: impl Fn(usize, usize) -> bool + 'static) {
     network.tamper = Some(Box::new(move |from, to, frame| {
         if let Message::Push(push) = &mut frame.message
@@ -154,7 +154,7 @@ fn what_a_reference_does_not_lead_to_comes_whole_within_a_round_trip_and_nobody_
         let id = submit(&mut network, 0, token, bytes);
         let took = network.run_until(5 * SECOND, "all hold it", |network| network.holders(&id) == 3);
         assert!(bytes > CHUNK_BYTES || took < AT_ONCE, "{took:?}");
-        // For a while there are no more references to the one who could not follow them.
+        // For a while no references are sent to the peer that could not resolve one.
         let asked = asked_for_whole(&network, 2, 0);
         let next = submit(&mut network, 0, 10 + token, 256);
         network.run_until(SECOND, "all hold it", |network| network.holders(&next) == 3);
@@ -214,7 +214,7 @@ fn who_refers_to_nothing_and_gives_nothing_is_held_to_it() {
     assert_eq!(accused(&network), [(1, EvidenceKind::Unanswered); 3]);
     assert_eq!(network.linked(), [1, 1]);
     assert_eq!(network.nodes[1].disk.held.len(), 0);
-    // Nothing was acknowledged that is not held, so nothing is lost.
+    // Only stored transactions were acknowledged, so nothing is lost.
     network.tamper = None;
     network.run_until(60 * SECOND, "it comes by reconciliation", |network| {
         network.nodes[1].disk.held.len() == 3

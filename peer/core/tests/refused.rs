@@ -1,4 +1,4 @@
-//! What a peer does not take is not acknowledged: its origin goes on looking for somebody who holds it.
+//! A refused transaction is not acknowledged, so its origin keeps looking for a holder.
 
 mod network;
 
@@ -15,7 +15,7 @@ use sorcha_peer_core::payload::{Coding, Payload};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Spoils a push on its way.
+/// Corrupts a push in flight.
 type Spoil = fn(&mut Push<Carried>);
 
 fn with_header(push: &mut Push<Carried>, change: impl FnOnce(&mut Header)) {
@@ -26,7 +26,7 @@ fn with_header(push: &mut Push<Carried>, change: impl FnOnce(&mut Header)) {
     push.envelope = Arc::new(envelope).into();
 }
 
-/// Two peers, of which the first sends nothing but spoilt transactions; what becomes of one that it has accepted.
+/// Runs two peers: the first accepts one transaction, and all its pushes are corrupted.
 fn sent_spoilt(spoil: Spoil) -> Network {
     let mut network = Network::new(2);
     network.run_until(3 * SECOND, "they are linked", |network| network.linked() == [1, 1]);
@@ -93,7 +93,7 @@ fn a_body_that_does_not_unpack_is_not_acknowledged_as_held() {
     network.run_until(3 * SECOND, "they are linked", |network| network.linked() == [1, 1]);
     network.tamper = Some(Box::new(|from, _, frame| {
         if let (0, Message::Push(push)) = (from, &frame.message) {
-            // As `sorcha-peer-wire` reads it.
+            // The form in which `sorcha-peer-wire` reports it.
             let (id, detail) = (push.envelope.id(), "they make 3".to_owned());
             frame.message = Message::Garbled { id, chunk: None, detail };
         }

@@ -12,7 +12,7 @@ use sorcha_peer_core::types::WallTime;
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Peers of which those named keep for so long.
+/// Linked peers; `ages` gives the retention age of those that have one.
 fn keeping(count: usize, ages: &[(usize, Duration)]) -> Network {
     let mut network = Network::with(count, |at, config| {
         config.retention_age = ages.iter().find(|(peer, _)| *peer == at).map(|(_, age)| *age);
@@ -32,7 +32,7 @@ fn submit_every_second(network: &mut Network, at: usize, tokens: std::ops::Range
 /// Two peers that are linked again after half an hour, in which the second accepted five that are now too old for the first.
 fn with_five_that_are_too_old() -> Network {
     let mut network = keeping(2, &[(0, 10 * MINUTE)]);
-    // The first one's clock is believed by then.
+    // By then the first peer trusts its clock.
     network.run_for(15 * MINUTE);
     network.cut.insert((0, 1));
     network.break_all();
@@ -64,7 +64,7 @@ fn what_one_peer_has_removed_does_not_come_back_from_those_that_keep_it() {
         .map(|event| if let Event::Expired { removed, .. } = event { *removed } else { 0 })
         .sum();
     assert_eq!(expired, 20);
-    // A fresh link reconciles, and so do a restart and the rounds of an hour: nothing is asked for, nothing sent.
+    // A new link, a restart and an hour of periodic rounds all reconcile, but nothing is requested or sent.
     let before = wants(&network);
     network.break_all();
     network.run_for(MINUTE);
@@ -73,7 +73,7 @@ fn what_one_peer_has_removed_does_not_come_back_from_those_that_keep_it() {
     network.run_for(60 * MINUTE);
     assert_eq!(held(&network), [0, 20, 20]);
     assert_eq!(wants(&network), before, "nobody wants what is gone");
-    // What is above the floor is reconciled as ever.
+    // Transactions above the floor are reconciled as usual.
     network.submit(2, 99, b"new".to_vec());
     network.run_for(MINUTE);
     assert_eq!(held(&network), [1, 21, 21]);
@@ -106,7 +106,7 @@ fn who_holds_it_as_it_was_published_before_takes_it_as_it_is_now() {
     network.break_all();
     network.run_for(SECOND);
     submit_every_second(&mut network, 1, 0..5);
-    // The last one had got them, which the second was never told.
+    // The third peer had received them, but the second never learned that.
     network.nodes[2].disk.held = network.nodes[1].disk.held.clone();
     network.run_for(30 * MINUTE);
     assert_eq!(held(&network), [0, 5, 5]);
@@ -208,7 +208,7 @@ fn a_clock_that_is_ahead_for_minutes_costs_nothing_that_is_held() {
     assert_eq!(held(&network), [5, 5]);
     network.run_for(40 * MINUTE);
     assert_eq!(held(&network), [0, 0], "they are an hour old");
-    // One that was believed leaves floors ahead, which last no longer than the fault.
+    // A wrong clock that was trusted leaves the floors in the future, but only for as long as the clock is wrong.
     network.ahead = Duration::from_secs(365 * 86_400);
     network.run_for(20 * MINUTE);
     assert!(network.nodes[0].disk.floor > WallTime::from_unix_ms(WALL_MS + 86_400_000 * 300));

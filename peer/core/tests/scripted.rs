@@ -1,5 +1,4 @@
-//! One peer, and others of which the test writes every frame: implementations that understand the protocol in their own way, and
-//! frames of processes that have ended.
+//! One real peer against scripted frames: from implementations that interpret the protocol differently, and from processes that have ended.
 
 mod network;
 
@@ -20,14 +19,14 @@ use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
 
 const OTHER: &str = "spiffe://test/test/other";
 
-/// The peer, its disk, and what it has told.
+/// The peer, its disk, and the messages and events that it has emitted.
 struct Script {
     peer: Peer,
     disk: Disk,
     ms: u64,
     sent: Vec<(LinkId, Message)>,
     events: Vec<Event>,
-    /// Numbers of the frames on each link.
+    /// Sequence number of the last frame, shared by all links.
     sequence: u64,
 }
 
@@ -74,7 +73,7 @@ impl Script {
         self.input(Input::Frame { link: LinkId(link), frame, bytes: 100 });
     }
 
-    /// The other peer dials and says hello as its start of this number.
+    /// The other peer dials and sends a hello with this incarnation.
     fn link(&mut self, link: u64, incarnation: u64) {
         self.input(Input::LinkUp(LinkUp {
             link: LinkId(link),
@@ -145,7 +144,7 @@ impl Script {
         }
     }
 
-    /// Says the same in a round until the peer says nothing more; answers how often it has spoken of ranges.
+    /// Sends 1,000 messages in one round; returns how many of the peer's answers contained ranges.
     fn answers(&mut self, round: u64, content: impl Fn(u64) -> SyncContent) -> usize {
         self.sent.clear();
         for turn in 0..1000 {
@@ -180,7 +179,7 @@ fn tells_of_two_processes(script: &Script) -> bool {
     script.events.iter().any(|event| matches!(event, Event::DuplicateIdentity { .. }))
 }
 
-/// The hello of an earlier start comes while the later one has a link.
+/// A hello of an earlier incarnation arrives while the later incarnation has a link.
 fn earlier_hello(earlier_answers: bool, later_answers: bool) -> Script {
     let mut script = Script::new();
     script.link(1, WALL_MS + 500);
@@ -192,7 +191,7 @@ fn earlier_hello(earlier_answers: bool, later_answers: bool) -> Script {
             script.pong(link);
         }
     }
-    // Whatever was on its way says nothing of the present.
+    // A frame that was already in flight does not prove that its sender still runs.
     script.say(1, Message::Announce { salt: 1, short_ids: Vec::new() });
     script.input(Input::LinkDown { link: LinkId(2), reason: "the other side closed".into() });
     script

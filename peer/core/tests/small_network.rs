@@ -143,7 +143,7 @@ fn a_restarted_peer_catches_up() {
     let complete = |network: &Network| network.nodes[3].disk.held.len() == 201;
     let took = network.run_until(10 * SECOND, "it has everything", complete);
     assert!(took < 3 * SECOND, "{took:?}");
-    // All of it is older than its start; what it asked for after a look at its store needs no second one.
+    // All of it predates its start, but transactions that reconciliation found missing need no second lookup in the store.
     assert_eq!(network.nodes[3].disk.looked_up, 0);
     network.run_until(5 * SECOND, "all are linked", |network| all_linked(network, 5));
     network.run_for(30 * SECOND);
@@ -309,7 +309,7 @@ fn a_dead_peer_is_forgotten_after_a_while_and_comes_back_with_a_restart() {
     network.kill(2);
     network.run_for(14 * SECOND);
     assert_eq!(network.nodes[0].peer().status().peers_known, 3);
-    // The others miss it too.
+    // By now the other peers have reported it missing too.
     network.run_for(16 * SECOND);
     for at in [0, 1, 3] {
         assert_eq!(network.nodes[at].peer().status().peers_known, 2, "{at}");

@@ -1,4 +1,4 @@
-//! Submissions when the store refuses, fails or cannot be asked.
+//! Submissions when the store refuses a write, fails, or cannot be read.
 
 use std::sync::Arc;
 

@@ -14,7 +14,7 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 /// The largest number that every reader of JSON keeps: a double's mantissa has 53 bits.
 const EXACT_MAX: u64 = (1 << 53) - 1;
 
-/// The id that stands in a vector under this number: SHA-256 of "sorcha-tx-v1" and the number's digits.
+/// The id with this number in the vectors: SHA-256 of "sorcha-tx-v1" and the number's digits.
 fn id(number: u64) -> TxId {
     TxId::of_header(number.to_string().as_bytes())
 }
@@ -81,7 +81,7 @@ fn announce() -> Value {
     })
 }
 
-/// Keys of which two and two share a time, so that their ids decide.
+/// Keys of which two pairs share a time, so that their ids decide the order.
 fn keys() -> Vec<SyncKey> {
     let times = [5, 3, 3, 1_700_000_000_000, 0, 5, 4, EXACT_MAX];
     let key = |(number, at): (usize, &u64)| SyncKey {
@@ -170,7 +170,7 @@ fn the_vectors_of_reconciliation_show_what_they_are_for() {
     let sync = sync();
     let ranges = sync["ranges"].as_array().expect("a list");
     let counts: Vec<u64> = ranges.iter().map(|range| range["count"].as_u64().expect("a count")).collect();
-    // From the least to the greatest bound: all but the last moment, whose upper bound excludes nothing but itself.
+    // The range from the least to the greatest bound holds all keys: it excludes only the greatest bound itself.
     assert_eq!(counts[3], keys().len() as u64);
     assert_eq!(counts[0] + counts[4] + counts[7] + counts[9], counts[3], "the parts make the whole");
     assert!([0, 4, 7, 9].iter().all(|at| counts[*at] > 0), "{counts:?}");

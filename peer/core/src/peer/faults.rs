@@ -1,4 +1,4 @@
-//! One test for each fault that the core once had.
+//! Regression tests: one for each fixed fault of the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ fn hello(network: &str) -> Message {
     })
 }
 
-/// A peer whose only link, of number 0, has said hello.
+/// A peer with a single link, number 0, on which it has received a hello.
 fn linked_to(name: &str, config: Config, now: Now) -> Peer {
     let mut peer = peer(config);
     link_up(&mut peer, 0, name, None, now);
@@ -79,7 +79,7 @@ fn linked_to(name: &str, config: Config, now: Now) -> Peer {
     peer
 }
 
-/// The dial that a peer begins with.
+/// The first dial that a peer requests after its start.
 fn first_dial(peer: &mut Peer) -> Option<OpId> {
     outputs(peer).into_iter().find_map(|output| match output {
         Output::Dial { op, .. } => Some(op),
@@ -87,13 +87,13 @@ fn first_dial(peer: &mut Peer) -> Option<OpId> {
     })
 }
 
-/// What one side says in a round.
+/// A `Sync` message of a reconciliation round.
 fn sync(round: u64, ranges: Vec<SyncRange>, want: Vec<TxId>, opening: bool) -> Message {
     let floor = WallTime::default();
     Message::Sync(Sync { round, ranges, floor, want, opening, partial: false, lists: 0 })
 }
 
-/// Links of everyone else of a network of this size, all saying hello; effects are not answered.
+/// A peer that is linked to `names` other peers and has received a hello from each; effects are not answered.
 fn in_grid(names: u64, now: Now) -> Peer {
     let mut peer = peer(Config::default());
     let records = (0..names).map(|number| testing::record(&format!("n{number}"), 1, 1));
@@ -106,7 +106,7 @@ fn in_grid(names: u64, now: Now) -> Peer {
     peer
 }
 
-/// Goodbyes that were said on a link, with their sentences.
+/// The goodbyes sent on a link, with their detail texts.
 fn goodbyes(peer: &mut Peer, link: u64) -> Vec<(GoodbyeReason, String)> {
     let said = outputs(peer).into_iter().filter_map(|output| match output {
         Output::Send { link: on, frame, .. } if on == LinkId(link) => match frame.message {
@@ -192,7 +192,7 @@ fn a_goodbye_is_the_reason_though_the_stream_ended_before_it_was_read() {
         link_up(&mut peer, 1, "other", None, now_at(0));
         say(&mut peer, 1, 1, hello("test"), now_at(0));
         say(&mut peer, 1, 2, Message::Goodbye { reason, detail: detail.into() }, now_at(1));
-        // The transport had no time to hear what the core made of it.
+        // The link ends before the transport has seen the core's reaction to the goodbye.
         peer.handle(
             now_at(1),
             Input::LinkDown { link: LinkId(1), reason: "the other side closed the link".into() },
@@ -236,7 +236,7 @@ fn pushes(outputs: &[Output]) -> usize {
     outputs.iter().filter(push).count()
 }
 
-/// Answers checks and writes until nothing more comes of it; returns all outputs.
+/// Answers verifications, writes and loads until there are no more; returns all outputs.
 fn settle(peer: &mut Peer, now: Now) -> Vec<Output> {
     let mut all = Vec::new();
     loop {
@@ -305,7 +305,7 @@ fn a_round_that_only_sent_is_not_opened_again_at_once() {
     assert_eq!(inspect(&mut peer, now), None, "the other side may be unable to keep what it asked for");
 }
 
-/// Answers the store's part of a round, as one that holds nothing; returns what is said to the other side then.
+/// Answers the store queries of a round as an empty store; returns the `Sync` message that the peer then sends.
 fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
     for output in outputs(peer) {
         if let Output::SummarizeRanges { op, queries } = output {
@@ -378,7 +378,7 @@ fn what_is_held_back_is_not_asked_for_in_every_round() {
     assert_eq!(wanted_of(&mut peer, 3, testing::envelope(1, 10).id(), now), Some(Vec::new()));
 }
 
-/// The other side opens a round and lists this id: what is asked for.
+/// The remote peer opens a round and lists this id. Returns the ids that the peer requests.
 fn wanted_of(peer: &mut Peer, sequence: u64, id: TxId, now: Now) -> Option<Vec<TxId>> {
     let (lower, upper) = (SyncBound::MIN, SyncBound::MAX);
     let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(vec![id]) }];
@@ -421,8 +421,8 @@ fn a_forged_record_is_held_against_whoever_sent_it() {
     assert_eq!(accused, [PeerId::of_uri("spiffe://test/test/liar")]);
 }
 
-/// How often a peer with 60 links asks for records in the `watched` seconds after an hour in which nothing changed. At their begin `lost`
-/// links end, and all others say that their side knows `more` than this one.
+/// How often a peer with 60 links requests records in the `watched` seconds after an hour without changes. At the start of these seconds
+/// `lost` links end, and all others report a membership checksum that differs by `more`.
 fn requests_after_an_hour(watched: u64, lost: u64, more: u64) -> usize {
     let mut peer = in_grid(60, now_at(0));
     let mut asked = 0;

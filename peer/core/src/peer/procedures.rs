@@ -25,7 +25,7 @@ impl Peer {
         links.open(Session::new(up, visit, ctx.now), ban, membership.hello(ctx), ctx);
     }
 
-    /// A link says hello.
+    /// Handles the hello received on a link.
     pub(super) fn greet(&mut self, link: LinkId, peer: PeerId, hello: Hello) {
         let Self { context: ctx, links, membership, dissemination, sync, durability, .. } = self;
         if !links.greet(link, &hello, membership.hello(ctx), ctx) {
@@ -57,9 +57,9 @@ impl Peer {
     pub(super) fn end_link(&mut self, link: LinkId, reason: String) {
         let Self { context: ctx, links, membership, dissemination, sync, .. } = self;
         let Some(mut session) = links.remove(link) else { return };
-        // The stream may have ended before the transport was told why.
+        // The stream may have ended before the transport learned the reason.
         let reason = session.ended.take().unwrap_or(reason);
-        // There is room for others.
+        // The link's share of the bulk budget is now free for other links.
         dissemination.send_bulk(link, &mut membership.network(links, ctx));
         links.end_pings(link, ctx);
         membership.check_given_up(&session, links, ctx);
@@ -74,7 +74,7 @@ impl Peer {
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
 
-    /// What was to be made durable is, or is not.
+    /// Passes the result of a store write to the subsystem that requested it.
     pub(super) fn written(&mut self, op: OpId, result: Result<(), StoreFault>) {
         let Self { context: ctx, links, membership, dissemination, sync, durability, submissions, .. } = self;
         ctx.note_written(&result);
@@ -124,7 +124,7 @@ impl Peer {
         self.sync.open_rounds(&self.links, &mut self.context);
     }
 
-    /// A round is over: what it says of both sides.
+    /// Applies what an ended round has shown about the transactions of both peers.
     fn learn_from(&mut self, side: Side, round: &Round) {
         let Self { context: ctx, links, sync, durability, .. } = self;
         sync::report_ended(round, ctx);
@@ -138,18 +138,18 @@ impl Peer {
         }
     }
 
-    /// Transactions that the disk has changed are not held any more, and other peers are asked for them at once.
+    /// Forgets transactions that were corrupted on disk, and requests them from other peers at once.
     pub(super) fn replace_damaged(&mut self, ids: &[TxId]) {
         let Self { context: ctx, links, dissemination, sync, durability, .. } = self;
         dissemination.forget(ids, ctx);
-        // What was nowhere else cannot be brought to others.
+        // If this was the only copy, it can no longer be delivered.
         durability.discard_outbox(ids, ctx);
         dissemination::fetch_lost(ids, links, ctx);
         sync.enqueue_random(links, ctx);
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
 
-    /// Trust may have changed: transactions that were kept aside are checked again.
+    /// Verifies quarantined transactions again, because trust may have changed.
     pub(super) fn release_quarantine(&mut self) {
         let Self { context: ctx, links, dissemination, trust, .. } = self;
         for (push, from) in trust.release_quarantine(ctx) {

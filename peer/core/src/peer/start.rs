@@ -1,13 +1,13 @@
-//! What a peer begins with.
+//! The state that a peer is started with.
 
 use crate::ban::Ban;
 use crate::membership::KnownRecords;
 use crate::types::WallTime;
 
-/// What differs from start to start.
+/// The inputs that differ from one start to the next.
 #[derive(Debug, Clone, Default)]
 pub struct Start {
-    /// Number of this start, see [`crate::config::next_incarnation`]; durable before the core is made.
+    /// Number of this start, see [`crate::config::next_incarnation`]; durable before the core is created.
     pub incarnation: u64,
     /// For the random generator: from entropy in the real peer, from the scenario in the simulator.
     pub seed: u64,

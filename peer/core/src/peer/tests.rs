@@ -1,4 +1,4 @@
-//! Whatever comes in, in whatever order: no panic, and every collection under its bound.
+//! For any inputs in any order, the peer does not panic and every collection stays within its bound.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +73,7 @@ fn push() -> impl Strategy<Value = Push> {
     )
 }
 
-/// That of the certificate which records and envelopes carry here, or another.
+/// The digest of the certificate that the records and envelopes of this test carry, or a random one.
 fn hash() -> impl Strategy<Value = Hash> {
     let known = crate::envelope::certificate_digest(b"");
     prop_oneof![Just(known), any::<[u8; 32]>().prop_map(Hash::from_bytes)]
@@ -205,7 +205,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Answers an effect, well or badly.
+/// Answers an effect with success (`good`) or failure.
 fn answer(output: Output, good: bool) -> Option<Input> {
     let failed = || "it failed".to_owned();
     Some(match output {
@@ -292,7 +292,7 @@ fn accepted(number: u8) -> LinkUp {
     }
 }
 
-/// Whether anybody is blamed.
+/// Whether the peer has reported evidence against any other peer.
 fn blames(peer: &mut Peer) -> bool {
     std::iter::from_fn(|| peer.poll_output())
         .any(|output| matches!(output, Output::Event(crate::event::Event::Evidence { .. })))
@@ -347,7 +347,7 @@ fn a_peer_that_stood_still_blames_nobody_for_it() {
         peer.handle(now(at), Input::Tick);
         std::iter::from_fn(|| peer.poll_output()).any(|output| matches!(output, Output::Close { .. }))
     };
-    // It was to be woken after one interval, and is woken after ten: what has come meanwhile is still to be read.
+    // The tick is due after one interval but comes after ten: frames that arrived meanwhile may still be unread.
     assert!(!is_closed(interval * 10));
     for more in 1..30 {
         if is_closed(interval * 10 + interval / 10 * more) {

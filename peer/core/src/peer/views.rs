@@ -1,4 +1,4 @@
-//! What a peer shows of itself: for people, and for a checker that holds each collection against its bound.
+//! Read-only views of a peer: for status output, and for tests that check each collection against its bound.
 
 use super::Peer;
 use crate::ban::Ban;
@@ -9,8 +9,8 @@ use crate::links::budget::LOADS_MAX;
 use crate::types::{Now, PeerId, TxId};
 use crate::view::{OutboxView, PeerView, QuarantineView, Size, StatusView};
 
-/// Effects under way beside those that subsystems count: dials, records being checked, a round's questions, lookups
-/// and loads for the own row. Generous: the point is that the number does not grow without end.
+/// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a round, lookups and loads for
+/// relaying. Generous: it only has to catch unbounded growth.
 const OTHER_EFFECTS_MAX: usize = 16_384;
 
 impl Peer {
@@ -50,12 +50,12 @@ impl Peer {
         self.membership.views(&self.links, &self.context, now.time)
     }
 
-    /// What no other peer is known to hold, the oldest first, at most `limit`.
+    /// Transactions that no other peer is known to hold, oldest first, at most `limit`.
     pub fn outbox(&self, now: Now, limit: usize) -> Vec<OutboxView> {
         self.durability.outbox.views(limit, now)
     }
 
-    /// Whether a linked peer that stores what it gets may still take over something that only this peer is known to hold.
+    /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with durable storage.
     pub fn can_hand_over(&self) -> bool {
         let is_alone = self.durability.outbox.len() > 0 || self.submissions.waiting.len() > 0;
         is_alone && self.links.standing().any(|session| session.keeps)
@@ -67,12 +67,12 @@ impl Peer {
         holders.iter().filter_map(|peer| self.uri_of(peer)).collect()
     }
 
-    /// SPIFFE URI of another peer, where it is known.
+    /// SPIFFE URI of another peer, if it is known.
     pub fn uri_of(&self, peer: &PeerId) -> Option<String> {
         self.membership.directory.uri_of(peer).map(str::to_owned)
     }
 
-    /// What is kept aside because its signer is not trusted here, the oldest first.
+    /// Transactions that are quarantined because their signer is not trusted, oldest first.
     pub fn quarantine(&self) -> Vec<QuarantineView> {
         self.trust.quarantine.views()
     }

@@ -1,4 +1,4 @@
-//! A few peers in memory: virtual time, effects answered at once, a delay on the wire, disks that remember.
+//! A few peers in memory: virtual time, effects answered at once, a delay on the wire, disks that survive restarts.
 //!
 //! Size: one model of peers, wire and disk, which several test programs share.
 
@@ -38,7 +38,7 @@ pub(crate) struct Disk {
     /// Answers to Persist wait until this is false.
     pub(crate) slow: bool,
     waiting: Vec<Output>,
-    /// Ids that its peer asked about before it took them in.
+    /// Number of ids that its peer has looked up.
     pub(crate) looked_up: usize,
 }
 
@@ -47,7 +47,7 @@ impl Disk {
         self.held.keys().any(|key| key.id == *id)
     }
 
-    /// It is on the disk or on its way there.
+    /// Whether the transaction is on the disk or waits to be written.
     pub(crate) fn has_come(&self, id: &TxId) -> bool {
         let is_it =
             |waits: &Output| matches!(waits, Output::Persist { envelope, .. } if envelope.id() == *id);
@@ -79,7 +79,7 @@ impl Disk {
         RetentionStep { floor: self.floor, removed, more: false }
     }
 
-    /// In place of the same as it was published before.
+    /// Replaces the envelope of a stored transaction by its republished one.
     fn replace(&mut self, envelope: Arc<Envelope>) {
         let old = self.held.keys().find(|key| key.id == envelope.id()).copied();
         if let Some((old, (_, body))) = old.and_then(|old| Some((old, self.held.remove(&old)?))) {
@@ -126,11 +126,11 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     pub(crate) events: Vec<Event>,
     pub(crate) replies: Vec<(u64, Result<Accepted, SubmitRefused>)>,
-    /// Tokens with the holders that they were answered with.
+    /// Answers to `AwaitHolders`: the token and the number of holders.
     pub(crate) holders_replies: Vec<(u64, u32)>,
     pub(crate) ping_replies: Vec<(u64, Option<Duration>)>,
     pub(crate) config: Config,
-    /// What it signs with.
+    /// The certificate that it signs with.
     pub(crate) certificate: Bytes,
     /// How far its wall clock is ahead of the right time, in ms.
     pub(crate) clock_offset_ms: i64,
@@ -166,13 +166,13 @@ pub(crate) struct Network {
     /// How far all wall clocks are ahead.
     pub(crate) ahead: Duration,
     pub(crate) delay: Duration,
-    /// Every frame that was sent: from, to, what. Recorded in full for the tests' questions.
+    /// Every frame that was sent, as (from, to, message), for the tests to inspect.
     pub(crate) trace: Vec<(usize, usize, Message)>,
     /// Changes a frame on the wire; `false` drops it.
     pub(crate) tamper: Option<Tamper>,
-    /// What a check of a signature finds.
+    /// The result of verifying a signature.
     pub(crate) verdict: fn(&Verifiable) -> Verdict,
-    /// How bodies are packed where they are taken in or loaded.
+    /// How bodies are compressed when they are submitted or loaded.
     pub(crate) packs: fn(Bytes) -> Payload,
     /// Pairs that cannot reach each other.
     pub(crate) cut: BTreeSet<(usize, usize)>,
@@ -236,7 +236,7 @@ impl Network {
         Now { time: self.time, wall: WallTime::from_unix_ms(WALL_MS + ahead + self.time.as_micros() / 1000) }
     }
 
-    /// As this node reads its clocks.
+    /// The time according to this node's clocks.
     fn now_at(&self, at: usize) -> Now {
         let Now { time, wall } = self.now();
         let wall = wall.as_unix_ms().saturating_add_signed(self.nodes[at].clock_offset_ms);
@@ -260,7 +260,7 @@ impl Network {
         self.drain(at);
     }
 
-    /// Without a word: links break, effects are lost.
+    /// Crashes a node without a goodbye: its links break and its pending effects are lost.
     pub(crate) fn kill(&mut self, at: usize) {
         self.nodes[at].peer = None;
         self.nodes[at].disk.waiting.clear();
@@ -299,7 +299,7 @@ impl Network {
             .collect()
     }
 
-    /// Links whose both ends stand.
+    /// Number of links that are open at both ends.
     pub(crate) fn open_links(&self) -> usize {
         self.links.len() / 2
     }
@@ -309,7 +309,7 @@ impl Network {
         self.run(end, |_| false);
     }
 
-    /// Runs until it holds, or panics at the deadline.
+    /// Runs until `holds` is true, or panics at the deadline.
     pub(crate) fn run_until(
         &mut self,
         deadline: Duration,
@@ -407,7 +407,7 @@ impl Network {
         }
     }
 
-    /// Answers all Persist effects that a slow disk kept.
+    /// Answers all Persist effects that a slow disk has delayed.
     pub(crate) fn flush(&mut self, at: usize) {
         self.nodes[at].disk.slow = false;
         for output in std::mem::take(&mut self.nodes[at].disk.waiting) {
