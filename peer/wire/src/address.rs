@@ -1,10 +1,10 @@
-//! Addresses of peers, checked before another peer is told of them or dials them.
+//! Validates peer addresses before they are passed on or dialled.
 
 use std::net::Ipv6Addr;
 
 use crate::error::FrameError;
 
-/// Characters of a wrong text that the error repeats.
+/// Characters of an invalid text that the error message repeats.
 const SHOWN_CHARS: usize = 80;
 
 /// An address of a record is `host:port`: a DNS name, an IPv4 address, or an IPv6 address in brackets, and a port of 1 to 65535.
@@ -12,7 +12,7 @@ pub(crate) fn check(address: &str) -> Result<(), FrameError> {
     fault(address).map_or(Ok(()), |rule| Err(FrameError::invalid("record.addresses", shown(address), rule)))
 }
 
-/// The beginning of a wrong text, on one line.
+/// The beginning of an invalid text, escaped to fit on one line.
 pub(crate) fn shown(text: &str) -> String {
     text.escape_debug().take(SHOWN_CHARS).collect()
 }
@@ -36,7 +36,7 @@ fn fault(address: &str) -> Option<&'static str> {
     if host.contains(':') {
         return Some("an IPv6 address stands in brackets, such as [2001:db8::1]:7450");
     }
-    // As people write names: underscores are no part of a host name by RFC 1123, and are used.
+    // RFC 1123 forbids underscores in host names, but they are common and so accepted.
     let is_name = !host.is_empty()
         && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.'));
     (!is_name).then_some("the host is a DNS name or an IP address")

@@ -1,7 +1,7 @@
-//! Bodies packed for the wire and unpacked again (docs/internals/encoding.md).
+//! Compresses ("packs") bodies for the wire and decompresses them (docs/internals/encoding.md).
 //!
-//! Knows LZ4 and what packing has to gain. The caller that unpacks says how many bytes must come of it: no more are ever allocated
-//! than that, whatever the packed bytes claim.
+//! Uses LZ4, and only if it saves enough. The caller that unpacks gives the expected size, and no more than that is allocated, whatever the
+//! packed bytes claim.
 
 use bytes::Bytes;
 use lz4_flex::block::{compress_into, decompress_into, get_maximum_output_size};
@@ -10,14 +10,14 @@ use sorcha_proto::v1;
 
 use crate::error::FrameError;
 
-/// Shorter bodies travel plain: beside header, signature and certificate, about 900 bytes, there is little to gain. Guess,
-/// chosen so that transactions of 1 KB are packed.
+/// Shorter bodies are sent uncompressed: next to header, signature and certificate, about 900 bytes, there is little to gain. Guess, chosen
+/// so that transactions of 1 KB are packed.
 pub const PACK_BYTES_MIN: usize = 1000;
-/// Packing must save this share of a body, or it travels plain: unpacking costs every receiver. Guess.
+/// Packing must save this share of a body, or it is sent uncompressed: unpacking costs every receiver time. Guess.
 const SAVES_MIN: f64 = 0.1;
 
-/// Packs bytes of a body, or one chunk, for peers that read that; leaves them alone where it does not pay. Takes some
-/// 40 µs for 16 KiB (docs/internals/encoding.md), so it is nothing for a loop that others wait for.
+/// Compresses a body or one chunk for peers that support that; returns it unchanged if too little is saved. Takes about 40 µs for 16 KiB
+/// (docs/internals/encoding.md), so do not call it on a shared event loop.
 pub fn pack(plain: Bytes) -> Payload {
     if plain.len() < PACK_BYTES_MIN {
         return plain.into();
@@ -26,7 +26,7 @@ pub fn pack(plain: Bytes) -> Payload {
     let mut packed = vec![0; get_maximum_output_size(plain.len())];
     match compress_into(&plain, &mut packed) {
         Ok(length) if length <= most => {
-            // A copy of its own size: the rest of the buffer would be kept as long as the transaction.
+            // Copy to an exact-size buffer: otherwise the unused capacity would live as long as the transaction.
             Payload::packed(plain, Coding::Lz4Block, Bytes::copy_from_slice(&packed[..length]))
         }
         _ => plain.into(),
@@ -53,7 +53,7 @@ pub(crate) fn unpack(
     )))
 }
 
-/// `None`: plain.
+/// Returns `None` for uncompressed bytes.
 pub(crate) fn read_coding(field: &'static str, coding: i32) -> Result<Option<Coding>, FrameError> {
     match v1::Coding::try_from(coding) {
         Ok(v1::Coding::Plain) => Ok(None),

@@ -1,4 +1,4 @@
-//! Protobuf to core values. Everything that comes in here is hostile until its bounds are checked.
+//! Converts protobuf to core values. All input is untrusted until its bounds are checked.
 
 use std::sync::Arc;
 
@@ -25,13 +25,13 @@ use crate::address;
 use crate::coding::{read_coding, unpack};
 use crate::error::FrameError;
 
-/// Reads one frame as it travels (at most `FRAME_BYTES_MAX`).
+/// Decodes one frame from its wire bytes (at most `FRAME_BYTES_MAX`).
 pub fn decode_frame(bytes: Bytes) -> Result<Frame, FrameError> {
     at_most("frame", bytes.len(), FRAME_BYTES_MAX)?;
     frame_from_proto(v1::Frame::decode(bytes).map_err(|error| malformed("Frame", &error))?)
 }
 
-/// Takes over a frame that a gRPC stream has decoded; a body of a later version becomes [`Message::Unknown`].
+/// Converts a frame that a gRPC stream has decoded; a body of a later version becomes [`Message::Unknown`].
 pub fn frame_from_proto(frame: v1::Frame) -> Result<Frame, FrameError> {
     let message = frame.body.map_or(Ok(Message::Unknown), message)?;
     Ok(Frame { sequence: frame.sequence, ack: frame.ack, ack_bits: frame.ack_bits, message })
@@ -113,7 +113,7 @@ fn envelope_and_body(envelope: v1::Envelope) -> Result<WithBody, FrameError> {
     Ok((carried, body))
 }
 
-/// Takes over a signed record; addresses beyond `RECORD_ADDRESSES_MAX` are cut, and those before have to be `host:port`.
+/// Converts a signed record. Addresses beyond `RECORD_ADDRESSES_MAX` are dropped, and the others must be `host:port`.
 pub fn decode_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
     let record = read_record(record)?;
     check_addresses(&record)?;
@@ -155,8 +155,8 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
     })
 }
 
-/// A record that its sender has of another peer. One with an address that cannot be dialled is left out: earlier versions pass such
-/// records on, and the other records of the frame are good.
+/// Converts a relayed record of a third peer. One with an invalid address is skipped: earlier versions relay such records, and the other
+/// records of the frame are valid.
 fn relayed_record(record: v1::SignedRecord) -> Option<Result<Arc<SignedRecord>, FrameError>> {
     match read_record(record) {
         Ok(record) if check_addresses(&record).is_err() => None,
@@ -164,8 +164,8 @@ fn relayed_record(record: v1::SignedRecord) -> Option<Result<Arc<SignedRecord>, 
     }
 }
 
-/// The same bytes in an allocation of their own. What is decoded shares the buffer that it was read into, and a record is
-/// kept for as long as its peer is a member.
+/// Copies the parts into one new allocation. Decoded fields share the buffer of their whole frame, and a record is kept for as long as its
+/// peer is a member.
 fn together<const N: usize>(parts: [Bytes; N]) -> [Bytes; N] {
     let mut all = Bytes::from(parts.concat());
     parts.map(|part| all.split_to(part.len()))
@@ -271,7 +271,7 @@ fn garbled(id: TxId, chunk: Option<u32>, error: &FrameError) -> Message {
 
 fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
     at_most("hello.network", hello.network.len(), NETWORK_BYTES_MAX)?;
-    // Those of later versions are no use to this one.
+    // Codings of later versions are ignored.
     let known =
         hello.codings.iter().filter_map(|coding| read_coding("hello.codings", *coding).ok().flatten());
     let codings = known.fold(Codings::NONE, Codings::with);
@@ -317,7 +317,7 @@ fn range(range: v1::SyncRange) -> Result<SyncRange, FrameError> {
         return Err(FrameError::invalid("sync.ranges", actual, "lower comes before upper"));
     }
     let content = match range.content {
-        // Of a kind that a later version knows: the range is compared by the kinds that this one knows.
+        // A content kind of a later version: treat the range as different, so that it is compared by the kinds that this one knows.
         None => SyncContent::Fingerprint(Fingerprint::UNEQUAL),
         Some(Content::Fingerprint(fingerprint)) => SyncContent::Fingerprint(Fingerprint {
             count: fingerprint.count,
@@ -353,7 +353,7 @@ fn reason(reason: v1::goodbye::Reason) -> GoodbyeReason {
     }
 }
 
-/// A row count: 0 (unsaid) counts as 1.
+/// A row count: 0 (unset) counts as 1.
 fn rows(field: &'static str, rows: u32) -> Result<u32, FrameError> {
     value_at_most(field, u64::from(rows), u64::from(ROWS_MAX))?;
     let rows = rows.max(1);

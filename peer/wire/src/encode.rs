@@ -11,12 +11,12 @@ use sorcha_peer_core::types::bounds::DETAIL_BYTES_MAX;
 use sorcha_peer_core::types::{Hash, TxId, WallTime};
 use sorcha_proto::v1;
 
-/// The frame as it travels.
+/// Encodes a frame to its wire bytes.
 pub fn encode_frame(frame: &Frame) -> Bytes {
     frame_to_proto(frame).encode_to_vec().into()
 }
 
-/// Bytes of the frame as it travels, without the framing of the transport.
+/// Encoded size of a frame, without the framing of the transport.
 pub fn frame_len(frame: &Frame) -> usize {
     frame_to_proto(frame).encoded_len()
 }
@@ -87,7 +87,7 @@ fn carried_envelope(envelope: &Carried, body: Option<&Payload>) -> v1::Envelope 
     }
 }
 
-/// The bytes that travel, and how.
+/// The bytes to send, and their coding.
 fn carried(payload: &Payload) -> (Bytes, v1::Coding) {
     match payload.coded() {
         Some((coding, packed)) => (packed.clone(), self::coding(coding)),

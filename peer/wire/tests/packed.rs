@@ -1,5 +1,5 @@
-//! Packed bodies as they come from others: what unpacks to what it stands for is taken, everything else is told as a
-//! body that does not match, and nobody gets more memory than a body may have.
+//! Compressed bodies from other peers: those that decompress to their declared size are accepted, all others are reported as a bad body,
+//! and no more memory is allocated than a body may have.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ fn chunk(data: Payload) -> Message {
     Message::Chunk { id: ID, index: 3, data, proof: Vec::new() }
 }
 
-/// Reads a message after somebody has had his hands on it.
+/// Encodes a message, lets `spoil` tamper with it, and decodes it.
 fn read(message: Message, spoil: impl FnOnce(&mut Body)) -> Result<Message, String> {
     let mut sent = frame_to_proto(&frame(message));
     spoil(sent.body.as_mut().expect("a known body"));
@@ -72,7 +72,7 @@ fn read_push(packed: &[u8], body_bytes: u64) -> Result<Message, String> {
     })
 }
 
-/// Packed bytes that make `bytes` of one letter: one literal, one long match, five literals.
+/// Packed bytes that decompress to `bytes` copies of one letter: one literal, one long match, five literals.
 fn bomb(bytes: usize) -> Vec<u8> {
     let mut packed = vec![0x1f, b'a', 1, 0];
     let more = bytes - 1 - 19 - 5;
@@ -97,7 +97,7 @@ fn packed_bodies_are_shorter_on_the_wire_and_the_same_when_read() {
     }
 }
 
-/// A bomb of 16 MiB and more that says that it stands for little, or for more than a body may have.
+/// Decompression bombs of up to 4 MiB that declare a small size, or more than a body may have.
 #[test]
 fn a_bomb_is_evidence_and_takes_no_memory() {
     let bomb = bomb(4 << 20);
@@ -170,7 +170,7 @@ fn what_could_not_be_read_is_not_passed_on() {
 }
 
 proptest! {
-    /// Whatever is packed, it is the plain bytes exactly, or it is said that it is not.
+    /// Any packed bytes either decompress to exactly the declared size or are reported as garbled.
     #[test]
     fn hostile_packed_bytes_never_panic(
         noise in proptest::collection::vec(any::<u8>(), 0..300),
@@ -187,7 +187,7 @@ proptest! {
         let _ = read_push(&noise, u64::from(plain_bytes));
     }
 
-    /// A block with a few wrong bytes, as a line or a liar makes them.
+    /// A block with a few wrong bytes, as from a faulty line or a malicious peer.
     #[test]
     fn a_spoilt_block_makes_as_many_bytes_or_is_told(
         pattern in proptest::collection::vec(any::<u8>(), 1..200),

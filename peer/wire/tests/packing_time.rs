@@ -1,4 +1,4 @@
-//! Figures, on request: `cargo test --release -p sorcha-peer-wire --test packing_time -- --ignored --nocapture`.
+//! A benchmark of compression, run on request: `cargo test --release -p sorcha-peer-wire --test packing_time -- --ignored --nocapture`.
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -10,7 +10,7 @@ use sorcha_peer_wire::{decode_frame, encode_frame, encode_header, frame_from_pro
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 
-/// About that of a leaf on P-256 with a SPIFFE name.
+/// About the size of a P-256 leaf certificate with a SPIFFE name.
 const CERTIFICATE: [u8; 600] = [7; 600];
 const BODY_BYTES: usize = 256;
 

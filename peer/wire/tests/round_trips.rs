@@ -63,7 +63,7 @@ fn header() -> impl Strategy<Value = Header> {
         })
 }
 
-/// Bytes that repeat themselves more or less, as text does, packed where that pays.
+/// Repetitive bytes, like text; in some cases packed, if that saves enough.
 fn payload(max: usize) -> impl Strategy<Value = Payload> {
     (proptest::collection::vec(any::<u8>(), 1..40), 0..max, any::<bool>()).prop_map(
         |(pattern, length, packs)| {
@@ -73,7 +73,7 @@ fn payload(max: usize) -> impl Strategy<Value = Payload> {
     )
 }
 
-/// An envelope whose header tells its body's length, with its certificate or a reference to it, and the body.
+/// An envelope with its certificate or a reference to it, and an optional body whose length matches the header.
 fn with_body() -> impl Strategy<Value = (Carried, Option<Payload>)> {
     let certificate = prop_oneof![bytes(600).prop_map(Ok), any::<[u8; 32]>().prop_map(Err)];
     let parts = (header(), bytes(72), certificate, proptest::option::of(payload(4096)));
@@ -262,7 +262,7 @@ proptest! {
     }
 }
 
-/// A frame that is right but for one thing, and what is said of it.
+/// Checks that a frame with one invalid field is refused with the expected error.
 fn check(spoil: impl FnOnce(&mut sorcha_proto::v1::frame::Body), message: Message, expected: &str) {
     let mut frame = frame_to_proto(&Frame { sequence: 1, ack: 0, ack_bits: 0, message });
     spoil(frame.body.as_mut().expect("a known body"));

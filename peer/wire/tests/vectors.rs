@@ -26,7 +26,7 @@ use sorcha_proto::v1;
 
 const URI: &str = "spiffe://acme.example/payments/peers-0";
 const BODY: &[u8] = b"hello, register";
-/// Of the transaction whose body travels packed, and of the one that is fetched in chunks.
+/// The pattern of the packed body and of the body that is fetched in chunks.
 const LINE: &[u8] = br#"{"from":"alice","to":"bob","amount":17}"#;
 const SHORT_BYTES: usize = 4000;
 const LONG_BYTES: usize = 3 * CHUNK_BYTES + 100;
@@ -52,7 +52,7 @@ fn header() -> Header {
     header_of(&Bytes::from_static(BODY), 42)
 }
 
-/// A field of `signatures.json`, which the crate of certificates makes.
+/// A field of `signatures.json`, which the certificate crate generates.
 fn signed(pointer: &str) -> Bytes {
     let file = support::read("signatures").expect("the vectors are there");
     bytes(file.pointer(pointer).expect("the vectors are whole"))
@@ -63,12 +63,12 @@ fn envelope() -> Arc<Envelope> {
     Arc::new(Envelope::new(header(), encode_header(&header()), signature, certificate))
 }
 
-/// By reference to the certificate of its record.
+/// The envelope with a reference to the certificate of its origin's record.
 fn referring() -> Carried {
     Carried::Referring(envelope().referring(certificate_digest(&signed("/origin/certificate"))))
 }
 
-/// Not signed: what they show are bodies.
+/// An unsigned envelope, for the vectors that are about bodies.
 fn unsigned(body: &Bytes, sequence: u64) -> Arc<Envelope> {
     let header = header_of(body, sequence);
     let signed = encode_header(&header);
@@ -132,7 +132,7 @@ fn sync_frame(id: TxId) -> Sync {
     Sync { round: 9, ranges, floor, want: vec![id], opening: true, partial: false, lists: 0 }
 }
 
-/// Frames with what they say, in the words of the .proto files.
+/// Frames with their contents, under the field names of the .proto files.
 fn frames() -> Vec<(&'static str, Value, Frame)> {
     let id = envelope().id();
     let hex_id = id.to_string();
@@ -300,7 +300,7 @@ fn transaction() -> Value {
     })
 }
 
-/// The bytes that are signed alone: their signature is made of them.
+/// Only the signed bytes of the record, without the signature that is computed from them.
 fn record_value() -> Value {
     let record = record_as_signed();
     json!({
@@ -329,8 +329,8 @@ fn frames_value() -> Value {
     })
 }
 
-/// Plain bytes by name, with blocks of LZ4 that make them. The first ones a writer made, the others show what a reader
-/// must bear.
+/// Named plain bytes, with LZ4 blocks that decompress to them. The first blocks come from a real encoder; the others are edge cases that a
+/// decoder must handle.
 fn blocks() -> Vec<(&'static str, Value, Vec<u8>)> {
     let repeat = |pattern: &[u8], bytes: usize| json!({"repeat": hex::encode(pattern), "bytes": bytes});
     let mut run = vec![0x1f, b'a', 1, 0];
@@ -353,7 +353,7 @@ fn blocks() -> Vec<(&'static str, Value, Vec<u8>)> {
     ]
 }
 
-/// As the file has it where that still holds: another version of the library may pack otherwise, and both are right.
+/// The packed bytes from the file, if they are still valid: another version of the library may compress differently, and both are right.
 fn packed_now(pattern: &[u8], bytes_plain: usize) -> Vec<u8> {
     let plain = repeated(pattern, bytes_plain);
     let file = support::read("packed").unwrap_or_default();
@@ -372,7 +372,7 @@ fn packed_now(pattern: &[u8], bytes_plain: usize) -> Vec<u8> {
     payload.coded().expect("it packs well").1.to_vec()
 }
 
-/// What a chunk with these packed bytes is read as.
+/// Decodes a chunk with these packed bytes; `None` if that fails.
 fn unpacks(packed: &[u8], plain_bytes: usize) -> Option<Bytes> {
     match decode_frame(chunk_with(packed, plain_bytes, v1::Coding::Lz4Block.into()).into()) {
         Ok(Frame { message: Message::Chunk { data, .. }, .. }) => Some(data.plain().clone()),
@@ -404,7 +404,7 @@ fn packed_value() -> Value {
     })
 }
 
-/// Frames that something is wrong with, or new in, and what a reader does.
+/// Frames that are invalid or of a later version, and what a reader must do with each.
 fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     use v1::frame::Body as Said;
     let frame = |message| frame_to_proto(&Frame { sequence: 1, ack: 0, ack_bits: 0, message });
@@ -563,7 +563,7 @@ fn plain_of(value: &Value) -> Bytes {
 
 #[test]
 fn this_version_writes_the_bytes_of_the_vectors() {
-    // Frames carry what the files before them hold.
+    // The order matters: the frames contain values from the files before them.
     support::check("transaction", &transaction());
     support::check("record", &record_value());
     support::check("packed", &packed_value());
