@@ -1,4 +1,4 @@
-//! Delays the next reconcile or watch after a failure, by the kind of the failure and the number of failures in a row.
+//! Backoff for reconciles and watches, by error class and number of consecutive failures.
 
 use std::time::Duration;
 
@@ -16,18 +16,18 @@ const UNAVAILABLE_MAX: Duration = Duration::from_secs(30);
 const REFUSED: Duration = Duration::from_secs(5);
 /// Longest wait after a refusal. A change of the manifest ends it at once.
 const REFUSED_MAX: Duration = Duration::from_secs(300);
-/// Longest `Retry-After` of the API server that is respected.
+/// Upper limit on the API server's `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(120);
 
-/// Counts failures in a row.
+/// Counts consecutive failures.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
-    /// Counts a failure, and returns the time to wait. It doubles, and its second half is random, so that networks that failed
-    /// together do not retry together.
+    /// Counts a failure and returns the delay before the retry. The delay doubles each time and up to half of it is jitter, so that
+    /// networks that failed together do not retry together.
     pub(crate) fn after(&mut self, class: ErrorClass, rng: &mut impl Rng) -> Duration {
         let doubled = |first: Duration| first.saturating_mul(1 << self.failures.min(16));
         let whole = match class {
@@ -47,13 +47,13 @@ impl Backoff {
         whole.mul_f64(rng.random_range(0.5..=1.0))
     }
 
-    /// Ends the row after a success.
+    /// Resets the count after a success.
     pub(crate) fn reset(&mut self) {
         self.failures = 0;
     }
 }
 
-/// Shortens a recurring time by up to a tenth at random.
+/// Shortens an interval by a random amount of up to 10%.
 pub(crate) fn jittered(time: Duration) -> Duration {
     time.mul_f64(rand::rng().random_range(0.9..=1.0))
 }

@@ -17,16 +17,16 @@ use sorcha_pki::enrolment::NetworkRef;
 
 use crate::ca::{Authorities, CaScope};
 
-/// Networks found with the rights of one client.
+/// The networks that one client is allowed to read.
 pub(crate) struct ClusterNetworks {
     client: Client,
-    /// All where none is named.
+    /// Empty means all namespaces.
     namespaces: Vec<String>,
     authorities: Authorities,
 }
 
 impl ClusterNetworks {
-    /// Those of these namespaces, or of the whole cluster where none is named.
+    /// Covers these namespaces, or the whole cluster if the list is empty.
     pub(crate) fn new(client: Client, namespaces: Vec<String>) -> Self {
         let authorities = Authorities::new(client.clone());
         Self { client, namespaces, authorities }

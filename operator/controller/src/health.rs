@@ -24,7 +24,7 @@ pub(crate) struct WatchId {
     pub scope: Option<String>,
 }
 
-/// The states of all watches of a leader, which is ready when each has listed its objects.
+/// The states of the leader's watches. The leader is ready once every watch has listed its objects.
 #[derive(Debug, Default)]
 pub(crate) struct WatchStates {
     states: watch::Sender<BTreeMap<WatchId, State>>,
@@ -38,7 +38,7 @@ struct State {
 }
 
 impl WatchStates {
-    /// None of these watches has listed its objects yet.
+    /// Starts with every watch marked as not yet listed.
     pub(crate) fn new(sources: impl IntoIterator<Item = WatchId>) -> Self {
         let states = sources.into_iter().map(|source| (source, State::default())).collect();
         Self { states: watch::Sender::new(states), has_pod_monitors: AtomicBool::new(false) }
@@ -143,17 +143,17 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// For a loop whose rounds take this long at most.
+    /// `longest` is the maximum duration of one loop iteration.
     pub(crate) fn new(longest: Duration) -> Self {
         Self { last: Mutex::new(Instant::now()), longest }
     }
 
-    /// Records a round.
+    /// Records a loop iteration.
     pub(crate) fn beat(&self) {
         *self.last.lock().expect("no thread panics while holding it") = Instant::now();
     }
 
-    /// Whether the last round was recent enough.
+    /// Whether the last iteration was recent enough.
     pub(crate) fn is_alive(&self) -> bool {
         self.last.lock().expect("no thread panics while holding it").elapsed() <= self.longest
     }
@@ -173,19 +173,19 @@ enum Mode {
     Leading(Arc<WatchStates>, Arc<Queue<NetworkRef>>),
 }
 
-/// A standby is not ready if the API server has not answered for this long. It asks every two seconds.
+/// A standby is not ready if the API server has not answered for this long. It polls every two seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Answers the probes.
 #[derive(Debug)]
 pub(crate) struct Health {
     mode: Mutex<Mode>,
-    /// Of the main loop.
+    /// Heartbeat of the main loop.
     pub heartbeat: Heartbeat,
 }
 
 impl Health {
-    /// For a process that is starting.
+    /// Starts as not ready.
     pub(crate) fn new(heartbeat: Heartbeat) -> Self {
         Self { mode: Mutex::default(), heartbeat }
     }
@@ -217,7 +217,7 @@ impl Health {
         }
     }
 
-    /// Why the process must be restarted; none if it need not.
+    /// Why the process must be restarted; `None` if it is alive.
     pub(crate) fn hang(&self) -> Option<String> {
         (!self.heartbeat.is_alive())
             .then(|| format!("the main loop has not run for {} s", self.heartbeat.longest.as_secs()))

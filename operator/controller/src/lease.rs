@@ -1,11 +1,11 @@
 //! Leader election: the replica that holds the Lease is the leader.
 //!
-//! Clocks of replicas are never compared. A candidate takes over a Lease whose record has not changed for the Lease's duration
-//! (15 s by default) by the candidate's own monotonic clock. The leader counts from the moment *before* it sent its last
-//! successful renewal, and stops every write two thirds of the duration later: the writing futures are dropped, which closes
-//! their connections, and the API server cancels requests of closed connections. So at least a third of the duration, 5 s, lies
-//! between the last write of one leader and the first of the next. That covers clocks of different speed and requests under way.
-//! A replica that finds its own name in the record takes the Lease at once, because names are unique.
+//! Clocks of replicas are never compared. A candidate takes over a Lease whose record has not changed for the Lease's duration (15 s by
+//! default) by the candidate's own monotonic clock. The leader counts from the moment *before* it sent its last successful renewal, and
+//! stops every write two thirds of the duration later: the writing futures are dropped, which closes their connections, and the API server
+//! cancels requests of closed connections. So at least a third of the duration, 5 s, lies between the last write of one leader and the
+//! first of the next. That covers clock drift and requests in flight. A replica that finds its own name in the record takes the Lease at
+//! once, because names are unique.
 //!
 //! Other replicas keep no caches. They need a few MB and one request every two seconds. A new leader first lists all objects,
 //! which takes a second for 500 networks.
@@ -35,8 +35,8 @@ pub(crate) struct LeaseSettings {
     pub name: String,
     /// Unique name of this replica.
     pub identity: String,
-    /// How long a record must be unchanged before another replica may take the Lease. With the 15 s of client-go the
-    /// times below are those of client-go too.
+    /// How long a record must be unchanged before another replica may take the Lease. With client-go's default of 15 s, the derived times
+    /// below match client-go's too.
     pub duration: Duration,
 }
 
@@ -51,8 +51,8 @@ impl LeaseSettings {
         self.stop_after() / 5
     }
 
-    /// How soon a failed renewal is tried again: half a second with the default duration. It is one request at a time for ten
-    /// seconds at most, and a leader keeps the Lease even if every second renewal fails.
+    /// Delay before a failed renewal is retried: half a second with the default duration. Retries run one at a time for at most ten
+    /// seconds, and the leader keeps the Lease even if every second renewal fails.
     fn retry_interval(&self) -> Duration {
         self.renew_interval() / 4
     }
@@ -80,7 +80,7 @@ pub(crate) struct LeaderElector {
 }
 
 impl LeaderElector {
-    /// For this Lease.
+    /// Creates an elector for the Lease in `settings`.
     pub(crate) fn new(client: Client, settings: LeaseSettings) -> Self {
         Self { leases: Api::namespaced(client, &settings.namespace), settings }
     }
@@ -264,7 +264,7 @@ fn may_take(record: Option<&LeaseSpec>, unchanged: Duration, settings: &LeaseSet
     if holder.is_empty() || holder == settings.identity {
         return true;
     }
-    // The leader may have another duration in its settings: the longer one counts.
+    // The leader may be configured with a different duration. Use the longer one.
     let stated = record.lease_duration_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
     unchanged >= settings.duration.max(Duration::from_secs(stated))
 }
@@ -280,7 +280,7 @@ mod tests {
         LeaseSpec {
             holder_identity: Some(holder.to_owned()),
             lease_duration_seconds: Some(seconds),
-            // long ago by the holder's clock: that says nothing
+            // Long ago by the holder's clock, which must not matter.
             renew_time: Some(MicroTime(Timestamp::UNIX_EPOCH)),
             ..LeaseSpec::default()
         }
@@ -310,7 +310,7 @@ mod tests {
         assert!(may_take(None, Duration::ZERO, &settings(15)));
     }
 
-    /// An API server that holds a Lease of this holder and refuses its renewals with this code, but for each fourth.
+    /// A mock API server with a Lease of this holder. It refuses three of four renewals with this status code.
     fn refusing(holder: &'static str, code: u16) -> (LeaderElector, HeldLease) {
         let lease = Lease { spec: Some(record(holder, 15)), ..Lease::default() };
         let answer = serde_json::to_vec(&lease).expect("it can be written");
@@ -349,7 +349,7 @@ mod tests {
     fn the_holder_stops_before_another_can_begin() {
         for seconds in [5, 15, 300] {
             let settings = settings(seconds);
-            // the record changed at the API server when the renewal was sent or later; a candidate saw that later still
+            // The record changes no earlier than the renewal is sent, and a candidate sees the change later still.
             assert!(settings.stop_after() + settings.duration / 3 <= settings.duration);
             assert!(settings.renew_interval() * 3 < settings.stop_after(), "two renewals may fail");
         }

@@ -1,6 +1,6 @@
 //! Prometheus metrics of the operator and its networks.
 //!
-//! Those of single networks are written as text at each scrape, so that a thousand networks need no memory between scrapes.
+//! Per-network metrics are rendered as text at each scrape, so that a thousand networks need no stored series between scrapes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,13 +14,13 @@ use sorcha_pki::enrolment::NetworkRef;
 
 use crate::reconcile::{NetworkMetrics, Outcome};
 
-/// Prefix of all names, except those of the process.
+/// Prefix of all metric names, except the process metrics.
 const PREFIX: &str = "sorcha_operator_";
-/// Networks with metrics of their own at most, seven series each. The sums count all networks.
+/// Maximum number of networks with their own metrics, seven series each. The totals count all networks.
 const NETWORKS_MAX: usize = 1000;
 /// Conditions of networks that are counted.
 const CONDITIONS: [&str; 5] = ["Ready", "Progressing", "Degraded", "CertificatesReady", "Linked"];
-/// Upper bounds of durations in seconds: a reconcile without requests takes microseconds, one with a drain seconds.
+/// Histogram buckets in seconds: a reconcile without requests takes microseconds, one with a drain takes seconds.
 const SECONDS: [f64; 10] = [0.001, 0.005, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
 
 /// A metric of each network: its name, its help text, and its value.
@@ -86,7 +86,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// All at zero; the process began now.
+    /// Creates all metrics at zero, with the current time as the process start time.
     pub fn new() -> Self {
         let mut make = MetricRegistry::new(PREFIX);
         let build = make.gauges("build_info", "Version of the operator; always 1.", &["version"]);
@@ -138,7 +138,7 @@ impl Metrics {
         self.registry.list()
     }
 
-    /// Records whether this replica is the leader. Others have no metrics of networks.
+    /// Records whether this replica is the leader. A standby exports no per-network metrics.
     pub(crate) fn set_leader(&self, leads: bool) {
         self.leader.set(leads.into());
         if !leads {
@@ -182,7 +182,7 @@ impl Metrics {
         self.known.lock().expect("no thread panics while holding it")
     }
 
-    /// As text for Prometheus. `waiting` is the length of the queue.
+    /// Renders the Prometheus text format. `waiting` is the length of the queue.
     pub fn text(&self, waiting: usize) -> String {
         self.waiting.set(waiting as i64);
         self.process.update();

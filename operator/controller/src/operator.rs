@@ -1,4 +1,4 @@
-//! The process of `sorcha-operator run`: client, leader election, servers, and its end.
+//! The `sorcha-operator run` process: client, leader election, servers and shutdown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -25,30 +25,30 @@ use crate::term::Replica;
 
 /// If a round of the main loop takes longer, the liveness probe fails. The longest request takes [`sorcha_operator_kube::DEADLINE`].
 const ROUND_MAX: Duration = Duration::from_secs(90);
-/// Requests to the API server a second for enrolments and the dashboard, which have their own limit so that they do not delay the
-/// controller. An enrolment needs six, so 900 peers are enrolled within a minute. That so many start together is a guess.
+/// Rate limit, in API requests per second, for enrolment and the dashboard. It is separate so that they do not delay the controller. An
+/// enrolment needs six requests, so 900 peers enrol within a minute. That so many start together is a guess.
 const SERVICE_REQUESTS: u16 = 100;
 
-/// Why the operator ended.
+/// Why the operator exited.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// There is no client of the API server.
+    /// The API server client could not be created.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// A port is taken.
     #[error("{address} cannot be listened on: {source}. Name another address with {flag}.")]
     Listen {
-        /// Where.
+        /// The address to listen on.
         address: SocketAddr,
-        /// What names it on the command line.
+        /// The command-line flag that sets the address.
         flag: &'static str,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The server of metrics and probes ended.
+    /// The metrics and probes server stopped.
     #[error(transparent)]
     Serve(std::io::Error),
-    /// A second signal.
+    /// A second signal arrived during shutdown.
     #[error("interrupted a second time")]
     Interrupted,
 }
@@ -68,7 +68,7 @@ pub async fn run(mut options: Options) -> Result<(), RunError> {
     let health = Arc::new(Health::new(Heartbeat::new(ROUND_MAX)));
     let listener = listen(options.metrics_address, "--metrics-address")?;
     options.identity = unique_identity(&options.identity);
-    // Dropping it ends the servers.
+    // Dropping the set stops the servers.
     let mut servers = JoinSet::new();
     serve_enrolment(&mut servers, &options, &service_client, &metrics)?;
     serve_dashboard(&mut servers, &options, service_client);
@@ -105,7 +105,7 @@ fn serve_enrolment(
 ) -> Result<(), RunError> {
     let Some(address) = options.enrolment_address else { return Ok(()) };
     let listener = listen(address, "--enrolment-address (or `off`)")?;
-    // The permission to review tokens is for the whole cluster, which an operator of some namespaces lacks.
+    // TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks.
     let tokens = if options.namespaces.is_empty() {
         TokenVerifier::Review(client.clone())
     } else {

@@ -37,7 +37,7 @@ pub struct Options {
     pub context: Option<String>,
     /// Networks that are reconciled at the same time.
     pub concurrency: usize,
-    /// Requests to the API server a second at most.
+    /// Maximum requests per second to the API server.
     pub requests_per_second: u16,
     /// Longest time between two reconciles of a network.
     pub resync: Duration,

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Reconciles of a network without a pause at most (a guess: the pods of a starting network change in bursts).
+/// Maximum number of back-to-back reconciles of a network (a guess: the pods of a starting network change in bursts).
 const BURST: u32 = 20;
-/// Time between two reconciles of a network after that. It bounds the load if another program fights over a field (a guess).
+/// Minimum interval between reconciles after a burst. It bounds the load if another program fights over a field (a guess).
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// When to reconcile again.
@@ -79,7 +79,7 @@ impl<K: Ord + Clone> Queue<K> {
             let taken = self.lock().take(Instant::now());
             match taken {
                 Ok(key) => return key,
-                // An error means that the time has passed.
+                // A timeout only means that the next key is due.
                 Err(Some(until)) => drop(tokio::time::timeout_at(until, self.changed.notified()).await),
                 Err(None) => self.changed.notified().await,
             }

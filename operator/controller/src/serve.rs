@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use crate::health::Health;
 use crate::metrics::Metrics;
 
-/// The sources of the answers.
+/// The state that the handlers read.
 #[derive(Clone)]
 pub(crate) struct Served {
     /// Metrics.

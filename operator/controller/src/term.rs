@@ -22,8 +22,8 @@ use crate::peers::Peers;
 use crate::reconcile::{Context, Outcome, Reconciler};
 use crate::report::Reporter;
 
-/// Time for reconciles under way when the process ends. With the release of the Lease it is below the 30 s that Kubernetes gives a pod by
-/// default.
+/// Time for running reconciles to finish at shutdown. Together with releasing the Lease it stays below the default grace period of a pod,
+/// 30 s.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// This replica of the operator.

@@ -1,8 +1,8 @@
 //! Compares a planned object with the existing one, in the fields that the operator owns.
 //!
-//! Defaults of the API server and fields of other managers are ignored. An owned field that is no longer planned is a difference, and so
-//! is a planned field that another manager has taken over. `metadata.managedFields` has the owners (structured-merge-diff's
-//! `FieldsV1`: `f:` a field, `k:` an element of a list by its keys, `v:` an element of a set, `.` the value itself).
+//! Defaults of the API server and fields of other managers are ignored. An owned field that is no longer planned is a difference, and so is
+//! a planned field that another manager has taken over. `metadata.managedFields` lists the owners (structured-merge-diff's `FieldsV1`: `f:`
+//! a field, `k:` an element of a list by its keys, `v:` an element of a set, `.` the value itself).
 
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
@@ -13,7 +13,7 @@ use sorcha_operator_plan::names::MANAGER;
 /// objects differ.
 pub(crate) const ANNOTATION_APPLIED: &str = "sorcha.org/applied";
 
-/// Characters of the digest: 64 bits, enough to tell two versions of an object apart.
+/// Length of the digest in hex characters: 64 bits, enough to tell two versions of an object apart.
 const DIGEST_CHARACTERS: usize = 16;
 
 /// Digest of an object. Maps are ordered, so that equal objects have equal digests.
@@ -38,7 +38,7 @@ pub(crate) fn with_digest(object: &Value) -> Value {
 pub(crate) fn difference(wanted: &Value, live: &Value) -> Option<String> {
     let Some(owned) = owned_fields(live) else { return Some("metadata.managedFields".to_owned()) };
     let mut wanted = wanted.clone();
-    // What identifies the object has no owner.
+    // The fields that identify the object have no owner.
     for (part, fields) in [("", ["apiVersion", "kind"]), ("/metadata", ["name", "namespace"])] {
         if let Some(Value::Object(part)) = wanted.pointer_mut(part) {
             part.retain(|field, _| !fields.contains(&field.as_str()));
@@ -56,7 +56,7 @@ fn owned_fields(live: &Value) -> Option<&Value> {
     ours.get("fieldsV1")
 }
 
-/// The path of the first difference within a value; empty if the value itself differs. `quantity`: it is part of a field with
+/// The path of the first difference within a value; empty if the value itself differs. `quantity` is true inside a field that holds
 /// Quantities.
 fn value(wanted: &Value, live: Option<&Value>, owned: Option<&Value>, quantity: bool) -> Option<String> {
     // The API server drops empty values.
@@ -107,13 +107,13 @@ fn elements(wanted: &[Value], live: &[Value], owned: &Map<String, Value>, quanti
     (found < wanted.len()).then(String::new)
 }
 
-/// Whether an element has these keys. Those that it leaves out are defaults of the API server, such as `protocol: TCP`.
+/// Whether an element has these keys. A missing key matches, because the API server defaults it, such as `protocol: TCP`.
 fn has_keys(element: &Value, keys: &Value) -> bool {
     let Some(keys) = keys.as_object() else { return false };
     keys.iter().all(|(key, value)| element.get(key).is_none_or(|it| it == value))
 }
 
-/// Whether two values that are owned as a whole are equal, apart from defaults and the spelling of Quantities.
+/// Whether two atomically owned values are equal, ignoring defaults and the format of Quantities.
 fn covers(wanted: &Value, live: &Value, quantity: bool) -> bool {
     match (wanted, live) {
         (Value::Object(wanted), Value::Object(live)) => wanted.iter().all(|(field, wanted)| {
@@ -131,7 +131,7 @@ fn covers(wanted: &Value, live: &Value, quantity: bool) -> bool {
     }
 }
 
-/// Fields with Quantities, which Kubernetes writes in its own spelling.
+/// Whether a field holds Quantities, which Kubernetes rewrites in canonical form.
 fn holds_quantities(field: &str) -> bool {
     matches!(field, "requests" | "limits" | "storage" | "sizeLimit" | "divisor" | "overhead")
 }
@@ -161,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    /// What is wanted of a StatefulSet, cut to what matters here.
+    /// A planned StatefulSet, reduced to the fields that these tests need.
     fn wanted() -> Value {
         json!({
             "apiVersion": "apps/v1",
@@ -184,7 +184,7 @@ mod tests {
         })
     }
 
-    /// The same as an API server gives it: defaults filled in, Quantities in its spelling, who owns what.
+    /// The same object as the API server returns it: with defaults, canonical Quantities and managed fields.
     fn live() -> Value {
         json!({
             "apiVersion": "apps/v1",
@@ -266,7 +266,7 @@ mod tests {
         let memory = format!("{CONTAINER}/resources/requests/memory");
         let told = differs(|_, live| set(live, &memory, json!("2Gi"))).expect("it differs");
         assert!(told.ends_with("resources.requests.memory"), "{told}");
-        // as text these are two values
+        // An environment variable is compared as text, not as a Quantity.
         let value = format!("{CONTAINER}/env/0/value");
         assert!(differs(|_, live| set(live, &value, json!("1Gi"))).is_some());
         let storage = "/spec/volumeClaimTemplates/0/spec/resources/requests/storage";

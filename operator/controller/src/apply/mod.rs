@@ -30,7 +30,7 @@ pub(crate) enum ApplyError {
 }
 
 impl ApplyError {
-    /// How the reconcile is tried again.
+    /// The error class, which decides how the reconcile is retried.
     pub(crate) fn class(&self) -> ErrorClass {
         match self {
             Self::Api(error) => error.class(),
@@ -46,9 +46,9 @@ impl ApplyError {
 pub(crate) struct Applied<'a> {
     /// Number of objects that were written.
     pub written: usize,
-    /// StatefulSets among them that their controller has not processed yet.
+    /// Written StatefulSets that their controller has not processed yet.
     pub unsettled: Vec<String>,
-    /// Foreign objects under planned names.
+    /// Objects that have a planned name but belong to another owner.
     pub foreign: Vec<ForeignObject>,
     /// Objects that the API server refuses.
     pub refused: Vec<RefusedObject>,
@@ -58,7 +58,7 @@ pub(crate) struct Applied<'a> {
 }
 
 impl Applied<'_> {
-    /// Whether some object could not be compared. The steps before the objects must wait then.
+    /// Whether some object could not be compared. If so, the steps that precede the objects must wait.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.failed.is_some()
     }
@@ -76,9 +76,9 @@ struct Write<'a> {
 enum Comparison<'a> {
     Same,
     Differs(Write<'a>),
-    /// The existing one is foreign.
+    /// The existing object belongs to another owner.
     Foreign(ForeignObject),
-    /// The API server refuses the planned one.
+    /// The API server refuses the planned object.
     Refused(RefusedObject),
 }
 

@@ -1,10 +1,10 @@
-//! Finds out whether an object belongs to the network.
+//! Decides whether an object belongs to the network.
 
 use serde_json::Value;
 use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};
 
-/// Names the owner of a foreign object. None if it is the network's: the network controls it, or it has no controller and the
-/// network's labels. `uid` is that of the manifest.
+/// The owner of a foreign object. `None` if the object belongs to the network: the network controls it, or it has the network's labels and
+/// no controller. `uid` is the manifest's uid.
 pub(super) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<String> {
     let metadata = &live["metadata"];
     let owners = metadata["ownerReferences"].as_array().into_iter().flatten();

@@ -14,7 +14,7 @@ use crate::observe::{CachedClaim, has_served};
 
 /// Longest wait for the deletion of a StatefulSet. Its controller needs milliseconds to orphan the pods (a guess).
 pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two checks meanwhile.
+/// Poll interval while waiting for the deletion.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Executor<'_> {
@@ -55,7 +55,7 @@ impl Executor<'_> {
         live.is_none().then_some(()).ok_or_else(outdated)
     }
 
-    /// Merges a change into a volume claim, and records it in the cache. One that is gone has no transactions to care for.
+    /// Merge-patches a volume claim and records the change in the cache. A missing claim is not an error: it holds no transactions.
     pub(crate) async fn change_claim(
         &self,
         claim: &str,
@@ -89,7 +89,7 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Deletes an object with this uid, and no other of the same name. Returns whether it existed.
+    /// Deletes the object only if it has this uid. Returns whether it existed.
     pub(crate) async fn delete(&self, kind: Kind, name: &str, uid: &str) -> Result<bool, ApplyError> {
         let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
         let params = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::background() };

@@ -16,30 +16,30 @@ use sorcha_pki::{Authority, TrustBundle, certificates_from_pem, describe};
 use super::secret::{SecretPatch, StoredSecret, is_own, owner, text};
 use super::{CaError, CaScope};
 
-/// Key of the root that signs, PEM.
+/// Entry with the signing root's certificate, PEM.
 const CERTIFICATE: &str = "tls.crt";
-/// Key of its private key, PEM.
+/// Entry with the signing root's private key, PEM.
 const KEY: &str = "tls.key";
-/// Key of the next root during a rotation.
+/// Entry with the next root during a rotation.
 const NEXT: &str = "next.crt";
-/// Key of its private key.
+/// Entry with the next root's private key.
 const NEXT_KEY: &str = "next.key";
-/// Key of the previous root, while peers still trust it.
+/// Entry with the previous root, while peers still trust it.
 const PREVIOUS: &str = "previous.crt";
-/// Key of earlier roots, newest first, with which peers verify old transactions.
+/// Entry with the retired roots, newest first. Peers verify old transactions with them.
 const RETIRED: &str = "retired.crt";
-/// Key of the present root as signed by earlier ones, newest first. A peer that only knows an old root trusts the operator by these, and
-/// gets the new root.
+/// Entry with the current root cross-signed by earlier roots, newest first. With these, a peer that knows only an old root can trust the
+/// operator and fetch the new root.
 const CROSS_CERTIFICATES: &str = "ways.crt";
-/// Certificates in it at most: a chain has at most three between leaf and root, and the root itself is sent too.
+/// Maximum number of cross-certificates: a chain allows three certificates between leaf and root, and the root itself is sent too.
 const CROSS_CERTIFICATES_MAX: usize = 2;
-/// Earlier roots that are kept at most (a guess: 16 years of yearly rotations).
+/// Maximum number of retired roots to keep (a guess: 16 years of yearly rotations).
 const RETIRED_MAX: usize = 16;
 /// Type of the Secret. The API server checks that it has a certificate and a key.
 const TYPE: &str = "kubernetes.io/tls";
 /// Annotation with the last request that led to a rotation.
 const ANSWERED_REQUEST: &str = "sorcha.org/rotated-for";
-/// Annotation with the time since when this root signs, if it has followed another.
+/// Annotation with the time at which this root began to sign. Set only after a rotation.
 const SIGNS_SINCE: &str = "sorcha.org/signs-since";
 
 /// The Secret for a new root.
@@ -69,7 +69,7 @@ pub(super) fn generate(scope: &CaScope, secret: &str, now: Timestamp) -> Result<
         .map_err(|error| CaError::NoAuthority { secret: secret.to_owned(), why: format!("{error}.") })
 }
 
-/// Reads the authority from its Secret. The error says why it cannot sign, as sentences.
+/// Reads the authority from its Secret. The error explains in full sentences why it cannot sign.
 pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) -> Result<Signer, String> {
     let wanted = |key: &str| {
         let value = stored.value(key);
@@ -116,21 +116,21 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
     Ok(Signer { authority, seen, cross_certificates: cross_certificates(stored), signs_since })
 }
 
-/// Empty if the value is unreadable: few peers need them, and the others must get their certificates nevertheless.
+/// Returns an empty list if the value is unreadable: few peers need cross-certificates, and the rest must still get their certificates.
 fn cross_certificates(stored: &StoredSecret) -> Vec<Vec<u8>> {
     let pem = stored.value(CROSS_CERTIFICATES);
     pem.and_then(|pem| certificates_from_pem(pem).ok()).unwrap_or_default()
 }
 
-/// The roots of a value, DER; empty if it is missing.
+/// The roots stored under `key`, DER; empty if the key is missing.
 fn roots(stored: &StoredSecret, key: &str) -> Result<Vec<Vec<u8>>, String> {
     let Some(value) = stored.value(key) else { return Ok(Vec::new()) };
     let bundle = TrustBundle::from_pem(value).map_err(|error| format!("{key}: {error}."))?;
     Ok(bundle.roots().map(|root| root.der().to_vec()).collect())
 }
 
-/// The next root as signed by the present one, and by earlier ones through it, PEM. None if the present one, which the operator has not
-/// created, cannot sign it.
+/// The next root cross-signed by the current root, followed by the earlier cross-certificates, PEM. `None` if the current root cannot sign
+/// it, which can happen with a root that the operator did not create.
 fn cross_sign_next(stored: &StoredSecret) -> Option<String> {
     let authority = |certificate: &str, key: &str| {
         Authority::from_pem(stored.value(certificate)?, stored.value(key)?).ok()

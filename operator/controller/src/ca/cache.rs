@@ -1,5 +1,5 @@
-//! Caches Secrets by their resource versions, so that a reconcile of an unchanged network needs no request. It has no keys, except the
-//! operator's own in [`Identity`].
+//! Caches Secrets by resource version, so that reconciling an unchanged network needs no request. The cache holds no private keys, except
+//! the operator's own in [`Identity`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,13 +14,13 @@ use sorcha_operator_services::peers::Identity;
 use super::CaScope;
 use super::pool::{PoolSecret, TrustFiles, keys, shape};
 
-/// Secrets that are cached at most; beyond it the cache is cleared. A network has one, and one for each pool.
+/// Maximum number of cached Secrets; the cache is cleared when it is full. A network has one Secret, plus one for each pool.
 const SECRETS_MAX: usize = 65_536;
 
 /// Namespace and name.
 pub(super) type SecretKey = (Box<str>, Box<str>);
 
-/// A root that can sign. Others are not cached, because the reason may change with time.
+/// A root that can sign. Unusable roots are not cached, because the reason may change with time.
 struct CachedRoot {
     metadata: ObjectMeta,
     trust_domain: String,
@@ -41,7 +41,7 @@ struct Inner {
     identities: BTreeMap<SecretKey, Arc<Identity>>,
 }
 
-/// The cache.
+/// Cached roots, pool Secrets and operator identities.
 #[derive(Default)]
 pub(super) struct SecretCache {
     inner: Mutex<Inner>,
@@ -69,7 +69,7 @@ impl SecretCache {
         (same && lives).then(|| RootSecret::Usable(found.authority.clone()))
     }
 
-    /// Caches a root, and removes an identity that another one has issued.
+    /// Caches a root, and evicts the operator's identity if it has a different trust bundle.
     pub(super) fn keep_root(&self, key: SecretKey, metadata: ObjectMeta, scope: &CaScope, root: &RootSecret) {
         let network = scope.key(&scope.network);
         let mut inner = self.lock();
@@ -116,7 +116,7 @@ impl SecretCache {
         inner.pools.insert(key, CachedPool { found, root_fingerprint: root_fingerprint.to_owned() });
     }
 
-    /// Whether the Secret was last read at this version; empty if it did not exist.
+    /// Whether the Secret was last read at this version. An empty version means that it did not exist.
     pub(super) fn is_known(&self, key: &SecretKey, version: &str) -> bool {
         self.lock().pools.get(key).is_some_and(|pool| *pool.found.version == *version)
     }
@@ -147,7 +147,7 @@ impl SecretCache {
         self.lock().identities.insert(network, identity);
     }
 
-    /// Removes a Secret, so that it is read again.
+    /// Evicts a Secret, so that it is read again.
     pub(super) fn forget(&self, key: &SecretKey) {
         let mut inner = self.lock();
         inner.roots.remove(key);
@@ -161,7 +161,7 @@ impl SecretCache {
         let of_it = |(there, name): &SecretKey| {
             **there == *namespace && name.strip_prefix(network).is_some_and(|rest| rest.starts_with('-'))
         };
-        // This also removes pools of networks whose names begin with this one's, which are read again.
+        // This also evicts pools of networks whose names start with this one's. They are simply read again.
         inner.pools.retain(|key, _| !of_it(key));
     }
 }

@@ -1,6 +1,6 @@
-//! Has roots signed by an issuer of cert-manager, with a CertificateRequest for each (v1,
-//! <https://cert-manager.io/docs/usage/certificaterequest/>). The key stays in memory until the request is answered. If the operator ends
-//! before, the next one creates another request.
+//! Gets roots signed by a cert-manager issuer, with one CertificateRequest each (v1,
+//! <https://cert-manager.io/docs/usage/certificaterequest/>). The key stays in memory until the request is answered. If the operator exits
+//! before that, its successor creates a new request.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,26 +24,26 @@ use super::{CaError, CaScope};
 
 /// Requested validity of a root: ten years, as for self-signed ones.
 const DURATION: &str = "87600h";
-/// Time to wait for an automatic issuer (guess). Others are checked again by later reconciles.
+/// Time to wait for an automatic issuer (guess). Later reconciles check slower issuers again.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time between two checks meanwhile.
+/// Poll interval while waiting for the issuer.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A request that is not signed after this is replaced, because its cause of failure may be fixed. Guess: long enough for a person to
-/// inspect it, or to approve it.
+/// A request still unsigned after this time is replaced, because the cause of its failure may have been fixed. Guess: long enough for a
+/// person to inspect or approve it.
 const REPLACED_AFTER: Duration = Duration::from_secs(60 * 60);
-/// Requests under way at most. Beyond it the first are dropped, and created again.
+/// Maximum number of pending requests. At the limit the first in key order is dropped, and created again later.
 const PENDING_MAX: usize = 1024;
 
 /// A root that is to be signed.
 struct Pending {
     issuer: Issuer,
-    /// Of the CertificateRequest.
+    /// Name of the CertificateRequest.
     name: String,
     asked: Instant,
     unsigned: UnsignedAuthority,
 }
 
-/// Requests under way, by the Secret that the root is for.
+/// Pending requests, by the Secret that will store the root.
 pub(super) struct RootRequests {
     client: Client,
     pending: Mutex<BTreeMap<SecretKey, Arc<Pending>>>,
@@ -71,7 +71,7 @@ impl RootRequests {
     }
 
     fn pending<T>(&self, change: impl FnOnce(&mut BTreeMap<SecretKey, Arc<Pending>>) -> T) -> T {
-        // Values are put in and taken out whole.
+        // Entries are inserted and removed whole, so a poisoned lock is safe to use.
         change(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
     }
 

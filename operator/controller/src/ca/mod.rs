@@ -1,7 +1,7 @@
 //! The certificate authority of each network: reads its Secrets, and issues the planned certificates.
 //!
-//! Secrets are read one by one by name. No key is kept after the call that needs it, except the operator's own short-lived one, and this
-//! module wipes its buffers. Those of the HTTP client are not wiped.
+//! Secrets are read one at a time, by name. No private key outlives the call that needs it, except the operator's own short-lived key. This
+//! module wipes its buffers; the HTTP client's buffers are not wiped.
 
 mod authority;
 mod cache;
@@ -51,7 +51,7 @@ pub(crate) struct CaScope {
 }
 
 impl CaScope {
-    /// From its manifest.
+    /// Builds the scope from a validated manifest.
     pub(crate) fn of(namespace: &str, network: &Validated) -> Self {
         Self {
             namespace: namespace.to_owned(),
@@ -88,10 +88,10 @@ pub(crate) enum CaError {
     /// A request failed.
     #[error(transparent)]
     Api(#[from] ApiError),
-    /// It has changed since the plan was made. The next reconcile plans again.
+    /// The Secret has changed since the plan was made. The next reconcile plans again.
     #[error("Secret {secret} has changed since it was read; it is read again")]
     Changed { secret: String },
-    /// A foreign Secret has the name of a pool's.
+    /// A Secret of another owner has the name that a pool's Secret needs.
     #[error(
         "Secret {secret} belongs to {owner}: the certificates of the pool need that name. Delete or rename that \
          Secret, or rename the network"
@@ -116,7 +116,7 @@ pub(crate) enum CaError {
 }
 
 impl CaError {
-    /// How the reconcile is tried again.
+    /// The error class, which decides how the reconcile is retried.
     pub(crate) fn class(&self) -> ErrorClass {
         match self {
             Self::Api(error) => error.class(),
@@ -126,7 +126,8 @@ impl CaError {
     }
 }
 
-/// The certificate authorities of all networks. Caches what plans need of each Secret, and the operator's own identities; no other keys.
+/// The certificate authorities of all networks. Caches what planning needs from each Secret, and the operator's own identities, but no
+/// other private keys.
 pub(crate) struct Authorities {
     secrets: Secrets,
     requests: RootRequests,
@@ -134,7 +135,7 @@ pub(crate) struct Authorities {
 }
 
 impl Authorities {
-    /// Through this client.
+    /// Creates an instance with empty caches.
     pub(crate) fn new(client: Client) -> Self {
         let requests = RootRequests::new(client.clone());
         Self { secrets: Secrets::new(client), requests, cache: SecretCache::default() }
@@ -179,8 +180,8 @@ impl Authorities {
         Ok(observed)
     }
 
-    /// Creates or rotates the root and writes the pools' Secrets as planned, if they differ. If one fails after others were written, this
-    /// returns the written ones. The caller observes and plans again after each write, and gets the error from the next call.
+    /// Creates or rotates the root, and writes the pools' Secrets that differ from the plan. If a write fails after others succeeded,
+    /// returns the written Secrets: the caller observes and plans again after each write, and gets the error from the next call.
     pub(crate) async fn ensure(
         &self,
         scope: &CaScope,
@@ -196,7 +197,7 @@ impl Authorities {
             let created = self.secrets.create(&scope.namespace, made).await?;
             self.cache.forget(&scope.key(root_secret));
             if !created {
-                // Another writer has created one, which is used.
+                // Another writer created the Secret first. The next reconcile uses that root.
                 return Err(CaError::Changed { secret: root_secret.clone() });
             }
             written.push(WrittenSecret { secret: root_secret.clone(), issued: Vec::new() });
@@ -348,7 +349,7 @@ impl Authorities {
         let before = stored.unwrap_or_default();
         let signing_root = signer.seen.clone();
         let (plan, scope_for_update) = (plan.clone(), scope.clone());
-        // Hundreds of peers need as many keys and signatures.
+        // A pool may need hundreds of keys and signatures, so this runs on a blocking thread.
         let update = move || pool::update(&scope_for_update, &signer, before, &plan, now);
         let Some((data, issued)) = issue_on_thread(&cache_key.1, update).await? else { return Ok(None) };
         let stored = self.secrets.apply(scope, data).await?;
@@ -358,7 +359,7 @@ impl Authorities {
     }
 }
 
-/// Runs `issue` on a blocking thread. A panic there becomes an error of this network, and does not stop others.
+/// Runs `issue` on a blocking thread. A panic there fails only this network's reconcile.
 async fn issue_on_thread<T: Send + 'static>(
     secret: &str,
     issue: impl FnOnce() -> Result<T, CaError> + Send + 'static,
@@ -377,7 +378,7 @@ impl From<CaError> for Refusal {
     }
 }
 
-/// Names of the Secrets of the manifest's pools, and of pools that it no longer has.
+/// Names of the Secrets of the manifest's pools and of removed pools.
 fn pool_secrets(scope: &CaScope, watched: &[(Box<str>, Box<str>)]) -> BTreeSet<String> {
     let ours = |name: &str| {
         name.strip_prefix(scope.network.as_str())

@@ -19,12 +19,12 @@ use super::{CaError, CaScope};
 
 /// Largest size of all values of a Secret (`MaxSecretSize` of Kubernetes).
 pub(super) const SECRET_BYTES_MAX: usize = 1024 * 1024;
-/// Ending of a peer's certificate.
+/// Suffix of the entry that holds a peer's certificate.
 const CERTIFICATE: &str = ".crt";
-/// Ending of a peer's key.
+/// Suffix of the entry that holds a peer's private key.
 const KEY: &str = ".key";
 
-/// What is cached of a pool's Secret, without keys.
+/// The cached part of a pool's Secret. It has no private keys.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct PoolSecret {
     /// Resource version; empty if it does not exist.
@@ -38,9 +38,9 @@ pub(super) struct PoolSecret {
 /// The roots for a pool's peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TrustFiles {
-    /// Trusted now.
+    /// Currently trusted roots.
     live: Vec<u8>,
-    /// Trusted earlier.
+    /// Retired roots.
     retired: Vec<u8>,
 }
 
@@ -95,7 +95,7 @@ pub(super) fn read(stored: &StoredSecret, scope: &CaScope, authority: Option<&Si
     }
 }
 
-/// The labels that it must have by its name.
+/// The labels that the Secret must have, derived from its name.
 fn labels_of(stored: &StoredSecret, scope: &CaScope) -> BTreeMap<String, String> {
     let name = stored.name();
     let pool = scope.pools.iter().find(|pool| names::tls_secret(&scope.network, pool) == name);
@@ -113,7 +113,7 @@ fn check_certificate(
     let Some(chain) = certificates_from_pem(certificate).ok() else { return unusable };
     let Some((leaf, intermediates)) = chain.split_first() else { return unusable };
     let Ok(says) = describe(leaf) else { return unusable };
-    // The plan checks whether it has expired, so this checks it at its begin.
+    // The planner checks expiry, so verify the certificate as of the start of its validity.
     let fits = || {
         let found = roots?.check_leaf(leaf, intermediates, says.not_before).ok()?;
         Some(found.as_str() == uri && SigningKey::from_pem(key).ok()?.is_of(leaf).ok()?)
@@ -165,7 +165,7 @@ pub(super) fn update(
         after.data.insert(format!("{peer}{CERTIFICATE}"), text(&issued.cert_pem));
         after.data.insert(format!("{peer}{KEY}"), text(&issued.key_pem));
     }
-    // Values that are not kept are wiped with `before`.
+    // Values that are not kept are wiped when `before` is dropped.
     for file in wanted {
         if !after.data.contains_key(&file)
             && let Some(value) = before.data.remove(&file)

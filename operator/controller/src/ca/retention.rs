@@ -9,8 +9,8 @@ use super::CaScope;
 use super::secret::{SecretPatch, is_own, owner};
 use crate::observe::is_kept;
 
-/// The patch that makes them as planned; none if they are. It changes neither a Secret that the operator has not created, nor one that
-/// another object controls, such as an ExternalSecret that restored it from a backup.
+/// The patch that sets owner and annotations as planned; `None` if they already match. Also `None` for a Secret that the operator did not
+/// create, or that another object controls, such as an ExternalSecret that restored it from a backup.
 pub(super) fn patch(metadata: &ObjectMeta, scope: &CaScope, plan: &AuthorityPlan) -> Option<SecretPatch> {
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
     // The network is an owner under its present or an earlier uid. Other owners stay.
@@ -47,7 +47,7 @@ mod tests {
         owners.iter().map(|owner| owner["uid"].as_str().unwrap_or_default().to_owned()).collect()
     }
 
-    /// One look: what is there is read, then the plan is carried out until nothing is written any more.
+    /// Observes and executes the plan until nothing more is written. Returns the number of rounds that wrote.
     async fn settle(server: &Shared, authorities: &Authorities, plan: &AuthorityPlan) -> usize {
         for writes in 0..5 {
             authorities.observe(&scope(), &watched(server), day(1)).await.unwrap();
@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(settle(&server, &authorities, &goes).await, 0);
         assert_eq!((settle(&server, &authorities, &keep()).await, owner_uids(&server)), (1, Vec::new()));
 
-        // An owner that is gone would take the Secret along, and one that somebody has added is theirs.
+        // A stale owner is removed, because it would get the Secret garbage-collected. An owner that a user added is kept.
         let owner = |kind: &str, name: &str, uid: &str| json!({"apiVersion": "v1", "kind": kind, "name": name, "uid": uid});
         let put = |owners: Value| {
             let mut server = server.lock().unwrap();
@@ -106,7 +106,7 @@ mod tests {
             }
             server.put("ledger-ca", secret);
         };
-        // One that an earlier version has made.
+        // A Secret created by an earlier version of the operator.
         strip(true);
         assert_eq!(settle(&server, &authorities, &keep()).await, 1);
         let after = annotations();
@@ -114,7 +114,7 @@ mod tests {
             (&after["example.org/mine"], after.as_object().map(serde_json::Map::len)),
             (&json!("1"), Some(4))
         );
-        // One that somebody has brought.
+        // A Secret provided by the user.
         strip(false);
         assert_eq!(settle(&server, &authorities, &keep()).await, 0);
     }

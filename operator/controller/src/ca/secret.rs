@@ -48,7 +48,7 @@ impl Drop for StoredSecret {
     }
 }
 
-/// Text as a value.
+/// Converts text to a Secret value.
 pub(super) fn text(text: &str) -> ByteString {
     ByteString(text.as_bytes().to_vec())
 }
@@ -85,7 +85,7 @@ pub(super) fn owner_of(stored: &StoredSecret) -> String {
     owner.or(manager_of(&stored.metadata).cloned()).unwrap_or_else(|| "another program".to_owned())
 }
 
-/// The manifest as owner, so that Kubernetes deletes the Secret with it.
+/// The owner reference to the manifest, so that Kubernetes deletes the Secret with it.
 pub(super) fn owner(scope: &CaScope) -> Option<Vec<OwnerReference>> {
     let uid = scope.uid.clone()?;
     Some(vec![OwnerReference {
@@ -106,7 +106,7 @@ pub(super) struct SecretPatch {
 }
 
 impl SecretPatch {
-    /// The API server refuses it if the Secret has changed since it was read.
+    /// An empty patch. The API server refuses it if the Secret has changed since `stored` was read.
     pub(super) fn of(stored: &ObjectMeta) -> Self {
         let resource_version = stored.resource_version.clone();
         Self { metadata: ObjectMeta { resource_version, ..ObjectMeta::default() }, data: BTreeMap::new() }

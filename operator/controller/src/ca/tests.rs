@@ -1,4 +1,4 @@
-//! What is made of Secrets, against an API server of a few lines that keeps them in memory.
+//! Tests of the certificate authority against a minimal API server that keeps Secrets in memory.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -35,7 +35,7 @@ impl Server {
         secret
     }
 
-    /// As the API server does it (RFC 7396), as far as a Secret goes.
+    /// Applies a merge patch (RFC 7396) to the fields of a Secret that the operator changes.
     fn merge(&mut self, name: &str, sent: &Value) -> Value {
         let mut secret = self.secrets[name].clone();
         for part in ["data", "annotations"] {
@@ -224,7 +224,7 @@ async fn a_network_that_has_not_changed_is_looked_at_without_a_request() {
     );
     assert_eq!(requests(&server), Vec::<String>::new());
 
-    // Another operator begins: it reads, and writes nothing.
+    // A newly started operator reads the Secrets and writes nothing.
     let authorities = Authorities::new(client(&server));
     assert_eq!(authorities.observe(&scope(), &watched(&server), day(2)).await.unwrap(), first);
     assert_eq!(
@@ -272,12 +272,12 @@ async fn what_does_not_belong_to_its_peer_does_not_fit() {
         [false, true, false, false]
     );
 
-    // Of another root.
+    // After the root is replaced, no certificate is usable.
     let other = Authority::generate("example.org", day(0), ROOT_VALIDITY).unwrap();
     put_authority(&server, &other);
     let observed = authorities.observe(&scope(), &watched(&server), day(1)).await.unwrap();
     assert!(observed.certificates.values().all(|it| !it.is_usable));
-    // The peers' roots follow even where nothing is issued.
+    // The peers' trust bundle is updated even if no certificate is issued.
     let plan = pool(&["ledger-peers-1"], &[]);
     authorities.ensure(&scope(), &keep(), &[plan], day(1)).await.unwrap();
     let bundle = ByteText::of(&values(&server, SECRET)["ca.crt"]);
@@ -500,7 +500,7 @@ async fn a_name_of_another_domain_is_not_issued() {
     assert!(error.contains("the certificate of ledger-peers-0 was not issued"), "{error}");
 }
 
-/// A network with an authority of now, for the tests of calls to peers.
+/// A network with a currently valid CA, for tests that call peers.
 pub(crate) struct Network {
     pub(crate) authority: Authority,
     pub(crate) authorities: Arc<Authorities>,

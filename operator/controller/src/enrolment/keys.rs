@@ -25,15 +25,15 @@ use sorcha_operator_kube::{DEADLINE, ask};
 use sorcha_operator_services::enrolment::Refusal;
 use tokio::time::Instant;
 
-/// Time for which the keys are cached. The API server adds a key before it signs (`--service-account-key-file`), and a removed one is
-/// refused after this time (guess).
+/// How long the keys are cached (guess). The API server publishes a key before it signs with it (`--service-account-key-file`). A removed
+/// key is refused after this time.
 const CACHED: Duration = Duration::from_secs(300);
-/// Shortest time between two reads because of an unknown key.
+/// Minimum interval between key fetches caused by an unknown key.
 const REREAD_INTERVAL: Duration = Duration::from_secs(10);
-/// Keys that are used at most.
+/// Maximum number of keys to use.
 const KEYS_MAX: usize = 32;
 
-/// The API server's keys, as RFC 7517 writes them.
+/// The API server's keys, as a JWK Set (RFC 7517).
 #[derive(Debug, Default, Deserialize)]
 struct KeySet {
     keys: Vec<Key>,
@@ -285,7 +285,7 @@ mod tests {
             json!({"kty": "EC", "kid": self.kid, "crv": self.curve, "x": text(x), "y": text(y)})
         }
 
-        /// Counts for so many seconds from [`NOW`].
+        /// A token that is valid for `seconds` from [`NOW`].
         fn token(&self, issuer: &str, seconds: i64) -> String {
             let algorithm = if self.curve == "P-384" { "ES384" } else { "ES256" };
             let header = json!({"alg": algorithm, "kid": self.kid});
@@ -322,7 +322,7 @@ mod tests {
         assert_eq!(reads(), 1);
         assert!(check(&old.token("https://first", 0)).await.unwrap_err().contains("expired"));
 
-        // Another key signs from now on; the one before counts while it is published.
+        // A new key signs from now on. The old key stays valid while it is published.
         published.lock().expect("nobody panics").0 = json!({"keys": [new.public(), old.public()]});
         tokio::time::sleep(REREAD_INTERVAL + Duration::from_secs(1)).await;
         assert_eq!(check(&new.token("https://third", 60)).await, Ok(()));

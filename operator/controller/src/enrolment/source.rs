@@ -1,4 +1,4 @@
-//! Manifests, authorities, pods and join tokens at the API server.
+//! Reads manifests, authorities, pods and join tokens from the API server.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::ca::{Authorities, CaScope};
 use crate::metrics::Metrics;
 use crate::report::Reporter;
 
-/// Everything with the rights of one client.
+/// The identity source of a cluster. All requests use the permissions of one client.
 pub(crate) struct ClusterSource {
     objects: Objects,
     authorities: Authorities,
@@ -58,7 +58,7 @@ impl IdentitySource for ClusterSource {
         join_token::redeem(&self.objects, place, token, now).await
     }
 
-    /// A pod that a StatefulSet of this very network has made, and that still exists.
+    /// Accepts only a pod that still exists and belongs to a StatefulSet of this network.
     async fn pod_peer(
         &self,
         token: &str,

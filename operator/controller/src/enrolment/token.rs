@@ -27,7 +27,7 @@ pub(crate) enum TokenVerifier {
 }
 
 impl TokenVerifier {
-    /// Without special permissions.
+    /// A verifier that needs no special permissions.
     pub(crate) fn by_keys(client: Client) -> Self {
         Self::Keys(IssuerKeys::new(client))
     }

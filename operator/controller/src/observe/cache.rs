@@ -21,14 +21,14 @@ pub(crate) struct CachedObject {
     pub resource_version: Box<str>,
     /// uid of its controlling owner.
     pub controller: Option<Box<str>>,
-    /// Hash of everything that the operator may own of it.
+    /// Hash that changes whenever a field that the operator may own changes.
     version: u64,
-    /// The version at which it was as planned, with the digest of the planned object.
+    /// The version at which the object matched the plan, with the digest of the planned object.
     verified: Option<(u64, Box<str>)>,
     pub(super) content: Content,
 }
 
-/// What is kept of an object beside its metadata.
+/// What the cache keeps of an object besides its metadata.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Content {
     /// Nothing.
@@ -92,12 +92,12 @@ impl CachedObject {
         }
     }
 
-    /// Whether it was as planned at this version, whatever the plan was.
+    /// Whether the object matched some plan at this version.
     fn was_verified_at(&self, version: u64) -> bool {
         self.verified.as_ref().is_some_and(|(verified, _)| *verified == version)
     }
 
-    /// Whether it is as planned, by the digest of the planned object.
+    /// Whether the object matches the planned object with this digest.
     pub(crate) fn is_verified(&self, digest: &str) -> bool {
         self.was_verified_at(self.version) && self.verified.as_ref().is_some_and(|(_, it)| **it == *digest)
     }
@@ -156,7 +156,7 @@ impl Cache {
             return true;
         };
         let is_known = match (&before.content, &seen.content) {
-            // An answer of the API server was newer.
+            // The cache already has a newer version from an API response.
             (Content::Set(_), _) if before.is_newer(&seen) => return false,
             (Content::Pod(_) | Content::Claim(_), content) => before.content == *content,
             // The operator's own writes need no reconcile, but the controller's reaction does.
@@ -172,7 +172,7 @@ impl Cache {
         !is_known
     }
 
-    /// Removes an object; with a uid only that one and no newer object of the same name. Returns whether it was there.
+    /// Removes an object and returns whether it was cached. If `uid` is given, a newer object of the same name is kept.
     pub(crate) fn remove(&self, key: &NetworkRef, kind: Kind, name: &str, uid: Option<&str>) -> bool {
         let mut networks = self.lock();
         let Some(Network(objects)) = networks.get_mut(key) else { return false };
@@ -223,7 +223,7 @@ impl Cache {
         }
     }
 
-    /// Records an object of an answer that is as planned.
+    /// Records an object from an API response as matching the plan.
     pub(crate) fn set_verified(
         &self,
         key: &NetworkRef,
@@ -244,8 +244,8 @@ impl Cache {
         }
     }
 
-    /// Updates what decisions need of a StatefulSet from an answer, before the watch reports it. Returns whether its spec is
-    /// another than was known.
+    /// Updates a cached StatefulSet from an API response, before the watch reports it. Returns whether its spec differs from the cached
+    /// one.
     pub(crate) fn update_set(&self, key: &NetworkRef, name: &str, seen: CachedObject) -> bool {
         let mut networks = self.lock();
         let Some(Network(objects)) = networks.get_mut(key) else { return false };

@@ -18,29 +18,29 @@ use tokio::time::Instant;
 
 use super::pod::failure;
 
-/// Events about one object that are read at most. The API server keeps them for an hour, and counts repetitions in one.
+/// Maximum number of Events to read per object. The API server keeps Events for an hour and merges repetitions into one.
 const EVENTS_MAX: u32 = 100;
-/// Age of an unbound claim whose Events are read (a guess: provisioners take seconds).
+/// Minimum age of an unbound claim before its Events are read (a guess: provisioners take seconds).
 const BINDING: Duration = Duration::from_secs(10);
-/// Claims of a network whose Events are read at most, because they usually have the same cause.
+/// Maximum number of claims per network whose Events are read. They usually fail for the same reason.
 const CLAIMS_MAX: usize = 3;
-/// Age of a pod without containers whose Events are read (a guess: volumes are detached from another node and images are pulled
-/// meanwhile, and a failed attempt is usually followed by a successful one).
+/// Minimum age of a pod without containers before its Events are read (a guess: detaching volumes from another node and pulling images take
+/// time, and a retry usually succeeds).
 const STARTING: Duration = Duration::from_secs(30);
 /// A failure is reported after this long (a guess): controllers try again within seconds, usually with success.
 const LASTING: Duration = Duration::from_secs(5);
-/// Pods of a network whose Events are read at most.
+/// Maximum number of pods per network whose Events are read.
 const PODS_MAX: usize = 3;
 /// Time for which a StorageClass is cached.
 const CLASS_CACHED: Duration = Duration::from_secs(60);
-/// StorageClasses that are cached at most.
+/// Maximum number of cached StorageClasses.
 const CLASSES_MAX: usize = 256;
 
-/// Reasons of Events if a StatefulSet's controller creates no pods.
+/// Event reasons for a StatefulSet whose controller creates no pods.
 const SET_REASONS: [&str; 2] = ["FailedCreate", "FailedUpdate"];
-/// The same if a pod has no containers yet, which its status does not explain.
+/// Event reasons for a pod without containers. The pod's status does not show these causes.
 const POD_REASONS: [&str; 3] = ["FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"];
-/// The same if a claim has no volume.
+/// Event reasons for a claim without a volume.
 const CLAIM_REASONS: [&str; 2] = ["ProvisioningFailed", "FailedBinding"];
 
 /// Reads Events and StorageClasses.
@@ -71,7 +71,7 @@ fn has_reason(event: &Event, reasons: &[&str]) -> bool {
 }
 
 impl Diagnostics {
-    /// Through this client.
+    /// Creates an instance with an empty cache.
     pub(crate) fn new(client: Client) -> Self {
         Self { client, classes: Mutex::default() }
     }
@@ -156,7 +156,7 @@ impl Diagnostics {
     }
 }
 
-/// An answer without which the operator works too.
+/// Logs and discards the error of a request that the operator can do without.
 fn read<T>(answer: Result<T, ApiError>) -> Option<T> {
     answer.inspect_err(|error| tracing::debug!("{error}")).ok()
 }

@@ -27,7 +27,7 @@ pub(crate) async fn assigns_ids(client: &Client) -> bool {
     loop {
         match knows(client, group, resource).await {
             Ok(is_known) => return is_known,
-            // Without the permission, asking again does not help.
+            // The permission is missing, so a retry does not help.
             Err(error) if matches!(error.code(), Some(401 | 403)) => return false,
             Err(_) => tokio::time::sleep(jittered(RETRY_INTERVAL)).await,
         }

@@ -77,7 +77,7 @@ impl Network {
     }
 }
 
-/// None if another program or an unsupported version has written it. The pool is rendered again then.
+/// Parses the annotation. `None` if another program or an unsupported version wrote it; the pool is then rendered again.
 fn rendered(text: &str) -> Option<RenderedPool> {
     serde_json::from_str(text).ok()
 }

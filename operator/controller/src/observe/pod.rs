@@ -35,7 +35,7 @@ const LABEL_REVISION: &str = "controller-revision-hash";
 /// Longest message of a failure, in bytes. Some container runtimes write very long ones (a guess).
 const MESSAGE_BYTES_MAX: usize = 512;
 
-/// Reads an object from an answer of the API server; none if the operator does not use it.
+/// Reads an object from an API response; `None` if the operator does not use it.
 pub(crate) fn read_answer(kind: Kind, live: &Value) -> Option<CachedObject> {
     let content = match kind {
         Kind::StatefulSet => Content::Set(set(&Set::deserialize(live).ok()?)?.into()),
@@ -131,12 +131,12 @@ pub(crate) fn has_served(live: &Value) -> bool {
     status.ok().is_none_or(|status| statuses(&status).any(|it| it.name == CONTAINER && may_have_served(it)))
 }
 
-/// `started` is about the present container. An earlier one may have served.
+/// `started` describes only the current container. An earlier one may have served.
 fn may_have_served(container: &ContainerStatus) -> bool {
     container.started == Some(true) || container.restart_count > 0 || last_end(container).is_some()
 }
 
-/// By the pod's volumes: a Secret with certificates, or a token to enrol.
+/// Derives the delivery from the pod's volumes: a Secret with certificates, or a token for enrolment.
 fn delivery(spec: &PodSpec) -> Option<Delivery> {
     let volume = spec.volumes.iter().flatten().find(|volume| volume.name == "tls")?;
     match (&volume.secret, &volume.projected) {
@@ -219,7 +219,7 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// Reason of the kubelet for a container that crashes repeatedly.
 const CRASHES: &str = "CrashLoopBackOff";
-/// The kubelet forgets that a container has crashed once it has run for so long (`MaxContainerBackOff`, twice).
+/// The kubelet resets a container's crash backoff once it has run this long (twice `MaxContainerBackOff`).
 const FORGOTTEN_MS: i64 = 10 * 60 * 1000;
 
 fn container_failure(container: &ContainerStatus) -> Option<FailureReason> {
@@ -315,7 +315,7 @@ mod tests {
             let pod = observed(&json!({"containerStatuses": [container]}));
             (pod.is_running, pod.has_started, pod.has_served)
         };
-        // it waits for its certificate
+        // The peer is waiting for its certificate.
         assert_eq!(
             served(r#"{"name": "peer", "started": false, "state": {"running": {}}}"#),
             (true, true, false)

@@ -1,5 +1,5 @@
-//! The watches: one per kind and namespace, labelled, metadata only where nothing else is read. They fill the cache
-//! and say which networks to look at.
+//! The watches: one per kind and namespace, filtered by label, and metadata-only if nothing else is needed. They fill the cache and queue
+//! the networks to reconcile.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -26,15 +26,15 @@ use crate::backoff::{Backoff, jittered};
 use crate::health::{WatchId, WatchStates};
 use crate::queue::Queue;
 
-/// Objects that the operator applies carry this.
+/// Label selector for the objects that the operator applies.
 const LABELS_OWNED: &str = "app.kubernetes.io/managed-by=sorcha-operator";
-/// Pods and claims carry this; claims are labelled once, by the StatefulSet controller.
+/// Label selector for pods and claims. The StatefulSet controller labels a claim only once.
 const LABELS_PEERS: &str = "app.kubernetes.io/name=sorcha-peer,sorcha.org/pool";
 
-/// Objects in a page of the first list. A page is held in memory, and 100 StatefulSets have about 1 MB (estimate).
+/// Page size of the initial list. A page is held in memory, and 100 StatefulSets take about 1 MB (estimate).
 const PAGE_OBJECTS: u32 = 100;
-/// A watch is renewed this often, in seconds, and a lost connection is noticed 5 s later. The default of kube, 290 s, is too long to miss
-/// changes, and a renewal every two minutes costs almost nothing (a guess).
+/// Watch timeout in seconds; a lost connection is noticed 5 s after it. With kube's default of 290 s, changes could go unnoticed for too
+/// long, and a renewal every two minutes costs almost nothing (a guess).
 const WATCH_SECONDS: u32 = 120;
 /// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that closes idle connections would
 /// cause a gap of half a minute each time. client-go's reflector uses the same time.
@@ -47,16 +47,16 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Watches {
     /// Client of the API server.
     pub client: Client,
-    /// Gets the watched objects.
+    /// Stores the watched objects.
     pub cache: Arc<Cache>,
-    /// Gets the networks that have changed.
+    /// Receives the networks that have changed.
     pub queue: Arc<Queue<NetworkRef>>,
-    /// Gets the states of the watches.
+    /// Records the states of the watches.
     pub sources: Arc<WatchStates>,
 }
 
 impl Watches {
-    /// Of these namespaces, or of the whole cluster if none is named.
+    /// Watches these namespaces, or the whole cluster if the list is empty.
     pub(crate) fn new(client: Client, namespaces: &[String]) -> Self {
         let scopes: Vec<Option<String>> =
             if namespaces.is_empty() { vec![None] } else { namespaces.iter().cloned().map(Some).collect() };
@@ -70,7 +70,7 @@ impl Watches {
         Self { client, cache: Arc::default(), queue: Arc::default(), sources }
     }
 
-    /// Runs all of them. Never returns.
+    /// Runs all watches. Never returns.
     pub(crate) async fn run(&self) {
         let mut tasks = JoinSet::new();
         for id in self.sources.ids() {
@@ -172,10 +172,10 @@ impl Watches {
     ) {
         let kind = id.kind;
         let mut stream = pin!(stream);
-        // The backoff of kube starts again with every list.
+        // kube's own backoff resets with every list, so it is not used.
         let mut backoff = Backoff::default();
         let mut begun = Instant::now();
-        // The objects of a list that is under way.
+        // The objects seen so far in a list that is in progress.
         let mut listed: Option<BTreeSet<(NetworkRef, Box<str>)>> = None;
         loop {
             let event = match stream.try_next().await {
@@ -228,7 +228,7 @@ impl Watches {
     }
 }
 
-/// Refusals are retried as soon as outages, because a missing permission may be granted at any time.
+/// Retries refusals as quickly as outages, because a missing permission may be granted at any time.
 fn class(error: watcher::Error) -> ErrorClass {
     let class = match error {
         watcher::Error::InitialListFailed(error)
@@ -259,7 +259,7 @@ mod tests {
 
     type Object = PartialObjectMeta<DynamicObject>;
 
-    /// How long nothing was watched, in all, while a watch broke off `times` times, each after it had stood this long.
+    /// Total time without a watch, if the watch fails `times` times, each time after running for `stands`.
     async fn blind(stands: Duration, times: u32) -> Duration {
         let nobody = tower::service_fn(|_: http::Request<kube::client::Body>| async {
             Err::<http::Response<kube::client::Body>, _>(std::io::Error::other("nobody is asked"))
@@ -289,7 +289,7 @@ mod tests {
         assert!(failing >= Duration::from_secs(200), "20 watches that did not work within {failing:?}");
     }
 
-    /// Runs the watch of manifests against these answers, and gives what validating each network then says.
+    /// Runs the manifest watch against these responses. Returns each network's name and its first invalid field.
     async fn watched(
         list: serde_json::Value,
         events: Vec<serde_json::Value>,

@@ -1,4 +1,4 @@
-//! The controller's calls to peers, a bounded number at a time.
+//! The controller's calls to peers, with bounded concurrency.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,16 +21,16 @@ use crate::ca::{Authorities, CaScope};
 #[cfg(test)]
 mod tests;
 
-/// Calls under way at most. Each needs a connection and about 1 ms of CPU time, so that 500 networks of three peers are called
-/// within seconds (guess).
+/// Maximum number of concurrent calls. Each needs a connection and about 1 ms of CPU time, so 500 networks of three peers are called within
+/// seconds (guess).
 const CALLS_MAX: usize = 64;
-/// Drains under way at most. They have their own limit because they take long (guess).
+/// Maximum number of concurrent drains. They have their own limit because they take long (guess).
 const DRAINS_MAX: usize = 16;
-/// Deadline of other calls, which peers answer from memory (guess).
+/// Timeout of all other calls, which peers answer from memory (guess).
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for a drain. The next call continues it.
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Largest answer. A report has about 500 bytes.
+/// Maximum response size. A report has about 500 bytes.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 /// The progress of a drain.
@@ -54,7 +54,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// With certificates of these authorities.
+    /// Authenticates to peers with certificates from these authorities.
     pub(crate) fn new(authorities: Arc<Authorities>) -> Self {
         Self::on_port(authorities, PORT_PEER)
     }

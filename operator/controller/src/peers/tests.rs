@@ -1,4 +1,4 @@
-//! Calls to a peer that is a few lines, over real TLS with certificates of a real authority.
+//! Tests of calls to a minimal fake peer, over real TLS with certificates from a real CA.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use super::{Peers, observed};
 use crate::ca::CaScope;
 use crate::ca::tests::{Network, with_authority};
 
-/// What the peer is made to do.
+/// How the fake peer responds.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Behaviour {
     Answers,
@@ -82,12 +82,12 @@ impl Operate for FakePeer {
     }
 }
 
-/// Serves as `name` on the loopback; says on which port.
+/// Serves as `name` on loopback and returns the port.
 async fn serve(network: &Network, name: &str, peer: FakePeer) -> u16 {
     serve_at(network, name, peer, 0).await.0
 }
 
-/// The same on a port of the caller's choice; with what ends the listener and every connection when it is aborted.
+/// Like `serve`, on a given port. Also returns the task; aborting it closes the listener and every connection.
 async fn serve_at(
     network: &Network,
     name: &str,
@@ -130,7 +130,7 @@ async fn serve_at(
     (port, serving)
 }
 
-/// A network, a fake peer of it, and the way to it.
+/// Sets up a network, a fake peer in it, and a client for that peer.
 async fn setup(name: &str, behaviour: Behaviour) -> (Peers, CaScope, PeerAddress, Arc<AtomicUsize>) {
     let network = with_authority().await;
     let connections = Arc::new(AtomicUsize::new(0));

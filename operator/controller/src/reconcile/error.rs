@@ -27,7 +27,7 @@ pub(crate) enum ReconcileError {
 }
 
 impl ReconcileError {
-    /// How the reconcile is tried again.
+    /// The error class, which decides how the reconcile is retried.
     pub(crate) fn class(&self) -> ErrorClass {
         match self {
             Self::Apply(error) => error.class(),

@@ -47,7 +47,7 @@ pub(crate) struct Context {
     pub(crate) cache: Arc<Cache>,
     /// Which watches work.
     pub(crate) sources: Arc<WatchStates>,
-    /// Objects that are read only if something is missing.
+    /// Reads Events and StorageClasses to explain failures.
     pub(crate) diagnostics: Diagnostics,
     /// Certificates.
     pub(crate) authorities: Arc<Authorities>,
@@ -67,7 +67,7 @@ pub(crate) struct Reconciler {
     states: Mutex<HashMap<NetworkRef, NetworkState>>,
 }
 
-/// How a reconcile went.
+/// The result of a reconcile.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// When to reconcile again; none if the network is gone.
@@ -85,9 +85,9 @@ pub(crate) struct NetworkMetrics {
     pub(crate) wanted: u32,
     /// Peers that are ready.
     pub(crate) ready: u32,
-    /// Earliest end of a certificate, in milliseconds since the Unix epoch.
+    /// Earliest expiry of a certificate, in milliseconds since the Unix epoch.
     pub(crate) certificate_end_unix_ms: Option<i64>,
-    /// End of the root that signs, in milliseconds since the Unix epoch.
+    /// Expiry of the signing root, in milliseconds since the Unix epoch.
     pub(crate) authority_end_unix_ms: Option<i64>,
     /// The root is being rotated.
     pub(crate) is_authority_changing: bool,
@@ -109,7 +109,7 @@ impl NetworkMetrics {
 }
 
 impl Reconciler {
-    /// Without any state.
+    /// Starts without state for any network.
     pub(crate) fn new(context: Context) -> Self {
         Self { context, states: Mutex::default() }
     }
@@ -142,7 +142,7 @@ impl Reconciler {
         let (writes, metrics) = (reconcile.writes, reconcile.metrics.take());
         let (next, error) = match result {
             Ok(requeue_after) => {
-                // Refused objects are tried again less and less often.
+                // Keep backing off while objects are refused.
                 if state.refused.is_empty() {
                     state.backoff.reset();
                 }
@@ -150,7 +150,7 @@ impl Reconciler {
                 (Next::After(crate::backoff::jittered(requeue_after)), None)
             }
             Err(error) => {
-                // It made progress, so a longer wait would not help.
+                // The reconcile made progress, so a longer backoff would not help.
                 if writes > 0 {
                     state.backoff.reset();
                 }
@@ -163,7 +163,7 @@ impl Reconciler {
 }
 
 impl NetworkState {
-    /// A peer that does not answer may do so as soon as its pod changes, so a change shortens that wait.
+    /// Backs off after an error. After a peer error a change ends the wait early, because the peer may answer once its pod changes.
     fn retry_after(&mut self, error: &ReconcileError) -> Next {
         match (self.back_off(error.class()), error) {
             (Next::NotBefore(wait), ReconcileError::Peer(_)) => Next::After(wait),
@@ -171,7 +171,7 @@ impl NetworkState {
         }
     }
 
-    /// After a refusal any change may be the remedy. After other failures no change shortens the wait.
+    /// After a refusal any change ends the wait early, because it may be the fix. After other failures the full backoff applies.
     fn back_off(&mut self, class: ErrorClass) -> Next {
         let wait = self.backoff.after(class, &mut rand::rng());
         if class == ErrorClass::Refused { Next::After(wait) } else { Next::NotBefore(wait) }

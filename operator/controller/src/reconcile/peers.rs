@@ -12,7 +12,7 @@ use super::ReconcileError;
 use super::run::Reconcile;
 use crate::ca::CaScope;
 
-/// Longest wait for the answer to a drain, which blocks the reconcile. The next one asks again, and the drain has continued.
+/// Timeout of a drain call, which blocks the reconcile. The peer keeps draining, and the next reconcile asks again.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
 
 impl Reconcile<'_> {

@@ -22,24 +22,23 @@ use crate::report;
 
 /// Time to the next reconcile while a foreign object has a planned name (a guess: a person removes it).
 const REQUEUE_FOREIGN: Duration = Duration::from_secs(30);
-/// The same while pods are missing, because no watch reports why their controller does not create them.
+/// Time to the next reconcile while pods are missing, because no watch reports why their controller does not create them.
 const REQUEUE_SHORT: Duration = Duration::from_secs(10);
-/// Longest time while an object is refused, because the peers may run nevertheless (a guess).
+/// Longest time to the next reconcile while an object is refused, because the peers may still be running (a guess).
 const REQUEUE_REFUSED_MAX: Duration = Duration::from_secs(60);
-/// A status whose fields an older definition has dropped is written again after this: the definition may have been updated
-/// (a guess).
+/// If an outdated CRD dropped fields of the status, it is written again after this time, in case the CRD was updated (a guess).
 const REWRITE_TRUNCATED_AFTER: Duration = Duration::from_secs(600);
-/// Rounds in which Secrets are written in one reconcile at most: a step of a rotation, then the pools' certificates.
+/// Maximum rounds of Secret writes in one reconcile: a rotation step, then the pools' certificates.
 const CERTIFICATE_ROUNDS_MAX: usize = 3;
 
-/// What became of a plan's Secrets.
+/// The result of writing a plan's Secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Secrets {
     /// They were as planned.
     Unchanged,
     /// Some were written.
     Written,
-    /// Some cannot be written, for a reason that the observed network now has.
+    /// Some cannot be written. The reason was added to the observed network.
     Refused,
 }
 
@@ -129,8 +128,7 @@ impl<'a> Reconcile<'a> {
         Ok(self.context.authorities.observe(scope, &network.secrets(), Timestamp::now()).await?)
     }
 
-    /// Plans, and writes the planned Secrets with certificates. The other objects depend on these, so that it plans again until
-    /// they are as planned.
+    /// Plans and writes the certificate Secrets. The other objects depend on them, so it plans again until the Secrets match the plan.
     async fn plan(
         &mut self,
         network: &Network,

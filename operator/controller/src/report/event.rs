@@ -7,7 +7,7 @@ use sorcha_operator_plan::status::Note;
 use sorcha_pki::enrolment::NetworkRef;
 use tracing::debug;
 
-/// Longest note of an Event, in bytes: the API server refuses longer ones than 1 kB.
+/// Longest note of an Event, in bytes. The API server refuses notes over 1 kB.
 const NOTE_BYTES_MAX: usize = 1000;
 
 /// Publishes Events. A repeated Event increases the count of the first.
@@ -16,7 +16,7 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    /// With this process as the reporting instance.
+    /// `identity` names this process as the reporting instance.
     pub(crate) fn new(client: kube::Client, identity: &str) -> Self {
         let reporter =
             events::Reporter { controller: MANAGER.to_owned(), instance: Some(identity.to_owned()) };

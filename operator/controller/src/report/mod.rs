@@ -17,16 +17,15 @@ pub(crate) use event::Reporter;
 pub(crate) struct WrittenStatus {
     /// The status.
     pub status: SorchaPeerNetworkStatus,
-    /// The manifest's resource version after it.
+    /// The manifest's resource version after the write.
     pub version: String,
     /// When it was written.
     pub at: Instant,
-    /// The API server's message if its definition lacks fields of the status, which it has dropped.
+    /// The API server's message if the installed CRD lacks fields of the status, which were dropped.
     pub missing_fields: Option<String>,
 }
 
-/// Writes the status if it differs from the previous one. If the definition in the cluster is older, the fields that it has
-/// are written.
+/// Writes the status if it differs from the previous one. If the installed CRD is older, only the fields that it declares are written.
 pub(crate) async fn write_status(
     objects: &Objects,
     key: &NetworkRef,
