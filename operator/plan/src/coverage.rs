@@ -1,5 +1,5 @@
-//! The fields of a manifest that local mode ignores, with a notice. All others apply as in a cluster. A test compares the table with the schema,
-//! so that a new field needs a decision here.
+//! The manifest fields that local mode ignores, with a notice. All other fields apply as in a cluster. A test compares the table with the
+//! schema, so that a new field needs a decision here.
 
 use serde_json::Value as Json;
 use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
@@ -9,7 +9,7 @@ use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
 pub struct Notice {
     /// Path, such as `spec.resources`.
     pub field: String,
-    /// As a sentence.
+    /// Why the field is ignored, as a sentence.
     pub message: String,
 }
 
@@ -94,7 +94,7 @@ mod tests {
 
     use super::*;
 
-    /// Fields that apply although they are no settings of a peer.
+    /// Fields that apply in local mode although they are not peer settings.
     const APPLIED: [&str; 12] = [
         "spec.bans",
         "spec.bootstrap.addresses",

@@ -1,7 +1,7 @@
 //! The plan of a network: manifest and observed state in; objects, processes and status out.
 //!
-//! Pure: this crate calls no Kubernetes API, starts no process, reads no clock. `sorcha-operator render`, `local` and `run`
-//! execute the same plan, which leaves them no decision.
+//! This crate is pure: it calls no Kubernetes API, starts no process and reads no clock. `sorcha-operator render`, `local` and `run`
+//! execute its plans and make no decisions of their own.
 
 pub mod check;
 pub mod coverage;

@@ -47,7 +47,7 @@ pub fn peer(network: &str, pool: &str, ordinal: u32) -> String {
     format!("{network}-{pool}-{ordinal}")
 }
 
-/// Ordinal of a peer, or of an object with a peer's name, where the objects of its pool have this name; none for any other.
+/// The ordinal in a name of the form `<pool>-<ordinal>`, where `pool` is the name of the pool's objects; `None` for other names.
 pub(crate) fn ordinal(peer: &str, pool: &str) -> Option<u32> {
     peer.strip_prefix(pool)?.strip_prefix('-')?.parse().ok()
 }
@@ -94,12 +94,12 @@ fn text_map<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<String, String
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }
 
-/// Labels by which all peers' pods of a network are found.
+/// Labels that select all peer pods of a network.
 pub fn selector(network: &str) -> BTreeMap<String, String> {
     text_map([("app.kubernetes.io/name", "sorcha-peer"), (LABEL_NETWORK, network)])
 }
 
-/// Labels by which the pods of one pool are found; never changed, since selectors of StatefulSets cannot be.
+/// Labels that select the pods of one pool. They must never change, because a StatefulSet's selector is immutable.
 pub fn pool_selector(network: &str, pool: &str) -> BTreeMap<String, String> {
     let mut labels = selector(network);
     labels.insert(LABEL_POOL.to_owned(), pool.to_owned());

@@ -12,8 +12,8 @@ use crate::names;
 /// independent of `spec.replicas`, so that scaling changes no file.
 pub(crate) const SEEDS: u32 = 3;
 
-/// Pool and ordinal of the peers that those of a pool contact first: the first of the default pool, then the first of their own, so that
-/// a network without a default pool works too.
+/// Pool and ordinal of the seeds for a pool's peers: the first peers of the default pool, then the first of their own pool, so that a
+/// network with an empty default pool works too.
 pub(crate) fn seeds(pool: &str) -> Vec<(&str, u32)> {
     let mut seeds: Vec<(&str, u32)> = (0..SEEDS).map(|ordinal| (names::POOL, ordinal)).collect();
     if pool != names::POOL {
@@ -39,7 +39,7 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
     with_proxy(file, &network.spec.proxy)
 }
 
-/// Adds the proxy, but for its credentials, whose directory depends on where the peer runs. A manifest without a proxy adds nothing.
+/// Adds the proxy settings, except the credentials, whose directory depends on where the peer runs. Adds nothing without a proxy.
 fn with_proxy(file: ConfigFile, proxy: &Proxy) -> ConfigFile {
     if *proxy == Proxy::default() {
         return file;
@@ -52,7 +52,7 @@ fn with_proxy(file: ConfigFile, proxy: &Proxy) -> ConfigFile {
     file.with("proxy.except", of_cluster.chain(proxy.except.iter().cloned()).collect::<Vec<_>>())
 }
 
-/// A size as it was written, or in bytes where it has decimals.
+/// A size as written, or in bytes if it has decimals.
 fn without_decimals(size: &Value) -> Value {
     let text = size.as_str().unwrap_or_default();
     let number = ["Ki", "Mi", "Gi"].iter().find_map(|unit| text.strip_suffix(unit)).unwrap_or(text);

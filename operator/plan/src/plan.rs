@@ -1,4 +1,4 @@
-//! Joins the decisions about a network in a cluster to one plan.
+//! Combines the decisions about a network in a cluster into one plan.
 
 use std::time::Duration;
 
@@ -27,19 +27,19 @@ pub struct NetworkPlan {
     pub steps: Vec<Step>,
     /// Time to the next reconcile, even if no change is observed.
     pub requeue_after: Option<Duration>,
-    /// What the decisions report. [`crate::status::status`] makes conditions of them.
+    /// What the decisions report. [`crate::status::status`] turns them into conditions.
     pub findings: Vec<Finding>,
 }
 
-/// Time to the next reconcile while a network starts, while it does not get healthy, and while it is healthy (guesses).
+/// Time to the next reconcile while a network is starting, unhealthy or healthy (guesses).
 const REQUEUE_STARTING: Duration = Duration::from_secs(3);
 const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(30);
 const REQUEUE_HEALTHY: Duration = Duration::from_secs(60);
 /// A pod younger than this is starting, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
 
-/// Decides everything that is done for a network. The same input gives the same plan. A manifest that local mode takes
-/// may be refused here, if it asks for more than a cluster can hold.
+/// Plans everything for a network. The same input gives the same plan. A manifest that local mode accepts may be refused here, if it asks
+/// for more than a cluster can hold.
 pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPlan, Invalid> {
     let problems = certificates::find_oversized_pools(network, observed);
     if !problems.is_empty() {

@@ -24,7 +24,7 @@ pub enum PlanError {
          65535. Lower spec.replicas, or stop what holds the ports."
     )]
     NoPorts {
-        /// The peer that got none.
+        /// The peer that got no ports.
         peer: String,
     },
     /// The path is not UTF-8, so no configuration file can hold it.
@@ -97,7 +97,7 @@ pub struct PeerProcess {
 }
 
 impl Ports {
-    /// The three ports from a first one on; none beyond 65535.
+    /// Three consecutive ports starting at `first`; `None` if they would exceed 65535.
     fn block(first: u16) -> Option<Self> {
         Some(Self { peer: first, api: first.checked_add(1)?, admin: first.checked_add(2)? })
     }

@@ -1,4 +1,4 @@
-//! The checker sees what it is there to see: plans that were good and were spoilt.
+//! Tests that the checker detects faults injected into valid plans.
 
 use std::path::PathBuf;
 

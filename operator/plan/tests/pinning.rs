@@ -1,4 +1,4 @@
-//! What was rendered for a pool once stays until the manifest changes it: a new version of the operator replaces no pod.
+//! Tests that a pool's rendered template is kept until the manifest changes it, so that an operator upgrade replaces no pod.
 
 use serde_json::{Value, json};
 use sorcha_crds::{EVERYTHING, QUICKSTART, SorchaPeerNetwork, Traces, load, spec_schema};
@@ -9,7 +9,7 @@ fn quickstart() -> SorchaPeerNetwork {
     load(QUICKSTART).expect("the example is right")
 }
 
-/// What the network is given when it was last rendered as `before`, by an operator with this default image.
+/// Plans with this default image for a pool last rendered as `before`. Returns the rendered pool, StatefulSet and ConfigMap.
 fn rendered(
     manifest: &SorchaPeerNetwork,
     before: Option<RenderedPool>,
@@ -38,7 +38,7 @@ fn image(set: &Value) -> &str {
     set.pointer("/spec/template/spec/containers/0/image").and_then(Value::as_str).unwrap_or_default()
 }
 
-/// As another version of the operator would have made it.
+/// The rendered pool as another version of the operator would have produced it.
 fn of_another_version(manifest: &SorchaPeerNetwork) -> RenderedPool {
     let (mut rendered, ..) = rendered(manifest, None, "sorcha-peer:1");
     rendered.template["metadata"]["annotations"]["made-by"] = json!("another version");
@@ -91,7 +91,7 @@ fn the_image_moves_when_the_manifest_says_so() {
     assert_eq!(image(&set), "sorcha-peer:2", "a name that is taken away gives way to today's default");
 }
 
-/// Paths of all fields that hold a value, but for those of lists.
+/// Collects the paths of all leaf fields, except lists of objects.
 fn fields(path: &str, schema: &Value, found: &mut Vec<String>) {
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
@@ -107,7 +107,7 @@ fn fields(path: &str, schema: &Value, found: &mut Vec<String>) {
 #[test]
 fn the_digest_tells_of_exactly_what_reaches_template_and_file() {
     let mut base = quickstart();
-    // What cannot be without its address or name begins with another.
+    // Groups with a required address or name start with a value that differs from the example's.
     base.spec.traces = Some(Traces { collector: "http://another:4318".to_owned(), one_in: 1 });
     let (name, kind, group) = ("another".to_owned(), "Issuer".to_owned(), "example.org".to_owned());
     base.spec.tls.issuer = Some(sorcha_crds::Issuer { name, kind, group });
@@ -127,7 +127,7 @@ fn the_digest_tells_of_exactly_what_reaches_template_and_file() {
         *place = value;
         let mut changed = base.clone();
         changed.spec = serde_json::from_value(spec).expect("one field of it is another");
-        // alone some fields break a rule across fields
+        // Some fields break a cross-field rule when set alone.
         if validate(&changed).is_err() || path == "networkId" {
             continue;
         }

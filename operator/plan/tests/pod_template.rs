@@ -1,4 +1,4 @@
-//! What a manifest has beside its peers: joined with the peer's pod, or refused with a sentence.
+//! Tests that a manifest's `podTemplate` is merged with the peer's pod, or refused with a clear message.
 
 use serde_json::{Value, json};
 use sorcha_crds::{PodTemplate, QUICKSTART, SorchaPeerNetwork, load};
@@ -11,7 +11,7 @@ fn with(template: Value) -> SorchaPeerNetwork {
     manifest
 }
 
-/// The pods of the network.
+/// The planned pod template for this `podTemplate`.
 fn pod(template: Value) -> Value {
     let network = validate(&with(template)).expect("it is right");
     let plan = plan(&network, &ObservedNetwork::empty(&network)).expect("a cluster can hold it");

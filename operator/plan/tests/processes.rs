@@ -1,4 +1,4 @@
-//! Local mode's plan: ports, files and what scaling leaves alone.
+//! Tests of local mode's plan: ports, files, and that scaling does not change the remaining peers.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Any manifest that is valid has plans that hang together; any manifest at all gives an answer.
+//! Property tests: every valid manifest has consistent plans, and no input causes a panic.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use sorcha_operator_plan::check::{check_network, check_processes};
 use sorcha_operator_plan::processes::{Ports, plan_processes};
 use sorcha_operator_plan::{ObservedMachine, ObservedNetwork, plan, render, validate};
 
-/// Specs of which most are valid.
+/// Generates specs, most of them valid.
 fn specs() -> impl Strategy<Value = SorchaPeerNetworkSpec> {
     let addresses = prop::collection::btree_set("[a-z]{1,8}\\.example:[1-9][0-9]{0,3}", 0..5);
     let quantity = prop::option::of("[1-9][0-9]{0,2}(Mi|Gi)").prop_map(|text| text.map(Size::new));
@@ -55,7 +55,7 @@ fn manifests() -> impl Strategy<Value = SorchaPeerNetwork> {
     })
 }
 
-/// Machines with ports taken and given around the preferred ones.
+/// Generates machines with taken and assigned ports near the preferred ones.
 fn machines() -> impl Strategy<Value = ObservedMachine> {
     let taken = prop::collection::vec(7440..8000_u16, 0..40);
     let assigned = prop::collection::vec((0..12_u32, 7440..8000_u16), 0..12);

@@ -1,4 +1,4 @@
-//! What a cluster is given, as text.
+//! Tests of the rendered YAML and JSON.
 
 use sorcha_crds::{EVERYTHING, QUICKSTART, SorchaPeerNetwork, load};
 use sorcha_operator_plan::check::check_network;
@@ -16,7 +16,7 @@ fn example(text: &str) -> SorchaPeerNetwork {
     load(text).expect("the example is right")
 }
 
-/// The version in the default image is not what these snapshots are about.
+/// Masks the version of the default image, so that a release does not change the snapshots.
 fn without_version(yaml: &str) -> String {
     yaml.replace(concat!("sorcha-peer:", env!("CARGO_PKG_VERSION")), "sorcha-peer:VERSION")
 }

@@ -1,4 +1,4 @@
-//! Values as people write them: each means what it says, and objects and peers get it in the form that all of them read.
+//! Tests that durations and times are accepted in their usual formats, and normalised for objects and peers.
 
 use sorcha_crds::{API_VERSION, DurationText, KIND, load};
 use sorcha_operator_plan::{Validated, denied, validate};

@@ -1,4 +1,4 @@
-//! What a network's objects take from the cluster that they are for.
+//! Tests of how a network's objects depend on the cluster.
 
 use serde_json::{Value, json};
 use sorcha_crds::{PodTemplate, QUICKSTART, ServiceType, SorchaPeerNetwork, TrafficPolicy, load};
@@ -10,7 +10,7 @@ fn quickstart() -> SorchaPeerNetwork {
     load(QUICKSTART).expect("the example is right")
 }
 
-/// The objects of a network in a cluster that differs from the usual one.
+/// The objects of a network, planned after `change` is applied to an empty cluster.
 fn objects(manifest: &SorchaPeerNetwork, change: impl FnOnce(&mut ObservedNetwork)) -> Vec<Value> {
     let network = validate(manifest).expect("the manifest is right");
     let mut seen = ObservedNetwork::empty(&network);
@@ -38,7 +38,7 @@ fn pods_name_no_ids_where_the_cluster_gives_them() {
     let given = pod(&quickstart(), |seen| seen.assigns_ids = true);
     assert_eq!(ids(&given), [None; 3]);
     assert_eq!(given["securityContext"]["runAsNonRoot"], true);
-    // Somebody who grants more than restricted-v2 may choose.
+    // A user who grants more than restricted-v2 may choose the ids.
     let mut chosen = quickstart();
     chosen.spec.pod_template = Some(PodTemplate(json!({"spec": {"securityContext": {"fsGroup": 7}}})));
     assert_eq!(ids(&pod(&chosen, |seen| seen.assigns_ids = true)), [None, None, Some(7)]);

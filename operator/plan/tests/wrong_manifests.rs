@@ -1,4 +1,4 @@
-//! Manifests that are wrong: each answer names field, value and way out. The same as a cluster's API server refuses.
+//! Tests of invalid manifests: each error names the field, the value and the fix. An API server refuses the same manifests.
 
 use sorcha_crds::{API_VERSION, KIND, load};
 use sorcha_operator_plan::validate;

@@ -31,12 +31,12 @@ pub(super) fn check(
     let delivery = if config.get("tls.enrolment").is_some() { Delivery::Enrol } else { Delivery::Secret };
     let is_asked = network.spec.tls.delivery.is_none_or(|asked| asked == delivery);
     require(is_asked, "its peer.yaml gets certificates in another way.");
-    // what each pod's environment adds
+    // Add the name that each pod gets from its environment.
     let set = text(config_map, "/metadata/name");
     if let Err(problems) = config.clone().with("name", format!("{set}-0")).check() {
         require(false, &format!("peers would not start with its peer.yaml: {problems}"));
     }
-    // of the default pool and of the own one: what other pools there are changes nobody's file
+    // Only the default pool and this pool are allowed, so that adding or removing other pools does not change the file.
     let own = [format!("{}-peers", plan.network), set.to_owned()]
         .map(|set| format!(".{set}.{}.svc:7450", plan.namespace));
     let given = &network.spec.bootstrap.addresses;

@@ -17,7 +17,7 @@ pub use processes::check_processes;
 pub struct Inconsistency {
     /// Object, peer or field.
     pub what: String,
-    /// As a sentence.
+    /// What is wrong, as a sentence.
     pub message: String,
 }
 

@@ -1,5 +1,5 @@
-//! Which certificates the pools' Secrets must hold, and which of them are issued now. Knows times and names; keys and
-//! signatures are the executor's.
+//! Decides which certificates the pools' Secrets must hold, and which to issue now. It uses only times and names; the executor handles keys
+//! and signatures.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::model::observed::{ObservedCertificate, ObservedNetwork, RootSecret};
 use crate::model::step::{AuthorityPlan, CertificatePlan};
 use crate::{denied, names};
 
-/// A certificate is renewed once less than this share of its life is left: of 30 days the last 10 (docs/operating/certificates.md).
+/// A certificate is renewed once less than 1 / this of its life is left: the last 10 of 30 days (docs/operating/certificates.md).
 const RENEWED_AT_SHARE: i64 = 3;
 
 /// Reason of findings while an issuer has not signed a root.
 pub(crate) const AUTHORITY_AWAITED: &str = "AuthorityAwaited";
 
-/// Bytes of certificates in a Secret at most: `MaxSecretSize` of Kubernetes, less 64 KiB for the roots.
+/// Maximum bytes of certificates in a Secret: Kubernetes' `MaxSecretSize` minus 64 KiB for the roots.
 const SECRET_BYTES_MAX: usize = (1024 - 64) * 1024;
-/// A certificate and its key in a Secret, in bytes, without the identity: measured 1,027 with an identity of 50
-/// characters, each of which counts twice here, since base64 and the subject's name add to it.
+/// Bytes of a certificate and its key in a Secret, excluding the identity. Measured: 1,027 with an identity of 50 characters. Each
+/// character counts twice, to allow for base64 and the subject name.
 const CERTIFICATE_BYTES: usize = 960;
 
 /// Pools with more peers than their Secret can hold certificates for. Local mode keeps files instead.
@@ -46,7 +46,7 @@ pub(crate) fn find_oversized_pools(network: &Validated, observed: &ObservedNetwo
     problems
 }
 
-/// The decision asks for the next renewal.
+/// Plans the CA and the pools' certificates. The decision requeues for the next renewal.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -108,7 +108,7 @@ pub(crate) fn decide(
     (authority, certificates, decision)
 }
 
-/// Whether a pool needs its Secret. If peers enrol themselves, only pods that are older than that do.
+/// Whether a pool needs its Secret. If peers enrol themselves, only pods from before the switch to enrolment need it.
 pub(crate) fn needs_secret(network: &Validated, observed: &ObservedNetwork, pool: &str) -> bool {
     if delivery::of(network, observed) == Delivery::Secret {
         return true;

@@ -1,4 +1,4 @@
-//! Records which volumes of removed peers may still hold transactions alone.
+//! Records which volumes of removed peers may still hold the only copy of a transaction.
 //!
 //! A volume claim outlives pod, StatefulSet and operator, so it is annotated once its peer has handed over. If a network is scaled to 0, no
 //! peer is left to take over; the StatefulSet then records how many peers there were.
@@ -14,11 +14,11 @@ use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, first_and_count};
 
-/// Claims that are looked up in one reconcile at most; the others follow.
+/// Maximum number of claims to look up in one reconcile. Later reconciles handle the rest.
 const CONFIRMED_MAX: usize = 64;
 
-/// `replicas` are those of each StatefulSet from now on, by pool. Returns by pool one more than the highest ordinal above its replicas whose
-/// volume may hold transactions alone.
+/// `replicas` is the new size of each pool's StatefulSet. Returns, by pool, one more than the highest ordinal beyond that size whose volume
+/// may hold the only copy of a transaction.
 ///
 /// The steps precede the objects: a claim is annotated before its pod is deleted, and the annotation removed before the peer returns.
 /// Watches may be late, so a pod that is deleted because it was never used is read again first.
@@ -58,7 +58,7 @@ pub(crate) fn decide(
         let above = *size..recorded.max(members.set_size(pool));
         let left: Vec<&ObservedClaim> =
             left.iter().copied().filter(|it| it.pool == *pool && above.contains(&it.ordinal)).collect();
-        // Every peer of a network that stops counts: its claim may not have been observed yet.
+        // When the whole network stops, count every peer: its claim may not have been observed yet.
         let stopping = if no_peer_stays { members.set_size(pool) } else { 0 };
         let mut count = left.last().map_or(0, |last| last.ordinal + 1).max(stopping);
         let has_claim = |ordinal: &u32| {
@@ -88,8 +88,8 @@ pub(crate) fn decide(
     (stopped, decision)
 }
 
-/// Whether the pool of a volume is gone with StatefulSet and pods, though its peer did not hand over. The pool's ConfigMap is kept as long
-/// as there is such a volume: it distinguishes these from volumes that an earlier version left.
+/// Whether a volume's pool is gone, including StatefulSet and pods, although its peer did not hand over. The pool's ConfigMap is kept while
+/// such a volume exists, to distinguish it from volumes that an earlier version left.
 fn is_abandoned(network: &Validated, observed: &ObservedNetwork, claim: &ObservedClaim) -> bool {
     claim.may_hold_unique_data()
         && network.pool(&claim.pool).is_none()
@@ -97,13 +97,13 @@ fn is_abandoned(network: &Validated, observed: &ObservedNetwork, claim: &Observe
         && observed.has_config_map(&names::pool(&network.name, &claim.pool))
 }
 
-/// Whether the ConfigMap of this name is kept because of such volumes.
+/// Whether the ConfigMap of this name is kept because of abandoned volumes.
 pub(crate) fn keeps_config_map(network: &Validated, observed: &ObservedNetwork, config_map: &str) -> bool {
     let of_name = |claim: &&ObservedClaim| names::pool(&network.name, &claim.pool) == config_map;
     observed.claims.iter().filter(of_name).any(|claim| is_abandoned(network, observed, claim))
 }
 
-/// Tells how to recover the transactions on these volumes, or to give them up.
+/// The message that explains how to recover or discard the transactions on these volumes.
 fn left_behind(network: &Validated, pool: &str, left: &[&ObservedClaim]) -> String {
     let count = left.last().map_or(0, |last| last.ordinal + 1);
     let claims: Vec<&str> = left.iter().map(|claim| claim.name.as_str()).collect();

@@ -1,4 +1,4 @@
-//! What is done for a network in a cluster, a file for each decision. [`crate::plan()`] joins them.
+//! The decisions for a network in a cluster, one file each. [`crate::plan()`] combines them.
 
 pub(crate) mod certificates;
 pub(crate) mod handover;

@@ -1,4 +1,4 @@
-//! Peers to tell that they reload their files, and peers whose drain is cancelled.
+//! Decides which peers must reload their files, and which drains to cancel.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::model::step::Step;
 use crate::wording::{count_peers, without_full_stop};
 use crate::{denied, sha256};
 
-/// Time to the next reconcile after a reload. The kubelet writes a changed Secret into a pod within about a minute, and a peer
-/// also looks by itself, so a shorter time is of no use (a guess).
+/// Time to the next reconcile after a reload. The kubelet writes a changed Secret into a pod within about a minute, and a peer also checks
+/// its files itself, so a shorter time does not help (a guess).
 const REQUEUE_AFTER: Duration = Duration::from_secs(10);
-/// Peers told to reload in one reconcile at most; the others follow (a guess).
+/// Maximum number of reloads in one reconcile; later reconciles handle the rest (a guess).
 const RELOADS_MAX: usize = 64;
 
 /// Peers that use an outdated certificate, trust bundle or file `denied`, and peers that could not renew their certificates.
@@ -34,11 +34,11 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     for member in &members.all {
         let Some(report) = member.report() else { continue };
         let fault = report.reload_fault.as_deref().map(without_full_stop);
-        // The words of `sorcha-peer` if a renewal fails.
+        // Matches the message of `sorcha-peer` for a failed renewal.
         let renewal_fault = fault.filter(|fault| fault.contains("is not renewed"));
         not_renewed.extend(renewal_fault.map(|fault| format!("{}: {fault}", member.name)));
         let stored = observed.authority.certificates.get(&member.name).filter(|it| it.is_usable);
-        // Certificates have whole seconds.
+        // Certificate times have a precision of one second.
         let second = |ms: i64| ms.div_euclid(1000);
         let has_old_certificate = stored
             .is_some_and(|it| second(it.not_after_unix_ms) != second(report.certificate_not_after_unix_ms));

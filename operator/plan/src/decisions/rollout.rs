@@ -33,7 +33,7 @@ pub(crate) fn decide(members: &Members<'_>, now_unix_ms: i64, drain_deadline_ms:
         format!("{done} of {peers} run the newest template; the others are replaced one at a time.");
     rollout.report(FindingKind::Progressing, "ReplacingPeers", message);
 
-    // No application uses them, so all can be replaced at once.
+    // No application can be using a stopped peer, so all are replaced at once.
     let stopped = outdated.iter().filter(|it| has_stopped(it, now_unix_ms));
     rollout.steps.extend(stopped.filter_map(|it| replace(it, "it does not run")));
     if !rollout.steps.is_empty() {
@@ -85,7 +85,7 @@ fn fails_with_newest(member: &Member<'_>, pool: &str) -> bool {
     member.pool == pool && !member.is_outdated && !is_being_deleted(member) && cannot_start
 }
 
-/// Whether it hangs, or cannot be reached together with its node. Its container may still run then, and come back by itself.
+/// Whether the peer hangs or its node is unreachable. Its container may still be running, and may recover by itself.
 fn is_unresponsive(member: &Member<'_>, now_unix_ms: i64) -> bool {
     member.report().is_none()
         && member.pod.is_some_and(|pod| !pod.is_ready && pod.is_running && !pod.is_terminating)
@@ -114,7 +114,7 @@ fn replace(member: &Member<'_>, because: &str) -> Option<Step> {
     })
 }
 
-/// Reports that no peer is replaced before a person has helped this one.
+/// Reports that the rollout has stopped until a person fixes this peer.
 fn stop(rollout: &mut Decision, member: &Member<'_>, problem: &str, done: usize, total: usize) {
     let remedy = if member.is_outdated {
         "Fix that, or delete the pod, and the rollout continues."

@@ -17,10 +17,11 @@ use crate::sha256;
 
 /// A root is rotated once less than 1 / this of its life is left, as certificates are renewed.
 const ROTATED_AT_SHARE: i64 = 3;
-/// Peers named in a condition at most.
+/// Maximum number of peers named in a condition.
 const NAMED_MAX: usize = 3;
 
-/// The next step of a rotation, once the peer of every pod is ready for it, except those that a person has excluded; and what is reported.
+/// Returns the next rotation step and the finding to report. A step is due once the peer of every pod is ready for it, except peers that
+/// the user has excluded.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -42,7 +43,7 @@ pub(crate) fn decide(
     let enrols = delivery::of(network, observed) == Delivery::Enrol;
     let is_ready = |member: &Member<'_>, report: &ObservedPeer| match &authority.change {
         RootChange::PreviousTrusted { root: previous } => {
-            // Peers that enrol themselves are known by their reports only.
+            // For peers that enrol themselves, only their reports show which certificate they have.
             let is_issued =
                 enrols || observed.authority.certificates.get(&member.name).is_some_and(|it| it.is_usable);
             is_issued && report.issuer == authority.root && !report.link_roots.contains(previous)

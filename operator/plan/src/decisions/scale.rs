@@ -15,10 +15,10 @@ use crate::wording::{count_peers, in_parentheses, without_full_stop};
 
 /// Time to the next reconcile while peers are drained.
 const REQUEUE_AFTER: Duration = Duration::from_secs(2);
-/// Peers told to drain in one reconcile at most; the others follow (a guess).
+/// Maximum number of drain calls in one reconcile; later reconciles handle the rest (a guess).
 const DRAINS_MAX: usize = 64;
 
-/// Returns by pool the replicas of its StatefulSet now; 0 if a pool that the manifest no longer has can be deleted.
+/// Returns the replicas that each pool's StatefulSet should have now; 0 for a removed pool that can be deleted.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,
@@ -71,7 +71,7 @@ pub(crate) fn decide(
     (replicas, decision)
 }
 
-/// One more than the highest ordinal of a pool whose peer leaves and may hold transactions alone.
+/// One more than the highest ordinal in a pool whose peer is leaving and may hold the only copy of a transaction.
 fn replicas_still_needed(members: &Members<'_>, pool: &str) -> u32 {
     members.to_drain().filter(|it| it.pool == pool).map(|it| it.ordinal + 1).max().unwrap_or(0)
 }

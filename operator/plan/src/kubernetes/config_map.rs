@@ -1,5 +1,5 @@
-//! The ConfigMap with `peer.yaml`, and with `denied` where a peer or network is banned. One file for all peers of a pool: name and advertised
-//! address come from each pod's environment.
+//! The ConfigMap with `peer.yaml`, and with `denied` if anything is banned or revoked. All peers of a pool share one file; name and
+//! advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -29,7 +29,8 @@ pub(super) fn build(
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
 }
 
-/// The file of a pool's peers. The seeds are listed whether they run or not, so that neither scaling nor another pool changes it.
+/// The configuration file of a pool's peers. It lists the seeds whether they run or not, so that neither scaling nor another pool changes
+/// it.
 pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> ConfigFile {
     let seed = |(pool, ordinal): (&str, u32)| {
         let peer = names::peer(&network.name, pool, ordinal);
@@ -37,7 +38,7 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
     };
     let seeds = peer_config::seeds(&pool.name).into_iter().map(seed);
     let file = peer_config::shared(network)
-        // Probes use the pod's first address, whichever family that is. Not `[::]`, with which earlier images do not start on nodes
+        // Probes use the pod's first address, of either family. `[::]` is avoided because earlier images do not start with it on nodes
         // without IPv6.
         .with("listen.peer", format!("0.0.0.0:{PORT_PEER}"))
         .with("listen.ipv6", true)

@@ -56,7 +56,7 @@ pub(super) fn merge_pod_template(mut base: Value, template: &Value) -> Value {
     base
 }
 
-/// The items of two lists; what is no list has none.
+/// Concatenates two lists. A value that is not a list counts as empty.
 fn joined(one: &Value, other: &Value) -> Vec<Value> {
     [one, other].into_iter().filter_map(Value::as_array).flatten().cloned().collect()
 }

@@ -20,11 +20,11 @@ use crate::names;
 /// The objects of a network that are applied; none while it is paused.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Objects {
-    /// Those of the network as a whole.
+    /// Objects of the network as a whole.
     pub shared: Vec<Value>,
-    /// Those of each pool.
+    /// Objects of each pool.
     pub pools: Vec<PoolObjects>,
-    /// Planned objects whose names foreign objects have. [`Objects::to_json`] leaves them out.
+    /// Planned objects whose names are taken by foreign objects. [`Objects::to_json`] leaves them out.
     pub skipped: BTreeSet<ObjectName>,
 }
 
@@ -74,7 +74,7 @@ impl Objects {
         }
     }
 
-    /// All of them in the order in which they are applied: referenced objects come first.
+    /// All objects in the order in which they are applied: referenced objects come first.
     pub fn to_json(&self) -> Vec<Value> {
         let of_pools = self.pools.iter().flat_map(|pool| pool.referenced.iter().chain([&pool.stateful_set]));
         let all = self.shared.iter().chain(of_pools);
@@ -155,7 +155,7 @@ fn metadata(name: &str, network: &Validated, observed: &ObservedNetwork) -> Valu
     metadata
 }
 
-/// The same for an object of a pool.
+/// The metadata of an object that belongs to a pool.
 fn pool_metadata(name: &str, network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let mut metadata = metadata(name, network, observed);
     metadata["labels"] = json!(names::pool_labels(&network.name, &pool.name));

@@ -9,10 +9,9 @@ use crate::model::network::{Pool, Validated, grace_seconds};
 use crate::model::observed::ObservedNetwork;
 use crate::names::{self, ANNOTATION_CONFIG, CONTAINER, ORDINAL_VARIABLE, PORT_ADMIN, PORT_PEER};
 
-/// Processor that a peer asks for where the manifest does not say (a guess).
+/// Default CPU request of a peer (a guess).
 const CPU_REQUEST: &str = "50m";
-/// Memory that a peer asks for where the manifest does not say: twice the bar of 64 MiB for a peer in a network of
-/// 1,000 (a guess).
+/// Default memory request of a peer: twice the 64 MiB target for a peer in a network of 1,000 (a guess).
 const MEMORY_REQUEST: &str = "128Mi";
 /// Mount path of the configuration file.
 const CONFIG_DIRECTORY: &str = "/etc/sorcha";
@@ -28,15 +27,16 @@ pub(super) const PROXY_DIRECTORY: &str = "/run/sorcha/proxy";
 const TOKEN_SECONDS: u32 = 3600;
 /// Audience of that token, as in `sorcha_pki::enrolment::AUDIENCE`.
 const AUDIENCE: &str = "sorcha-enrol";
-/// Mode of mounted keys, tokens and passwords: read by the peer's user and group alone.
+/// File mode of mounted keys, tokens and passwords: readable only by the peer's user and group.
 const SECRET_MODE: u32 = 0o440;
 /// Label that the kubelet puts on its node.
 const LABEL_ARCHITECTURE: &str = "kubernetes.io/arch";
 
-/// User and group of the peer: "nobody" of distroless images. Not set in clusters that assign ids, which refuse others.
+/// User and group id of the peer: the non-root user of distroless images. Not set in clusters that assign ids, because they refuse any
+/// other id.
 const USER: u32 = 65_532;
-/// Startup probes, one every two seconds, until a peer has opened its store, which is repaired after a crash: measured 2 s for
-/// 600 MB, so ten minutes are enough for 180 GB.
+/// Failure threshold of the startup probe, which runs every two seconds while the peer opens its store. Repair after a crash measured 2 s
+/// for 600 MB, so ten minutes are enough for 180 GB.
 const STARTUP_FAILURES_MAX: u32 = 300;
 
 /// The template for peers of this image with the configuration file of this hash.
@@ -160,7 +160,7 @@ fn choose_nodes(observed: &ObservedNetwork, pool: &Pool) -> (Value, Value) {
     }
 }
 
-/// Over nodes and zones, counted within the pool.
+/// Topology spread constraints over nodes and zones, counted within the pool.
 fn spread(network: &Validated, pool: &Pool) -> Vec<Value> {
     let Spread { nodes, zones } = &pool.placement.spread;
     let rules = [("kubernetes.io/hostname", nodes), ("topology.kubernetes.io/zone", zones)];

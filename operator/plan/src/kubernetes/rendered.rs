@@ -27,7 +27,7 @@ const OF_SPEC: &[&str] = &[
     "/shutdown/deadline",
 ];
 
-/// Characters of the hash of the file in a pod's annotation: 64 bits, enough to tell two files apart.
+/// Length of the configuration hash in a pod's annotation, in hex characters: 64 bits, enough to tell two files apart.
 const HASH_CHARACTERS: usize = 16;
 
 /// Returns the last template and file if their inputs are the same, and renders new ones otherwise.
@@ -94,7 +94,7 @@ fn inputs(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Strin
     sha256(json!([network.name, network.network_id, observed.namespace, pool.name, spec, own]).to_string())
 }
 
-/// Removes default values, and groups that have no others.
+/// Removes default values, and groups that contain only defaults.
 fn remove_defaults(value: &mut Value, default: &Value) {
     let (Some(fields), Some(defaults)) = (value.as_object_mut(), default.as_object()) else { return };
     for (name, default) in defaults {

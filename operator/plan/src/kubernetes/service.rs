@@ -36,7 +36,7 @@ pub(super) fn shared(network: &Validated, observed: &ObservedNetwork) -> Value {
 }
 
 /// A Service for each wanted or running peer of a pool that is exposed under an address. It includes peers that are not ready,
-/// because callers want this very peer.
+/// because callers need that specific peer.
 pub(super) fn for_each_peer(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<Value> {
     let Some(expose) = &pool.expose else { return Vec::new() };
     let Some(address) = &expose.address else { return Vec::new() };

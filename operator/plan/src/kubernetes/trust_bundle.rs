@@ -10,11 +10,11 @@ use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RootSecret};
 use crate::names;
 
-/// Key of all roots that peers trust, with those of other organisations.
+/// ConfigMap key of all roots that peers trust, including those of other organisations.
 pub(super) const PEERS: &str = "peers.crt";
-/// Key of earlier roots.
+/// ConfigMap key of the retired roots.
 pub(super) const RETIRED: &str = "retired.crt";
-/// Key of the enrolment server's address.
+/// ConfigMap key of the enrolment server's address.
 pub(super) const ENROLMENT: &str = "enrolment";
 
 /// None until the network has an authority.

@@ -21,7 +21,7 @@ pub fn of(network: &Validated, observed: &ObservedNetwork) -> Delivery {
         let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
         pods.filter(|pod| pod.delivery.is_some()).max_by_key(|pod| pod.created_unix_ms)?.delivery
     };
-    // The peers' Secrets hold certificates only if the operator delivers them so.
+    // The pools' Secrets hold certificates only if delivery is by Secret.
     let has_secrets = !observed.authority.certificates.is_empty();
     let can_enrol = !observed.enrolment_server.is_empty();
     let default = if has_secrets || !can_enrol { Delivery::Secret } else { Delivery::Enrol };

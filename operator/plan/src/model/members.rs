@@ -11,8 +11,8 @@ use sorcha_peer_core::types::bounds::GRID_PEERS_MIN;
 
 /// Highest ordinal of a pod or claim that is considered: the bound of `replicas` in the definition.
 const ORDINAL_MAX: u32 = 9_999;
-/// A claim is made just before the first pod that uses it, in milliseconds: both times are told in whole seconds, and the API server may be
-/// slow in between (a guess).
+/// How much older than its first pod a claim may be, in milliseconds. Both timestamps have whole seconds, and the API server may be slow in
+/// between (a guess).
 const CLAIM_BEFORE_POD_MS: i64 = 2_000;
 /// A pod may be unscheduled this long while its volume is created, in milliseconds (a guess).
 pub(crate) const SCHEDULING_MS: i64 = 15 * 1000;
@@ -49,10 +49,10 @@ pub(crate) struct Members<'a> {
     now_unix_ms: i64,
 }
 
-/// Replicas that a pool's StatefulSet has, or needs to keep every peer that may hold transactions alone.
+/// Replicas that a pool's StatefulSet has, or needs to keep every peer that may hold the only copy of a transaction.
 ///
-/// A quota can stop the set's controller, so that pods above `replicas` stay for long. One that was restarted meanwhile accepts
-/// transactions again, and is counted.
+/// A quota can block the StatefulSet controller, so that pods above `replicas` remain for a long time. If such a pod restarts, it accepts
+/// transactions again, so it is counted.
 ///
 /// If the set is missing, the controller of a new one adopts the existing pods and deletes those above its size at once. So pods
 /// count, and volumes that were not handed over.
@@ -125,7 +125,7 @@ impl<'a> Members<'a> {
         self.all.iter().filter(|member| !member.is_wanted)
     }
 
-    /// Peers that leave and may hold transactions alone.
+    /// Leaving peers that may hold the only copy of a transaction.
     pub(crate) fn to_drain(&self) -> impl Iterator<Item = &Member<'a>> {
         self.leaving().filter(|member| member.is_in_set && !member.can_be_removed())
     }
@@ -160,7 +160,7 @@ impl<'a> Members<'a> {
         Some(HealthProblem { description, is_persistent })
     }
 
-    /// Says how few links a peer has; none if it has those that a network of this size needs.
+    /// Describes a peer's missing links; `None` if it has the links that a network of this size needs.
     pub(crate) fn missing_links(&self, report: &ObservedPeer) -> Option<String> {
         let others = self.answering.saturating_sub(1);
         let linked = if others + 1 < GRID_PEERS_MIN {
@@ -177,12 +177,12 @@ impl<'a> Members<'a> {
 pub(crate) struct HealthProblem {
     /// The rest of a sentence that begins with the peer's name.
     pub(crate) description: String,
-    /// It will hardly pass without help.
+    /// The problem is unlikely to resolve without intervention.
     pub(crate) is_persistent: bool,
 }
 
 impl<'a> Member<'a> {
-    /// Where it can be called; none while its pod has no address or is being deleted.
+    /// The address at which the operator calls the peer; `None` while its pod has no address or is being deleted.
     pub(crate) fn address(&self) -> Option<PeerAddress> {
         let pod = self.pod.filter(|pod| !pod.is_terminating)?;
         Some(PeerAddress {
@@ -204,8 +204,7 @@ impl<'a> Member<'a> {
         told && self.report().is_none_or(|report| report.state == "draining")
     }
 
-    /// Whether no transaction is lost with the peer: it has handed over, or never held any, or a person has given up its
-    /// volume.
+    /// Whether removing the peer loses no transaction: it has handed over, never held any, or the user has deleted its volume claim.
     pub(crate) fn can_be_removed(&self) -> bool {
         let Some(pod) = self.pod else { return !self.claim.is_some_and(ObservedClaim::may_hold_unique_data) };
         let has_handed_over = pod.drain.as_ref().is_some_and(|drain| drain.is_leaving) && self.is_drained();

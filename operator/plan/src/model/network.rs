@@ -47,9 +47,9 @@ pub struct Pool {
     pub name: String,
     /// Peers wanted.
     pub replicas: u32,
-    /// Processor and memory of each.
+    /// CPU and memory of each peer.
     pub resources: Option<Resources>,
-    /// The volume of each.
+    /// The volume of each peer.
     pub storage: Storage,
     /// The nodes on which they run.
     pub placement: Placement,
@@ -59,7 +59,7 @@ pub struct Pool {
     pub expose: Option<Expose>,
 }
 
-/// The default pool, then those of `spec.pools` in their order. A number of replicas that the schema refuses counts as none.
+/// The default pool, then those of `spec.pools` in their order. A negative number of replicas counts as 0.
 pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
     let default = sorcha_crds::Pool {
         name: names::POOL.to_owned(),

@@ -1,4 +1,4 @@
-//! A network as its cluster shows it: copies of the few fields that decisions need.
+//! The observed state of a network in its cluster: copies of the few fields that decisions need.
 //!
 //! Times are milliseconds since the Unix epoch, UTC: this crate reads no clock.
 
@@ -20,7 +20,7 @@ pub const ENROLMENT_DEFAULT: &str = "sorcha-operator-enrolment.sorcha-system.svc
 /// Default namespace, as for kubectl.
 pub const NAMESPACE_DEFAULT: &str = "default";
 
-/// A network as its cluster shows it.
+/// The observed state of a network in its cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ObservedNetwork {
     /// Namespace of its objects.
@@ -151,7 +151,7 @@ pub struct ObservedPod {
     pub trouble: Option<FailureReason>,
     /// The peer's own report, or why it did not answer; none if it was not called.
     pub peer: Option<Result<ObservedPeer, String>>,
-    /// Progress of its drain; none if it was not told to drain.
+    /// Progress of its drain; none if the operator has not requested one.
     pub drain: Option<ObservedDrain>,
 }
 
@@ -191,11 +191,11 @@ pub struct ObservedPeer {
     pub bundle_digest: String,
     /// SHA-256 of its file `denied`, hex; empty for versions without that file.
     pub denied_digest: String,
-    /// End of its certificate.
+    /// Expiry of its certificate.
     pub certificate_not_after_unix_ms: i64,
     /// SHA-256 of the root of its certificate (DER), hex.
     pub issuer: String,
-    /// The same for the roots of the peers that it is linked to.
+    /// SHA-256 of the roots of the peers that it is linked to, hex.
     pub link_roots: Vec<String>,
     /// Why its last reload was refused.
     pub reload_fault: Option<String>,
@@ -229,7 +229,7 @@ pub struct ObservedClaim {
     pub requested: String,
     /// `status.capacity.storage`; none until it is bound.
     pub capacity: Option<String>,
-    /// It is being deleted: a person has given up its data.
+    /// The claim is being deleted: the user has chosen to discard its data.
     pub is_terminating: bool,
     /// [`crate::names::ANNOTATION_HANDED_OVER`]: other peers hold all transactions on it.
     pub is_handed_over: bool,
@@ -274,15 +274,15 @@ pub enum RootSecret {
 pub struct SigningRoot {
     /// The roots that peers trust, as PEM: the one that signs, then the next or the previous one during a rotation.
     pub bundle: String,
-    /// Earlier roots, as PEM. Peers verify old transactions with them, and accept no links.
+    /// Retired roots, as PEM. Peers verify old transactions with them, but not new links.
     pub retired: String,
     /// SHA-256 of this root (DER), hex.
     pub root: String,
-    /// Begin of its validity.
+    /// Start of its validity.
     pub not_before_unix_ms: i64,
     /// End of its validity.
     pub not_after_unix_ms: i64,
-    /// The operator has created it, and rotates it in time.
+    /// The operator created this root, and rotates it before it expires.
     pub is_own: bool,
     /// State of its rotation.
     pub change: RootChange,
@@ -315,7 +315,7 @@ pub enum RootChange {
 /// One certificate in a Secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObservedCertificate {
-    /// Begin of its validity.
+    /// Start of its validity.
     pub not_before_unix_ms: i64,
     /// End of its validity.
     pub not_after_unix_ms: i64,
@@ -348,6 +348,6 @@ pub struct RefusedObject {
     pub object: ObjectName,
     /// `Invalid`, `Forbidden`, ...
     pub reason: String,
-    /// The API server's sentence.
+    /// The API server's error message.
     pub message: String,
 }

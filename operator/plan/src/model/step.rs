@@ -108,7 +108,7 @@ impl Step {
 pub struct PeerAddress {
     /// Name of its pod, also the peer's name.
     pub pod: String,
-    /// Uid of its pod: a new pod of the same name does not know what this one was told.
+    /// Uid of its pod. A new pod of the same name knows nothing of the requests sent to this one.
     pub pod_uid: String,
     /// Its SPIFFE URI, which its certificate must carry.
     pub uri: String,
@@ -156,7 +156,7 @@ pub struct CertificatePlan {
     pub peers: Vec<(String, String)>,
     /// Peers that get a new certificate now: missing, wrong, revoked, or due for renewal.
     pub issue: Vec<String>,
-    /// Earliest begin of a certificate by peer, in milliseconds since the Unix epoch: earlier ones are revoked.
+    /// By peer: the earliest allowed start of a certificate's validity, in milliseconds since the Unix epoch. Earlier ones are revoked.
     pub valid_from: BTreeMap<String, i64>,
     /// Roots of other organisations that peers trust, as PEM.
     pub federated: String,

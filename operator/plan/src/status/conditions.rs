@@ -7,7 +7,7 @@ use sorcha_crds::SorchaPeerNetworkStatus;
 /// Longest message of a condition, in bytes. Kubernetes allows 32,768, which is too long to read.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// What a condition says.
+/// Status, reason and message of a condition.
 pub(super) struct Verdict {
     status: &'static str,
     reason: String,
@@ -31,7 +31,7 @@ pub(super) fn find<'a>(status: Option<&'a SorchaPeerNetworkStatus>, type_: &str)
     status?.conditions.iter().find(|condition| condition.type_ == type_)
 }
 
-/// Makes a condition of each type and verdict. One that is as in `before` keeps its time.
+/// Builds a condition from each type and verdict. A condition whose status is the same in `before` keeps its transition time.
 pub(super) fn build<const N: usize>(
     verdicts: [(&str, Verdict); N],
     before: Option<&SorchaPeerNetworkStatus>,

@@ -33,7 +33,7 @@ pub fn events(before: Option<&SorchaPeerNetworkStatus>, after: &SorchaPeerNetwor
     notes
 }
 
-/// Whether a condition gives an Event, and a warning.
+/// Whether the Event for a condition is a warning; `None` if the condition causes no Event.
 fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
     let was = |status: &str| old.is_some_and(|old| old.status == status);
     match (condition.type_.as_str(), condition.status.as_str()) {

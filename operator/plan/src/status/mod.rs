@@ -20,7 +20,7 @@ use crate::wording::{count_peers, without_full_stop};
 
 pub use self::events::{Note, events};
 
-/// The status of a planned network. Conditions that are as in `before` keep their time.
+/// The status of a planned network. Conditions whose status is the same in `before` keep their transition time.
 pub fn status(
     network: &Validated,
     plan: &NetworkPlan,
@@ -190,7 +190,7 @@ impl Report<'_> {
         }
     }
 
-    /// By the peers' own reports. A ready peer has a valid certificate; a starting one is not known yet.
+    /// Derives the condition from the peers' reports. A ready peer has a valid certificate; that of a starting peer is unknown.
     fn enrolled_certificates(&self) -> Verdict {
         let now = self.observed.now_unix_ms;
         let has_expired = |member: &&Member<'_>| {

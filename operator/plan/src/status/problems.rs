@@ -10,8 +10,8 @@ use crate::wording::{count_peers, without_full_stop};
 
 /// A pod that is not ready for this long is reported even without a known reason, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
-/// If a pod still exists this long after its grace period, its node does not confirm its end, in milliseconds (a guess: the kubelet
-/// takes a second or two).
+/// A pod that still exists this long after its grace period is reported as stuck, in milliseconds (a guess: the kubelet takes a second or
+/// two).
 const ENDING_MS: i64 = 30 * 1000;
 
 pub(super) fn find(network: &Validated, observed: &ObservedNetwork, members: &Members<'_>) -> Vec<Finding> {
@@ -126,7 +126,7 @@ fn explain_pod(failure: &FailureReason) -> (&str, &'static str) {
     }
 }
 
-/// By the scheduler's message (kube-scheduler, `ErrReason...` of its plugins), the most specific first.
+/// Reason and remedy for the scheduler's message (the `ErrReason...` texts of kube-scheduler's plugins), most specific first.
 fn unschedulable(message: &str) -> (&'static str, &'static str) {
     let says = |words: &[&str]| words.iter().any(|words| message.contains(words));
     let make_room = "Make room on the nodes, or ask for less in resources and placement.";
@@ -149,7 +149,7 @@ fn unschedulable(message: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// Deleted pods whose node does not confirm their end. Kubernetes waits for ever, and creates no other pod of that name meanwhile.
+/// Deleted pods whose node does not confirm their termination. Kubernetes waits indefinitely, and creates no replacement meanwhile.
 fn find_unconfirmed_deletions(members: &Members<'_>, now_unix_ms: i64) -> Option<Finding> {
     let ends = |member: &Member<'_>| member.pod.and_then(|pod| pod.ends_unix_ms);
     let is_late = |member: &&Member<'_>| ends(member).is_some_and(|ends| now_unix_ms - ends > ENDING_MS);

@@ -1,5 +1,4 @@
-//! What a manifest's `podTemplate` may say, as docs/reference/manifest.md explains to users. Fields that are not known here
-//! are left to the API server.
+//! Validates a manifest's `podTemplate`, as documented in docs/reference/manifest.md. Unknown fields are left to the API server.
 
 use serde_json::Value;
 use sorcha_crds::Problem;

@@ -6,11 +6,11 @@ use super::pod_template;
 use crate::model::network::{Pool, grace_seconds, pool_path, pools};
 use crate::{denied, names};
 
-/// Peers of a network at most, in all pools.
+/// Maximum number of peers in a network, across all pools.
 const PEERS_MAX: u64 = 10_000;
-/// Peers with their own Service at most, per pool (a guess: what an API server and a cloud's load balancers can handle).
+/// Maximum number of peers with their own Service, per pool (a guess: what an API server and a cloud's load balancers can handle).
 const SERVICES_MAX: u32 = 256;
-/// The same for type NodePort, where the last digit of the port is the peer's ordinal.
+/// The same limit for type NodePort, where the last digit of the port is the peer's ordinal.
 const NODE_PORTS_MAX: u32 = 10;
 
 /// Everything that breaks a rule.

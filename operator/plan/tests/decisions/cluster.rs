@@ -1,5 +1,4 @@
-//! A cluster small enough to be looked through: it does what a plan says and what Kubernetes' controllers would, and
-//! writes down what happened. One tick is ten seconds.
+//! A minimal fake cluster. It executes plans, imitates Kubernetes' controllers and records a transcript. One tick is ten seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -20,20 +19,20 @@ use sorcha_operator_plan::{NetworkPlan, plan, validate};
 const TICK_MS: i64 = 10_000;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-/// What goes wrong.
+/// The faults to inject.
 #[derive(Default)]
 pub(crate) struct Faults {
     /// Images with which no peer starts.
     pub(crate) images: BTreeSet<&'static str>,
-    /// Peers that are linked to nobody.
+    /// Peers without any link.
     pub(crate) apart: BTreeSet<&'static str>,
     /// Peers that cannot hand over what they hold.
     pub(crate) clinging: BTreeSet<&'static str>,
-    /// Peers that hold transactions which nobody else holds.
+    /// Peers that hold the only copy of some transactions.
     pub(crate) holding: BTreeSet<&'static str>,
-    /// Peers that answer nobody.
+    /// Peers that do not answer the operator.
     pub(crate) silent: BTreeSet<&'static str>,
-    /// Volumes of classes that do not grow.
+    /// The StorageClass does not allow volume expansion.
     pub(crate) fixed_volumes: bool,
 }
 
@@ -41,7 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) manifest: SorchaPeerNetwork,
     pub(crate) observed: ObservedNetwork,
     pub(crate) faults: Faults,
-    /// Pods that were deleted, apart from those that left.
+    /// Pods that a rollout has replaced.
     pub(crate) replaced: Vec<String>,
     status: Option<SorchaPeerNetworkStatus>,
     said: String,
@@ -50,7 +49,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// A network that has come up and is at rest; nothing of that is in the transcript.
+    /// A network that has started and settled. Its startup is not in the transcript.
     pub(crate) fn at_rest(manifest: SorchaPeerNetwork) -> Self {
         let mut cluster = Self::empty(manifest);
         cluster.run(12);
@@ -83,7 +82,7 @@ impl Cluster {
         writeln!(self.said, "{seconds:>5} s  {what}").expect("text takes text");
     }
 
-    /// What happened, and how it is now.
+    /// The recorded history, followed by the current conditions.
     pub(crate) fn transcript(&mut self) -> String {
         let conditions = self.status.iter().flat_map(|status| &status.conditions);
         let now: Vec<String> = conditions
@@ -104,7 +103,7 @@ impl Cluster {
         }
     }
 
-    /// Plans and carries out once, without time passing.
+    /// Plans once and checks the plan, without executing it or advancing time.
     pub(crate) fn plan(&self) -> NetworkPlan {
         let network = validate(&self.manifest).expect("the manifest is right");
         let plan = plan(&network, &self.observed).expect("a cluster can hold it");
@@ -166,7 +165,7 @@ impl Cluster {
         }
     }
 
-    /// Roots are numbers here.
+    /// Executes a rotation step. Roots are plain numbers here.
     fn rotate(&mut self, step: &RotationStep) {
         self.say(&format!("  root: {step:?}"));
         let RootSecret::Usable(authority) = &mut self.observed.authority.root else {
@@ -421,13 +420,13 @@ impl Cluster {
         self.observed.pools.iter().filter_map(|(pool, there)| Some((pool.clone(), image(there)?))).collect()
     }
 
-    /// What the peers say of themselves.
+    /// Updates the peers' reports.
     fn answer(&mut self) {
         let others =
             self.observed.pools.values().flat_map(|it| it.pods.values()).filter(|it| it.is_ready).count();
         let others = u32::try_from(others.saturating_sub(1)).unwrap_or_default();
         let certificates = &self.observed.authority.certificates;
-        // These get a certificate as soon as they want one.
+        // Peers that enrol get a certificate immediately.
         let enrols = self.manifest.spec.tls.delivery != Some(Delivery::Secret);
         let enrolled_until = enrols.then_some(self.observed.now_unix_ms + 30 * DAY_MS);
         let RootSecret::Usable(authority) = &self.observed.authority.root else { return };

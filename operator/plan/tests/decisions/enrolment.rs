@@ -1,4 +1,4 @@
-//! Peers that make their own keys.
+//! Tests of peers that generate their own keys and enrol.
 
 use sorcha_operator_plan::names::ANNOTATION_ROTATE;
 use sorcha_operator_plan::observed::{ObjectName, RootSecret};

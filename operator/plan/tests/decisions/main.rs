@@ -1,4 +1,4 @@
-//! Whole stories of networks, told by transcripts: what is done, in which order, and what is said of it.
+//! Scenario tests of the planner. Transcripts record the steps, their order, and the resulting Events and conditions.
 
 mod cluster;
 mod enrolment;
@@ -22,7 +22,7 @@ fn manifest(spec: &str) -> SorchaPeerNetwork {
     load(&text).expect("the manifest is right")
 }
 
-/// The same network with another spec.
+/// Replaces the spec of the cluster's manifest.
 fn change(cluster: &mut Cluster, spec: &str) {
     cluster.manifest.spec = manifest(spec).spec;
     cluster.say(&format!("the manifest says: {}", spec.replace('\n', "; ")));

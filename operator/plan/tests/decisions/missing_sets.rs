@@ -1,4 +1,4 @@
-//! A StatefulSet that is gone, by hand or because the operator ended between two writes, takes no peer along.
+//! Tests that no peer is lost with a StatefulSet that was deleted by hand, or by an operator that exited between two writes.
 
 use sorcha_operator_plan::observed::{FailureReason, ObservedPool};
 use sorcha_operator_plan::step::Step;
@@ -6,7 +6,7 @@ use sorcha_operator_plan::step::Step;
 use super::cluster::Cluster;
 use super::{SECRET, change, manifest};
 
-/// Pods that the StatefulSet of the default pool gets now.
+/// The planned replicas of the default pool's StatefulSet.
 fn replicas(cluster: &Cluster) -> u64 {
     let plan = cluster.plan();
     plan.objects.pools[0].stateful_set["spec"]["replicas"].as_u64().expect("it has a size")
@@ -85,7 +85,7 @@ fn peers_go_on_getting_certificates_as_before() {
         let mut cluster = Cluster::at_rest(manifest(before));
         change(&mut cluster, SILENT);
         cluster.delete_set("peers");
-        // an operator that could do otherwise
+        // Configure the operator so that its default would be the other delivery.
         cluster.observed.enrolment_server =
             if is_secret { "operator:7460".to_owned() } else { String::new() };
         assert_eq!(cluster.plan().certificates.is_empty(), !is_secret, "{before}");
@@ -117,7 +117,7 @@ fn an_image_that_crashes_is_not_kept_for_a_set_that_is_made_again() {
     cluster.delete_set("peers");
     assert_eq!(image(&cluster), "sorcha-peer:crashing", "as long as it runs it stays");
     for pod in cluster.observed.pools.get_mut("peers").expect("it is there").pods.values_mut() {
-        // it was started anew, so it may have served
+        // The container has restarted, so it may have served.
         (pod.is_ready, pod.has_served, pod.peer) = (false, true, None);
         let (reason, message) = ("CrashLoopBackOff".to_owned(), "container peer ends".to_owned());
         pod.trouble = Some(FailureReason { reason, message });
@@ -189,7 +189,7 @@ fn a_pool_that_comes_back_gets_its_certificates_as_the_others_do() {
     change(&mut cluster, &format!("{POOLS}\ntls: {{delivery: secret}}"));
     cluster.run(20);
     change(&mut cluster, POOLS);
-    // it was away while the way of the others changed
+    // The pool was absent while the other pools changed their delivery.
     cluster.observed.pools.get_mut("more").expect("it is there").rendered = before;
     for pool in cluster.plan().objects.pools {
         assert!(pool.stateful_set["spec"]["template"].to_string().contains("secretName"), "{}", pool.pool);

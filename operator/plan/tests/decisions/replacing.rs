@@ -1,4 +1,4 @@
-//! Peers come to run a new template one at a time, while all others do their work.
+//! Tests of rollouts: peers get a new template one at a time, while all others keep working.
 
 use sorcha_operator_plan::step::Step;
 
@@ -44,7 +44,7 @@ fn a_template_that_does_not_start_stops_after_one_peer_and_goes_on_when_correcte
 #[test]
 fn a_peer_whose_container_has_ended_gets_a_corrected_template_at_once() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
-    // it crashes between two restarts, and its status has no word of a trouble yet
+    // The peer is between two crashes, and its pod status shows no failure yet.
     let now = cluster.observed.now_unix_ms;
     let pod = cluster.pod("net-peers-1").expect("it is there");
     (pod.is_ready, pod.is_running, pod.peer) = (false, false, None);
@@ -133,13 +133,13 @@ fn a_revision_that_its_controller_has_not_seen_replaces_nobody() {
     cluster.tick();
     cluster.observed.pools.get_mut("peers").expect("it is there").is_settled = false;
     assert_eq!(cluster.plan().steps, []);
-    // Whoever waits for the change is not told that it is done.
+    // The conditions must not report the change as complete yet.
     cluster.tick();
     let told = [cluster.condition("Ready"), cluster.condition("Progressing")];
     assert_eq!(told.map(|(holds, _)| holds), ["False", "True"]);
 }
 
-/// Makes peers as they look while their node is cut off: not ready, silent, and running as far as was told last.
+/// Simulates unreachable nodes: the peers are not ready and do not answer, but their last known status is running.
 fn cut_off(cluster: &mut Cluster, ordinals: &[u32]) {
     let now = cluster.observed.now_unix_ms;
     for (ordinal, pod) in &mut cluster.observed.pools.get_mut("peers").expect("it is there").pods {
@@ -159,7 +159,7 @@ fn replaced(cluster: &Cluster) -> Vec<String> {
 fn peers_whose_nodes_are_cut_off_are_not_restarted_together() {
     for gone in [&[0, 1, 2, 3, 4][..], &[1, 3], &[4]] {
         let mut cluster = Cluster::at_rest(manifest("replicas: 5"));
-        // they have run for a day
+        // The peers have run for a day.
         cluster.observed.now_unix_ms += 24 * 3600 * 1000;
         change(&mut cluster, "replicas: 5\nimage: sorcha-peer:2");
         let before = cluster.plan();

@@ -1,4 +1,4 @@
-//! The root changes in stages that wait for every peer.
+//! Tests of CA rotation, whose stages wait for every peer.
 
 use std::collections::BTreeMap;
 

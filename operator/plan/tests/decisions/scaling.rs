@@ -1,4 +1,4 @@
-//! More peers come at once; fewer only when those that leave have handed over what they hold.
+//! Tests of scaling: up at once, and down only after the leaving peers have handed over their transactions.
 
 use sorcha_operator_plan::step::Step;
 
@@ -132,7 +132,7 @@ fn a_peer_that_was_started_anew_before_its_pod_is_deleted_stays_until_it_is_drai
         cluster.run(2);
         let pods = cluster.observed.pools["peers"].pods.clone();
         cluster.tick();
-        // a quota keeps the controller from deleting them
+        // A quota keeps the controller from deleting the pods.
         let peers = cluster.observed.pools.get_mut("peers").expect("it is there");
         assert_eq!(peers.replicas, down);
         peers.pods = pods;
@@ -187,12 +187,12 @@ fn peers_that_never_started_hold_nothing_and_go() {
         new(&mut cluster, false);
         assert_eq!(replicas(&cluster), down);
 
-        // a node that is cut off does not tell that its peer has begun to serve
+        // An unreachable node does not report that its peer has started to serve.
         new(&mut cluster, true);
         cluster.observed.now_unix_ms += 120_000;
         assert_eq!(replicas(&cluster), up);
 
-        // one that was there before may have held something, though the present pod never started
+        // A claim that is older than the pod may hold data, although the current pod never started.
         new(&mut cluster, false);
         let last =
             cluster.observed.claims.iter_mut().find(|claim| claim.ordinal == up - 1).expect("it has one");
@@ -204,7 +204,7 @@ fn peers_that_never_started_hold_nothing_and_go() {
 #[test]
 fn a_network_that_stops_keeps_volumes_that_were_not_seen_lately() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3\nstorage: {retain: {onScaleDown: false}}"));
-    // one is new, and the mark of another was taken away when its peer came back
+    // The cache is stale: one claim is missing, and another still has the annotation that was removed when its peer came back.
     cluster.observed.claims.retain(|it| it.ordinal != 2);
     cluster.observed.claims[1].is_handed_over = true;
     change(&mut cluster, "replicas: 0\nstorage: {retain: {onScaleDown: false}}");
@@ -224,7 +224,7 @@ fn a_network_that_starts_smaller_than_it_was_tells_of_the_volumes_left() {
     assert_eq!(policy["whenScaled"], "Retain", "pods that still end would take their volumes along");
     cluster.run(4);
     assert_eq!(cluster.condition("Degraded"), ("True".to_owned(), "PeersLeftBehind".to_owned()));
-    // the way back that is told
+    // Apply the fix that the condition recommends.
     change(&mut cluster, "replicas: 5");
     cluster.run(4);
     assert_eq!(cluster.condition("Degraded").0, "False");

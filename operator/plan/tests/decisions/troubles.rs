@@ -1,4 +1,4 @@
-//! What stands in the way is told with a reason and a way out, once.
+//! Tests that each problem is reported once, with a reason and a fix.
 
 use sorcha_crds::RevokedPeer;
 use sorcha_operator_plan::observed::{FailureReason, ForeignObject, ObjectName, RefusedObject, RootSecret};
@@ -17,7 +17,7 @@ fn told(reason: &str, message: &str) -> FailureReason {
     FailureReason { reason: reason.to_owned(), message: message.to_owned() }
 }
 
-/// What Degraded says after this happened to a network at rest.
+/// The Degraded condition after `spoil` is applied to a settled network.
 fn degraded(spoil: impl FnOnce(&mut Cluster)) -> String {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     spoil(&mut cluster);

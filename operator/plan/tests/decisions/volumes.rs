@@ -1,4 +1,4 @@
-//! Volumes grow where their class lets them; a StatefulSet is made again around its pods.
+//! Tests that volumes expand if their StorageClass allows it, and that a StatefulSet is recreated without touching its pods.
 
 use super::cluster::Cluster;
 use super::{change, manifest};
