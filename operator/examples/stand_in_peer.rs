@@ -1,10 +1,10 @@
 //! A stand-in for `sorcha-peer` in tests of local mode: `stand_in_peer run --config peer.yaml`.
 //!
-//! Holds the peer's ports, answers `GET /v1/status`, `POST /v1/resume`, `POST /v1/leave` and the call `Drain`, ends with its
-//! standard input. It is "linked" to every sibling folder whose peer port answers. Files in its folder change what it does:
-//! `crash` ends it at once, `alone` leaves it without links, `clingy` lets it outlive its supervisor, `stubborn` makes it
-//! ignore SIGTERM, `mute` answers nothing for as long as it is there, `keeps` lets it have something to hand over. The last
-//! request to drain is in `drained`.
+//! Binds the peer's ports, answers `GET /v1/status`, `POST /v1/resume`, `POST /v1/leave` and the `Drain` call, and exits when its standard
+//! input closes. It counts as linked to every sibling folder whose peer port accepts connections. Marker files in its folder change its
+//! behaviour: `crash` makes it exit at once, `alone` leaves it without links, `clingy` lets it outlive its supervisor, `stubborn` makes it
+//! ignore SIGTERM, `mute` stops its HTTP answers, and `keeps` gives it transactions to hand over. It writes the last drain request to
+//! `drained`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -97,7 +97,7 @@ fn answer(connection: TcpStream, folder: &Path, left: &Notify) -> anyhow::Result
     Ok(())
 }
 
-/// gRPC by hand: HTTP/2, a message behind five bytes, and the status in the trailers.
+/// A minimal gRPC server: HTTP/2, a message with a five-byte prefix, and the status in the trailers.
 async fn answer_drains(connection: TcpStream, folder: PathBuf) -> anyhow::Result<()> {
     connection.set_nonblocking(true)?;
     let io = TokioIo::new(tokio::net::TcpStream::from_std(connection)?);
@@ -105,7 +105,7 @@ async fn answer_drains(connection: TcpStream, folder: PathBuf) -> anyhow::Result
         let folder = folder.clone();
         async move {
             let body = request.into_body().collect().await?.to_bytes();
-            // Renamed into place: a test reads it at any time.
+            // Write atomically, because a test may read the file at any time.
             fs::write(folder.join("drained.new"), &body)?;
             fs::rename(folder.join("drained.new"), folder.join("drained"))?;
             // DrainResponse: `remaining: 3, reason: "cut off"`, or `drained: true`.

@@ -1,4 +1,4 @@
-//! Local mode as its user meets it: the real program, over stand-in peers.
+//! End-to-end tests of local mode: the real program with stand-in peers.
 
 mod support;
 
@@ -121,7 +121,7 @@ fn who_is_scaled_away_runs_until_peers_that_stay_hold_what_it_has() {
     }
     assert_eq!(running(&place.network()).len(), 5);
 
-    // One is wanted again, the other has handed over.
+    // One peer is wanted again, and the other finishes its handover.
     place.write(4, "");
     supervisor.wait_for("changing", |it| it["added"] == serde_json::json!(["trial-peers-3"]));
     fs::remove_file(place.folder(4).join("keeps")).expect("there");
@@ -300,7 +300,7 @@ fn a_peer_whose_port_is_taken_while_it_is_down_moves() {
     place.mark(1, "crash");
     kill(pids(&ready)[1].1 as u32, Signal::KILL);
     supervisor.wait_for("exited", |it| it["peer"] == "trial-peers-1");
-    // The supervisor itself tries the port for a moment after each end.
+    // After each exit the supervisor briefly binds the port to check it.
     let mut held = None;
     until("the port is free while the peer is down", || {
         held = held.take().or_else(|| TcpListener::bind(&api).ok());

@@ -20,7 +20,7 @@ pub const DEADLINE: Duration = Duration::from_secs(30);
 /// Longest time for a request including the waits for the rate limit and after throttling.
 pub const REQUEST_DEADLINE: Duration = Duration::from_secs(60);
 
-/// The kind of a failure, which decides how to go on.
+/// The kind of a failure, which decides how to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorClass {
     /// Another client has changed the object (409): reconcile again at once.
@@ -142,7 +142,7 @@ pub struct Objects {
 }
 
 impl Objects {
-    /// Through this client.
+    /// Sends all requests through this client.
     pub fn new(client: Client) -> Self {
         Self { client }
     }

@@ -26,14 +26,14 @@ const READ_TIMEOUT: Duration = Duration::from_secs(150);
 const RETRY_DELAY_DEFAULT: Duration = Duration::from_secs(1);
 /// Shortest delay, whatever the response says (a guess: a tenth of the default avoids a hot loop).
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-/// How long a request that gets 429 is repeated. Then the caller gets the error and backs off (a guess: less than half of
-/// the request's deadline).
+/// How long a request that gets 429 is retried. Then the caller gets the error and backs off (a guess: less than half of the request's
+/// deadline).
 const RETRY_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// A request that was sent, for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SentRequest {
-    /// The verb as roles name it; `check` is a dry run.
+    /// The verb as RBAC names it; `check` is a dry run.
     pub verb: &'static str,
     /// The plural of the resource, or `other`.
     pub resource: &'static str,
@@ -46,24 +46,24 @@ pub struct SentRequest {
 /// Called after every request.
 pub type RequestObserver = Arc<dyn Fn(SentRequest) + Send + Sync>;
 
-/// Why there is no client.
+/// Why the client could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The kubeconfig that was named cannot be used.
     #[error("kubeconfig {}: {why}. Name a readable kubeconfig and a context that it holds.", .file.display())]
     Kubeconfig {
-        /// Which.
+        /// The path of the kubeconfig.
         file: PathBuf,
         /// The cause.
         why: String,
     },
-    /// None was named, and none was found.
+    /// No kubeconfig was given, and no configuration was found.
     #[error(
         "there is no cluster to talk to: {0}. Name a kubeconfig with --kubeconfig or KUBECONFIG, or run in a pod with \
          a ServiceAccount."
     )]
     Nowhere(String),
-    /// It was read and makes no client.
+    /// The configuration was read, but no client can be built from it.
     #[error("the client of the API server cannot be made: {0}")]
     Unusable(String),
 }
@@ -89,7 +89,7 @@ pub async fn config(file: Option<&PathBuf>, context: Option<&str>) -> Result<Con
     };
     config.connect_timeout = Some(CONNECT_TIMEOUT);
     config.read_timeout = Some(READ_TIMEOUT);
-    // the controller backs off itself
+    // The controller has its own backoff.
     config.default_retry = false;
     Ok(config)
 }
@@ -127,7 +127,7 @@ impl<S> Layer<S> for RateLimitLayer {
 }
 
 struct RateLimitedService<S> {
-    /// Locked while a request is sent, but not until its response.
+    /// Locked while a request is sent, but not while its response is awaited.
     inner: Arc<tokio::sync::Mutex<S>>,
     shared: RateLimitLayer,
 }
@@ -151,8 +151,8 @@ where
     }
 }
 
-/// Sends a request within the rate limit, and repeats it after a response 429, which guarantees that the API server has changed
-/// nothing. Other requests continue at a lower rate: the API server rarely throttles everything (API priority and fairness).
+/// Sends a request within the rate limit, and retries it after a 429, which guarantees that the API server has changed nothing. Other
+/// requests continue at a lower rate: the API server rarely throttles everything (API priority and fairness).
 async fn send_with_retries<S, B>(
     inner: Arc<tokio::sync::Mutex<S>>,
     RateLimitLayer { limiter, observer, retry_time_max }: RateLimitLayer,
@@ -163,7 +163,7 @@ where
 {
     let lock = || limiter.lock().expect("no thread panics while holding it");
     let (verb, resource) = (verb(&request), resource(request.uri().path()));
-    // watches and the leader election have their own backoff
+    // Watches and leader election have their own backoff.
     let is_limited = verb != "watch" && resource != "leases";
     let begin = Instant::now();
     let (parts, mut body) = request.into_parts();
@@ -192,7 +192,7 @@ where
     }
 }
 
-/// The delay that the API server asks for, plus a random part of up to a half, so that refused requests do not return together.
+/// The delay that the API server asks for, plus up to 50% jitter, so that throttled requests do not retry together.
 fn retry_delay<B>(answer: &Response<B>) -> Option<Duration> {
     if answer.status() != StatusCode::TOO_MANY_REQUESTS {
         return None;
@@ -202,7 +202,7 @@ fn retry_delay<B>(answer: &Response<B>) -> Option<Duration> {
     Some(asked.saturating_add(asked.mul_f64(rand::rng().random_range(0.0..=0.5))))
 }
 
-/// The verb as in roles, or `check` for a dry run.
+/// The RBAC verb of a request, or `check` for a dry run.
 fn verb(request: &Request<Body>) -> &'static str {
     let query = request.uri().query().unwrap_or_default();
     let has = |pair: &str| query.split('&').any(|it| it == pair);
@@ -234,7 +234,7 @@ fn within_version(path: &str) -> Vec<&str> {
     }
 }
 
-/// Resources that metrics name. The list bounds the number of series.
+/// The resources that appear as metric labels. The list bounds the number of series.
 const RESOURCES: [&str; 17] = [
     "certificaterequests",
     "configmaps",
@@ -270,7 +270,7 @@ mod tests {
 
     use super::*;
 
-    /// Answers with these statuses one after the other, then with 200, and asks to wait for so many seconds.
+    /// Sends a request to a mock that answers with these statuses, then 200. Returns the final status, the time taken and the attempts.
     async fn sent(refusals: &[u16], retry_after: u64, uri: &str) -> (u16, Duration, usize) {
         let limiter = Arc::new(Mutex::new(AdaptiveRateLimiter::new(100, Instant::now())));
         let layer =

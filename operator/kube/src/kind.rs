@@ -89,7 +89,7 @@ impl Kind {
         Self::APPLIED.into_iter().find(|kind| kind.name() == name)
     }
 
-    /// For kube's client.
+    /// The kind as an `ApiResource` for kube's client.
     pub fn resource(self) -> ApiResource {
         let (api_version, plural, kind) = self.place();
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));

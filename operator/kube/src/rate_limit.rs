@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Requests that may be sent at once: those of this time at the present rate.
+/// Size of a burst, as a time at the current rate.
 const BURST: Duration = Duration::from_secs(1);
-/// Several responses 429 within this time lower the rate once, as concurrent requests are refused together (a guess: a
-/// throttling API server itself asks to wait for 1 s).
+/// Several 429 responses within this time lower the rate only once, because concurrent requests are refused together (a guess: a throttling
+/// API server itself asks for a wait of 1 s).
 const THROTTLE_WINDOW: Duration = Duration::from_secs(1);
 /// Lowest rate, in requests a second (a guess: a network needs about 30 requests).
 const RATE_MIN: f64 = 10.0;
@@ -44,7 +44,7 @@ impl AdaptiveRateLimiter {
         full_at.checked_sub(BURST).unwrap_or(now).saturating_duration_since(now)
     }
 
-    /// Lowers the rate after a response 429.
+    /// Lowers the rate after a 429 response.
     pub(crate) fn record_throttling(&mut self, now: Instant) {
         self.recover(now);
         if self.throttled_at.is_some_and(|before| now.saturating_duration_since(before) < THROTTLE_WINDOW) {
@@ -52,7 +52,7 @@ impl AdaptiveRateLimiter {
         }
         self.throttled_at = Some(now);
         self.rate = (self.rate / 2.0).max(RATE_MIN.min(self.most));
-        // the next requests are not sent in a burst
+        // Empty the bucket, so that the next requests are not sent in a burst.
         self.full_at = self.full_at.max(now + BURST);
     }
 

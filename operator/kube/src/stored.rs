@@ -28,7 +28,7 @@ impl StoredManifest {
                 (SorchaPeerNetworkSpec::default(), Some(Invalid { problems: vec![problem(&error)] }))
             }
         };
-        // The operator alone writes the status, and writes it again where it cannot be read.
+        // Only the operator writes the status, so an unreadable one is dropped and written again.
         let status =
             serde_json::from_value::<Option<SorchaPeerNetworkStatus>>(take("status")).unwrap_or_default();
         let mut object = SorchaPeerNetwork::new("", spec);

@@ -101,7 +101,7 @@ pub(super) async fn unban(
         };
         match asked.await {
             Ok(_) => at_peers += 1,
-            // It is not banned there, or the peer has not received the changed manifest yet.
+            // The target is not banned at this peer, or the peer has not received the changed manifest yet.
             Err(Failure::Refused(_)) => {}
             Err(_) => unreachable.push(peer),
         }

@@ -27,7 +27,7 @@ pub(super) async fn bundle(
     archive.add("network.yaml", &yaml(&without_secrets(&network))?)?;
     let pods = cluster.pods();
     for (peer, _) in &peers {
-        // It may have gone meanwhile.
+        // The pod may have been deleted meanwhile.
         if let Some(pod) = cluster.call("reading a pod", pods.get_opt(peer)).await? {
             let told = json!({ "name": peer, "nodeName": pod.spec.and_then(|spec| spec.node_name), "status": pod.status });
             archive.add(&format!("{peer}/pod.yaml"), &yaml(&told)?)?;

@@ -13,9 +13,9 @@ use sorcha_pki::{certificates_from_pem, describe};
 use super::cluster::{Cluster, Network, pick};
 use super::{MANAGER, PROGRAM, status};
 
-/// A certificate that expires sooner was not renewed in time: peers renew theirs 10 days before.
+/// Warn if a peer's certificate expires sooner than this: peers renew theirs 10 days before expiry.
 const PEER_WARNS_MS: u64 = 9 * 24 * 3600 * 1000;
-/// The same for a root, which the operator replaces when a third of its ten years is left.
+/// The same threshold for a root, which the operator replaces when a third of its ten years is left.
 const ROOT_WARNS_MS: u64 = 3 * 365 * 24 * 3600 * 1000;
 
 /// `rotate`.
@@ -33,7 +33,7 @@ struct Certificate {
     of: String,
     /// 0 if unknown.
     until_unix_ms: u64,
-    /// Why it is unknown; the URIs of a root.
+    /// The URIs of a root, or why the expiry is unknown.
     note: String,
 }
 
@@ -78,12 +78,12 @@ fn was_requested(network: &Network) -> bool {
     asked.is_some_and(|asked| (text::now_unix_ms() / 1000).saturating_sub(asked) < ROTATION_STARTS_WITHIN_S)
 }
 
-/// Whether peers trust two roots of the network, as they do during a rotation. False without the right to read them.
+/// Whether peers trust two roots of the network, as they do during a rotation. False without permission to read them.
 async fn is_changing(cluster: &Cluster, network: &str) -> bool {
     roots(cluster, network).await.is_ok_and(|roots| roots.len() > 1)
 }
 
-/// The roots that the network's peers trust: several during a rotation, or with federated organisations.
+/// The network's own roots that its peers trust: two during a rotation.
 async fn roots(cluster: &Cluster, network: &str) -> Result<Vec<Certificate>, Failure> {
     let maps: Api<ConfigMap> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
     let name = names::trust_bundle(network);

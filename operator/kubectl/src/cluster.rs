@@ -23,7 +23,7 @@ pub(super) struct Cluster {
     pub(super) global: Global,
 }
 
-/// A network as it is stored, so that one of another version is listed too.
+/// An untyped network, so that networks stored by another version are listed too.
 pub(super) type Network = DynamicObject;
 
 /// The status of a network; the default one if it cannot be decoded.
@@ -184,7 +184,7 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
     conditions.iter().any(|it| it.type_ == "Ready" && it.status == "True")
 }
 
-/// The peer with this name, or with this ending after a dash.
+/// The peer with this name, or whose name ends with a dash and this suffix.
 pub(super) fn pick(peers: &[Peer], name: &str) -> Result<Option<Peer>, Failure> {
     if let Some(peer) = peers.iter().find(|peer| peer.name == name) {
         return Ok(Some(peer.clone()));

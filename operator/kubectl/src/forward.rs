@@ -55,7 +55,7 @@ impl PeerConnection {
         }
     }
 
-    /// Why the peer could not be reached. The error of the API server may be a cause of tonic's.
+    /// Why the peer could not be reached. A tonic error may wrap an error of the API server.
     fn failure(&self, error: &(dyn Error + 'static)) -> Failure {
         let mut causes = std::iter::successors(Some(error), |&error| error.source());
         match causes.find_map(|cause| cause.downcast_ref::<kube::Error>()) {

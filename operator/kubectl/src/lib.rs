@@ -35,7 +35,7 @@ use sorcha_client::trace::{self, TraceArgs};
 
 use self::cluster::Cluster;
 
-/// As people type it.
+/// The command as users type it.
 const PROGRAM: &str = "kubectl sorcha";
 /// Field manager of this program's changes, so that applying the manifest does not undo them.
 const MANAGER: &str = "kubectl-sorcha";
@@ -155,7 +155,7 @@ enum Verb {
     },
 }
 
-/// The program: standard streams in, exit code out.
+/// Runs the program with the standard streams and returns its exit code.
 pub fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().collect();
     let called = args.first().map(PathBuf::from);
@@ -230,7 +230,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
 fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(work);
-    // A read of standard input that is still waiting must not keep the process.
+    // A pending read of standard input must not keep the process alive.
     runtime.shutdown_background();
     result
 }

@@ -1,7 +1,7 @@
 //! Serves the dashboard for peers that another program runs: `bench thousand --hold | page_of_crowd`.
 //!
-//! Reads the peers and their ports from a line of JSON, prints the address of the dashboard, and ends when standard input closes. One
-//! process can run more peers than a machine can run processes.
+//! Reads the peers and their ports from a line of JSON, prints the address of the dashboard, and exits when standard input closes. It
+//! allows larger networks than one process per peer would.
 
 use std::io::{BufRead as _, Write as _};
 use std::path::PathBuf;

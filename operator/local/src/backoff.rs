@@ -1,4 +1,4 @@
-//! Delays the restart of a peer's process that has ended.
+//! Backoff for restarting a peer's process after it exits.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const LONGEST: Duration = Duration::from_secs(30);
 /// An uptime that resets the number of failures. A guess.
 const STABLE: Duration = Duration::from_secs(30);
 
-/// Failures in a row of one peer.
+/// Consecutive failures of one peer.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     failures: u32,
@@ -33,7 +33,7 @@ impl Backoff {
         self.failures
     }
 
-    /// Whether to tell the user: at the third failure, then each time their number doubles.
+    /// Whether to report a crash loop: at the third failure, then each time the count doubles.
     pub(super) fn is_loop(&self) -> bool {
         self.failures >= 3 && self.failures.is_multiple_of(3) && (self.failures / 3).is_power_of_two()
     }

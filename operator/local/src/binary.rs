@@ -1,4 +1,4 @@
-//! Finds the peer's program.
+//! Finds the `sorcha-peer` executable.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;

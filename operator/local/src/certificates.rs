@@ -44,7 +44,7 @@ pub(super) fn load_or_create_authority(
     }
 }
 
-/// What the manifest says about trust.
+/// The trust settings from the manifest.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct PeerTrust<'a> {
     /// The content of the file `denied`.

@@ -1,4 +1,4 @@
-//! Gives the dashboard the one network of local mode.
+//! Provides the local network to the dashboard.
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;

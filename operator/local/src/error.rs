@@ -31,7 +31,7 @@ pub enum LocalError {
     )]
     AlreadyRuns {
         network: String,
-        /// 0 where the lock file does not say.
+        /// 0 if the lock file has no process id.
         pid: u32,
         manifest: String,
     },

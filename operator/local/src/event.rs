@@ -51,20 +51,20 @@ pub(super) enum Event {
         dashboard: Option<String>,
         peers: Vec<Endpoint>,
     },
-    /// A peer ended without being told to.
+    /// A peer exited unexpectedly.
     Exited {
         peer: String,
-        /// As a sentence part: "was killed by signal 9".
+        /// A sentence fragment, such as "was killed by signal 9".
         how: String,
         restart_in_ms: u64,
     },
-    /// A peer that had ended is linked again.
+    /// A peer that had exited is linked again.
     Returned {
         peer: String,
         pid: u32,
         ms: u64,
     },
-    /// Another program has taken a port of a peer that does not run; the peer gets others.
+    /// Another program has taken a port of a stopped peer, so the peer gets new ports.
     Moved {
         peer: String,
         /// First of its new ports.
@@ -103,9 +103,9 @@ pub(super) enum Event {
     Removed {
         peer: String,
         directory: PathBuf,
-        /// It did not end in time and was killed.
+        /// It did not exit in time and was killed.
         killed: bool,
-        /// Always 0: a peer does not leave while it alone holds transactions.
+        /// Always 0: a peer does not leave while it holds the only copy of a transaction.
         alone: u64,
     },
     /// All peers are linked after a change.
@@ -141,7 +141,7 @@ pub(super) enum Event {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct UnlinkedPeer {
     pub(super) peer: String,
-    /// As a sentence part: "is linked to 1 of 4".
+    /// A sentence fragment, such as "is linked to 1 of 4".
     pub(super) how: String,
     pub(super) log: PathBuf,
     pub(super) lines: Vec<String>,

@@ -19,8 +19,8 @@ use super::status::{Handover, PeerStatus};
 /// Log lines shown of a failing peer. A guess: the cause is usually in the last few.
 const LOG_LINES: usize = 10;
 
-/// Peers that start at the same time: more would compete for the processor and time out. A guess: a peer needs 100 ms of
-/// processor time until it answers.
+/// Maximum number of peers that start at the same time; more would compete for the CPU and time out. A guess: a peer needs 100 ms of CPU
+/// time until it answers.
 const STARTING_MAX: usize = 16;
 
 pub(super) struct Fleet {
@@ -44,7 +44,7 @@ struct Member {
     status: PeerStatus,
     /// Counts restart commands. Updates of an older generation come from a process that is being replaced.
     generation: u32,
-    /// When it ended without being told to; none once it is linked again.
+    /// When it exited unexpectedly; `None` once it is linked again.
     ended: Option<Instant>,
     removal: Option<Removal>,
     /// The progress of a slow handover.
@@ -322,7 +322,7 @@ impl Fleet {
         (Event::NotLinked { seconds: since.elapsed().as_secs_f64(), peers }, first)
     }
 
-    /// Tells every peer to stop, and returns those that had not handed over yet. Once all have stopped, [`Self::is_empty`].
+    /// Stops every peer, and returns those that had not finished their handover. [`Self::is_empty`] is true once all have stopped.
     pub(super) fn stop_all(&mut self) -> Vec<String> {
         self.transition = None;
         self.planned.clear();
@@ -442,8 +442,8 @@ impl Member {
         !self.is_linked(peers) && addresses(&self.process).iter().any(|address| !now.contains(address))
     }
 
-    /// Where the queue is full or the task has ended, this drops the sender, which tells the task to stop. The next
-    /// [`Fleet::reconcile`] sees a restart that was lost this way, and repeats it.
+    /// Sends a command. If the queue is full or the task has ended, this drops the sender, which stops the task. A later
+    /// [`Fleet::reconcile`] then starts the peer again, so a restart is not lost.
     fn send(&mut self, command: PeerCommand) {
         if self.commands.try_send(command).is_err() {
             self.commands = mpsc::channel(1).0;

@@ -16,7 +16,7 @@ const FIRST_PORT: u16 = 7450;
 const PORTS_PER_PEER: u16 = 20;
 /// Further port ranges that are checked, as other networks may use the first ones. A guess.
 const SPARE_PLACES: u16 = 64;
-/// Longest configuration that is read. A peer's has a few KiB.
+/// Maximum size of a configuration file to read. A peer's file has a few KiB.
 const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Reads the state directory, and tries to bind every port that a network of this size may get, except its `own`.

@@ -1,4 +1,4 @@
-//! Supervises one peer: starts its process, polls it, restarts it when it ends, and stops it when told.
+//! Supervises one peer: starts its process, polls it, restarts it after an exit, and stops it on command.
 //!
 //! Each peer has a task, which receives [`PeerCommand`]s and sends [`PeerUpdate`]s. It knows nothing of the other peers.
 
@@ -22,9 +22,9 @@ use super::status::{Handover, PeerStatus, StatusClient};
 
 /// How often a running peer is polled while it joins.
 const JOINING_INTERVAL: Duration = Duration::from_millis(60);
-/// The same once it is linked. The end of its process is noticed at once anyway.
+/// Poll interval once the peer is linked. An exit of its process is noticed at once anyway.
 const LINKED_INTERVAL: Duration = Duration::from_secs(1);
-/// Adds to the interval for each peer of the network, so that all peers together are polled 200 times a second at most.
+/// Minimum poll interval per peer in the network, so that all answering peers together are polled at most 200 times a second.
 const INTERVAL_PER_PEER: Duration = Duration::from_millis(5);
 /// Pause between two handover requests. Each request also waits for progress.
 const HANDOVER_INTERVAL: Duration = Duration::from_millis(100);
@@ -32,10 +32,10 @@ const HANDOVER_INTERVAL: Duration = Duration::from_millis(100);
 const HANDOVER_REPORT_DELAY: Duration = Duration::from_secs(2);
 /// Time beyond the peer's own shutdown deadline until it is killed. A guess.
 const STOP_MARGIN: Duration = Duration::from_secs(2);
-/// Queued commands of one peer. A task reads them at once unless it is stopping its process.
+/// Capacity of a peer's command queue. The task reads commands at once unless it is stopping its process.
 const COMMANDS_MAX: usize = 8;
 
-/// What a peer's task is told to do.
+/// A command to a peer's task.
 #[derive(Debug)]
 pub(super) enum PeerCommand {
     /// End the process and the task.
@@ -56,17 +56,17 @@ pub(super) enum PeerUpdate {
     StatusChanged(PeerStatus),
     /// The process ended or could not be started, and will be started again.
     Exited {
-        /// As a sentence part: "was killed by signal 9".
+        /// A sentence fragment, such as "was killed by signal 9".
         how: String,
         restart_in: Duration,
-        /// Failures in a row, if the user should know of them.
+        /// The number of consecutive failures, if it should be reported to the user.
         crash_loop: Option<u32>,
     },
     /// The handover is slow.
     HandingOver(Handover),
     /// Process and task have ended as commanded.
     Stopped {
-        /// It did not end in time and was killed.
+        /// The process did not exit in time and was killed.
         killed: bool,
         has_handed_over: bool,
     },
@@ -75,7 +75,7 @@ pub(super) enum PeerUpdate {
 #[derive(Debug)]
 pub(super) struct PeerMessage {
     pub(super) peer: String,
-    /// Of the last restart command that the task has carried out; 0 before the first.
+    /// Generation of the last restart command that the task has executed; 0 before the first.
     pub(super) generation: u32,
     pub(super) update: PeerUpdate,
 }
@@ -92,13 +92,13 @@ pub(super) struct PeerContext {
     pub(super) kill: watch::Receiver<bool>,
 }
 
-/// What the manifest says of the network as a whole.
+/// The network-wide settings from the manifest.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NetworkTarget {
     /// The number of peers decides when a peer is linked.
     pub(super) peers: usize,
     pub(super) shutdown_deadline: Duration,
-    /// SPIFFE URIs of the peers that leave. What only these hold must be handed over.
+    /// SPIFFE URIs of the leaving peers. Transactions that only they hold must be handed over.
     pub(super) leaving: Arc<[String]>,
 }
 
@@ -150,7 +150,7 @@ impl Peer {
                         Interruption::HandedOver => return (self.leave_network(&mut running).await, true),
                         Interruption::Command(mut command) => {
                             let killed = self.stop(&mut running).await;
-                            // The last command that came meanwhile applies, but a stop is final.
+                            // The last command received meanwhile applies, but a stop is final.
                             while let (PeerCommand::Restart(..), Ok(next)) =
                                 (&command, self.commands.try_recv())
                             {
@@ -255,7 +255,7 @@ impl Peer {
                     Some(PeerCommand::Leave) => continue,
                     Some(PeerCommand::CancelLeave) => {
                         self.is_leaving = false;
-                        // A restart has the same effect.
+                        // If the peer does not confirm, restart it, which also ends the drain.
                         if !client.resume(api).await {
                             running.signal(Signal::TERM);
                         }
@@ -271,7 +271,7 @@ impl Peer {
                 reason: "the peer does not answer".to_owned(),
             });
             if handover.is_done {
-                // A peer that received data may have been told to leave meanwhile.
+                // Finish only if the set of leaving peers is unchanged: a peer that received the data may now be leaving too.
                 if *self.context.network.borrow().leaving == *leaving {
                     return Some(Interruption::HandedOver);
                 }

@@ -22,7 +22,7 @@ impl PortReservations {
             match reserve(*port) {
                 Ok(socket) => _ = self.0.insert(*port, socket),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => return false,
-                // The network runs without reservations too.
+                // Other errors are ignored, because the network also runs without reservations.
                 Err(_) => {}
             }
         }

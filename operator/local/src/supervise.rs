@@ -32,7 +32,7 @@ use super::{binary, endpoints, files, leftover, lock};
 use crate::dashboard::{LocalNetwork, RunningNetwork, local_member};
 use crate::enrolment::LocalIdentitySource;
 
-/// Queued updates of peers. When the queue is full, their tasks wait.
+/// Capacity of the queue of peer updates. When it is full, the peers' tasks wait.
 const UPDATES_MAX: usize = 256;
 /// How often certificates are checked. They are renewed ten days before they expire.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
@@ -199,7 +199,7 @@ impl Supervisor {
             }
             let processes = plan.peers.iter().chain(&plan.leaving);
             let ports = processes.flat_map(|process| process.ports.all()).chain(own).collect();
-            // Another network that starts now may have reserved one meanwhile: then the next plan avoids that.
+            // Another network may have reserved one of the ports meanwhile. If so, plan again to avoid it.
             if self.reservations.replace(&ports) {
                 return Ok(plan);
             }
@@ -339,7 +339,7 @@ impl Supervisor {
         {
             self.warn(error_chain(&error));
         }
-        // A status is frequent and changes no endpoint.
+        // Status updates are frequent and change no endpoint.
         if self.fleet.reconcile() || !is_status {
             self.write_endpoints();
         }
@@ -368,7 +368,7 @@ impl Supervisor {
         });
     }
 
-    /// Fails where the user asked to end in this case.
+    /// Reports the peers that are not linked. Fails on the first start if `--exit-unless-linked` is set.
     fn report_overdue(&mut self) -> Result<(), LocalError> {
         let (event, is_first) = self.fleet.mark_overdue();
         self.reporter.report(&event);

@@ -24,7 +24,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// From a network's first root.
+    /// A signer for a network's first root.
     pub fn new(authority: Authority) -> Self {
         let seen = observed::SigningRoot {
             bundle: authority.certificate_pem().to_owned(),

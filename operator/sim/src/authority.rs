@@ -12,7 +12,7 @@ use crate::world::World;
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
 impl Operator {
-    /// True where something was written, so that the network is planned again.
+    /// Writes the planned root and certificates. Returns true if anything was written, so that the network is planned again.
     pub(crate) fn ensure(
         world: &mut World,
         manifest: &Manifest,

@@ -12,7 +12,7 @@ use crate::world::World;
 /// How long a condition may be wrong. The operator reconciles every minute.
 const LATE_MS: i64 = 150_000;
 
-/// Since when the status contradicts the cluster.
+/// For each check, the time since which the status has contradicted the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct WrongConditions {
     falsely_ready_since_ms: Option<i64>,
@@ -32,7 +32,7 @@ fn lasts(since_ms: &mut Option<i64>, is_wrong: bool, now_ms: i64) -> i64 {
 impl World {
     /// Called when a StatefulSet's controller deletes a pod above `replicas`.
     pub(crate) fn check_scaled_away(&mut self, set: &StatefulSet, pod: &Pod) {
-        // a stopped network keeps its volumes
+        // A stopped network keeps its volumes.
         if pod.ordinal >= set.stopped && !self.has_just_begun(pod.uid) {
             self.check_removed(pod);
         }
@@ -80,7 +80,7 @@ impl World {
     /// Without a setting in the manifest, the way in which peers get their certificates must not change.
     pub(crate) fn check_delivery(&mut self, manifest: &Manifest, set: &StatefulSet) {
         let before = self.delivery.replace(set.delivery);
-        // during a change, pods differ
+        // During a change of delivery, pods differ from each other.
         let pods = || self.cluster.pods.values().filter(|pod| pod.ends_ms.is_none());
         let is_there = pods().next().is_some() && pods().all(|pod| pod.delivery != set.delivery);
         if manifest.resource.spec.tls.delivery.is_none()

@@ -35,8 +35,8 @@ pub struct Cli {
     events: usize,
 }
 
-/// The seeds that violate a property, with their runs, in order, or only the first. Uses all processors; the result does not
-/// depend on their number.
+/// The seeds that violate a property, in order and with their outcomes; only the first if `first_is_enough`. Uses all CPUs; the result does
+/// not depend on their number.
 pub fn failures(
     start: u64,
     seeds: u64,

@@ -10,7 +10,7 @@ use sorcha_operator_plan::{names, validate};
 use crate::ledger::{Transactions, VolumeId};
 use crate::objects::{Claim, Manifest, NodeId, Other, Pod, StatefulSet, Uid};
 
-/// Name of the network; there is one.
+/// Name of the only simulated network.
 pub(crate) const NETWORK: &str = "net";
 /// Grace period of a pod's deletion.
 pub(crate) const GRACE_MS: i64 = 30_000;
@@ -114,7 +114,7 @@ impl Cluster {
         self.claims.values().filter(is_live).map(|claim| claim.volume)
     }
 
-    /// Live volumes beside this one.
+    /// Live volumes other than this one.
     pub(crate) fn other_live_volumes(&self, volume: VolumeId) -> impl Iterator<Item = VolumeId> {
         self.live_volumes().filter(move |other| *other != volume)
     }

@@ -1,5 +1,5 @@
-//! Kubernetes' controllers of StatefulSets and of garbage, after pkg/controller/statefulset/stateful_set_control.go, stateful_set_utils.go and
-//! pkg/controller/garbagecollector of Kubernetes.
+//! Models Kubernetes' StatefulSet controller and garbage collector, following pkg/controller/statefulset/stateful_set_control.go,
+//! stateful_set_utils.go and pkg/controller/garbagecollector.
 
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::FailureReason;
@@ -22,7 +22,7 @@ impl World {
         }
     }
 
-    /// `UpdateStatefulSet`, with what comes before it: adoption.
+    /// `UpdateStatefulSet`, preceded by the adoption of orphaned pods.
     fn sync_set(&mut self, name: &str) {
         let Some(set) = self.cluster.sets.get(name).filter(|set| set.deletion.is_none()).cloned() else {
             return;
@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    /// `processReplica`. True where the controller goes no further in this round.
+    /// `processReplica`. Returns true if the controller stops here for this round.
     fn sync_replica(&mut self, set: &StatefulSet, ordinal: u32) -> bool {
         let name = names::peer(NETWORK, &set.pool, ordinal);
         let Some(pod) = self.cluster.pods.get(&name) else {
@@ -72,7 +72,7 @@ impl World {
         false
     }
 
-    /// Tells of a failure by an Event.
+    /// Records a failure as an Event. Returns whether `created` is a failure.
     fn has_failed(&mut self, set: &StatefulSet, created: Result<(), String>) -> bool {
         let Err(message) = created else { return false };
         let first_ms = self.cluster.now_ms;
@@ -81,7 +81,7 @@ impl World {
         true
     }
 
-    /// `PodClaimIsStale`: a claim that goes with the pod before.
+    /// `PodClaimIsStale`: the claim is still owned by the previous pod, and will be deleted with it.
     fn has_stale_claim(&self, set: &StatefulSet, ordinal: u32) -> bool {
         let claim = self.cluster.claims.get(&names::claim(NETWORK, &set.pool, ordinal));
         claim.is_some_and(|claim| claim.pod_owner.is_some())
@@ -137,7 +137,7 @@ impl World {
         Ok(())
     }
 
-    /// `updateClaimOwnerRefForSetAndPod`: what a claim goes with, by the retention policy.
+    /// `updateClaimOwnerRefForSetAndPod`: sets the owners of a claim according to the retention policy.
     fn own_claim(&mut self, set: &StatefulSet, ordinal: u32, pod: Uid) {
         let Some(claim) = self.cluster.claims.get_mut(&names::claim(NETWORK, &set.pool, ordinal)) else {
             return;
@@ -148,7 +148,7 @@ impl World {
         (claim.pod_owner, claim.set_owner) = (by_pod.then_some(pod), by_set.then_some(set.uid));
     }
 
-    /// Pods above `replicas`, the last first.
+    /// Deletes the pods above `replicas`, highest ordinal first.
     fn delete_condemned(&mut self, set: &StatefulSet) {
         let of_set = self.cluster.pods.values().filter(|pod| pod.owner == Some(set.uid));
         let mut condemned: Vec<Pod> = of_set.filter(|pod| pod.ordinal >= set.replicas).cloned().collect();
@@ -172,7 +172,7 @@ impl World {
         }
     }
 
-    /// What has lost all its owners goes; what a deleted object leaves behind has no owner first.
+    /// Deletes objects whose owners are all gone. With orphan propagation, the dependents first lose their owner reference.
     fn collect_garbage(&mut self) {
         let manifest = self.cluster.manifest.as_ref().map(|manifest| manifest.uid);
         self.cluster.others.retain(|_, other| other.owner.is_none() || other.owner == manifest);
@@ -208,7 +208,7 @@ impl World {
                 claim.owners().next().is_some() && !claim.owners().any(|owner| lives(&owner));
         }
         self.record_given_up_volumes();
-        // a claim is protected by a pod that has a node
+        // A claim is protected from deletion while a scheduled pod uses it.
         let is_used = |claim: &Claim| {
             let pod = self.cluster.pods.get(&names::peer(NETWORK, &claim.pool, claim.ordinal));
             pod.is_some_and(|pod| pod.node.is_some())

@@ -71,7 +71,7 @@ fn fail_unless(holds: bool) -> Result<(), Interruption> {
 }
 
 impl Operator {
-    /// Returns when to look again at the latest.
+    /// Executes the plan. Returns the longest time to the next reconcile, in milliseconds.
     pub(crate) fn execute(
         &mut self,
         world: &mut World,
@@ -135,7 +135,7 @@ impl Operator {
         Ok((!observed.foreign.is_empty()).then_some(30_000))
     }
 
-    /// Fails where the plan was made for another form of a StatefulSet, or for a manifest that is gone.
+    /// Fails if the plan was made from an outdated StatefulSet, or for a manifest that was deleted.
     fn confirm_current(
         &mut self,
         world: &World,
@@ -151,7 +151,7 @@ impl Operator {
         fail_unless(before.is_some_and(|before| form(&before) == form(live)))
     }
 
-    /// Where one object fails the others are written nevertheless, but no StatefulSet.
+    /// Writes the objects. After a failure the others are still written, except StatefulSets.
     fn apply(
         &mut self,
         world: &mut World,
@@ -194,7 +194,7 @@ impl Operator {
             Step::RecreateSet { set, uid, why } => self.recreate_set(world, set, uid, why),
             Step::ConfirmUnused { pod, uid } => {
                 let live = world.cluster.pods.get(pod);
-                // the watch may not have shown it yet
+                // Read the live pod, because the watch may be behind.
                 let is_unused = live.is_none_or(|live| {
                     live.uid.to_string() == *uid && !live.status.is_started && live.status.restarts == 0
                 });
@@ -240,7 +240,7 @@ impl Operator {
             }
             Step::Reload { peer, .. } => {
                 let bundle = world.cluster.authority.as_ref().map(|authority| authority.bundle.clone());
-                // the kubelet may not have brought the files yet
+                // The kubelet may not have updated the files yet.
                 let has_come = world.random.happens(0.3);
                 let process = world.reach(peer)?;
                 if let Some(bundle) = bundle.filter(|_| has_come) {
@@ -300,7 +300,7 @@ impl Operator {
         let drain = ObservedDrain {
             since_unix_ms: before.map_or(now_ms, |before| before.since_unix_ms),
             is_leaving: leave,
-            // what is under way is accepted before a drain ends
+            // The first drain call never completes, because submissions in flight are accepted first.
             is_drained: has_begun && remaining == 0,
             remaining,
             reason: String::new(),
@@ -341,14 +341,14 @@ impl World {
         }
     }
 
-    /// Server-side apply of a StatefulSet, made where it is not there.
+    /// Server-side apply of a StatefulSet, which is created if it does not exist.
     fn apply_set(&mut self, manifest: &Manifest, object: &Value, applied: u64) {
         let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let (spec, name) = (&object["spec"], text("/metadata/name").to_owned());
         let pool = text("/metadata/labels/sorcha.org~1pool").to_owned();
         let before = self.cluster.sets.get(&name);
         if before.is_some_and(|before| before.deletion.is_some()) {
-            // the change goes with the object
+            // The change is lost with the object that is being deleted.
             return;
         }
         let known =
@@ -393,7 +393,7 @@ impl World {
     }
 }
 
-/// The fields that an API server does not let change.
+/// The immutable fields of a StatefulSet.
 fn immutable(object: &Value) -> Value {
     let spec = &object["spec"];
     let fields = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"];

@@ -10,7 +10,7 @@ use crate::objects::Propagation;
 use crate::random::RandomSource;
 use crate::world::World;
 
-/// Peers of a pool at most.
+/// Exclusive upper bound of the replicas that a user scales to.
 const REPLICAS_MAX: i64 = 8;
 
 /// Faults that last until they are changed.
@@ -22,10 +22,10 @@ pub(crate) struct Faults {
     pub(crate) is_slow: bool,
     /// The operator issues no certificates.
     pub(crate) is_enrolment_off: bool,
-    /// Shares of requests that fail, or during which the operator crashes.
+    /// Fractions of write requests that fail, or during which the operator crashes.
     pub(crate) write_fails: f64,
     pub(crate) write_kills: f64,
-    /// Share of seconds in which a watch brings nothing.
+    /// Probability that a watch delivers no update in a given second.
     pub(crate) watch_late: f64,
 }
 
@@ -113,7 +113,7 @@ impl World {
         self.cluster.apply_manifest(resource);
     }
 
-    /// Returns a disturbance that follows a second or two later.
+    /// Applies a disturbance. Returns a follow-up disturbance, if any, which the caller applies a few seconds later.
     pub(crate) fn disturb(&mut self, disturbance: Disturbance) -> Option<Disturbance> {
         match disturbance {
             Disturbance::Scale => {

@@ -1,6 +1,6 @@
 //! Records which transactions are on which volume, to find lost ones.
 
-/// Transactions of a run at most.
+/// Maximum number of transactions in a run.
 pub(crate) const TRANSACTIONS_MAX: usize = 256;
 
 /// A set of transactions.
@@ -35,16 +35,16 @@ pub(crate) type VolumeId = usize;
 pub(crate) struct Volume {
     /// Transactions that are durable there.
     pub(crate) held: Transactions,
-    /// The peer has a certificate there that still counts.
+    /// The volume holds a valid certificate for the peer.
     pub(crate) has_certificate: bool,
 }
 
-/// All volumes that ever were, and all transactions that were accepted.
+/// All volumes that ever existed, and all accepted transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     volumes: Vec<Volume>,
     accepted: usize,
-    /// Transactions that a person has given up by deleting what held them.
+    /// Transactions that a user has discarded by deleting the volumes that held them.
     pub(crate) given_up: Transactions,
 }
 
@@ -69,7 +69,7 @@ impl Ledger {
         all
     }
 
-    /// A peer accepts a transaction; false where there were enough.
+    /// Accepts a transaction on this volume. Returns false once the run has its maximum number.
     pub(crate) fn accept(&mut self, id: VolumeId) -> bool {
         let is_room = self.accepted < TRANSACTIONS_MAX;
         if is_room {
@@ -79,7 +79,7 @@ impl Ledger {
         is_room
     }
 
-    /// All that was accepted and not given up.
+    /// All accepted transactions that no user has discarded.
     pub(crate) fn owed(&self) -> Transactions {
         let mut all = Transactions::default();
         (0..self.accepted).for_each(|number| all.insert(number));

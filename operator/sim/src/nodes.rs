@@ -12,19 +12,19 @@ use crate::world::World;
 pub(crate) const BROKEN_IMAGE: &str = "sorcha-peer:broken";
 /// Image whose container ends soon after each start.
 pub(crate) const CRASHING_IMAGE: &str = "sorcha-peer:crashing";
-/// It runs for so long each time.
+/// How long a crashing container runs after each start.
 const CRASHES_AFTER_MS: i64 = 2_000;
 /// First and longest wait before a kubelet restarts a container that has ended twice.
 const RESTARTS_AFTER_MS: (i64, i64) = (10_000, 300_000);
 /// A reason that appears only in Events, not in the pod's status.
 pub(crate) const FAILED_MOUNT: &str = "FailedMount";
-/// A node that is silent for so long is not ready, and 300 s later its pods are deleted (kube-controller-manager's
-/// `--node-monitor-grace-period`, and the toleration that every pod gets).
+/// A node that is unresponsive for this long is not ready, and 300 s later its pods are deleted (kube-controller-manager's
+/// `--node-monitor-grace-period`, and the default toleration of every pod).
 const NOT_READY_MS: i64 = 40_000;
 const EVICTED_MS: i64 = NOT_READY_MS + 300_000;
 
 impl World {
-    /// A second on every node.
+    /// Advances every node by one second.
     pub(crate) fn run_nodes(&mut self) {
         let pods: Vec<String> = self.cluster.pods.keys().cloned().collect();
         for name in pods {
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// What the node controller does with pods on a silent node.
+    /// Models the node controller for a pod on an unresponsive node.
     fn handle_silent_node(&mut self, name: &str, node: NodeId) {
         let (now_ms, silent_ms) =
             (self.cluster.now_ms, self.cluster.now_ms - self.cluster.nodes[node].since_ms);
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// What a kubelet does.
+    /// Models the kubelet for one pod.
     fn run_pod(&mut self, name: &str) {
         let pod = self.cluster.pods[name].clone();
         if pod.ends_ms.is_some() {
@@ -106,7 +106,7 @@ impl World {
         let is_new = runs && self.keep_running(&pod);
         let process = self.peers.get(&pod.uid);
         let is_serving = process.is_some_and(|process| process.serving_since_ms.is_some());
-        // probes take their time
+        // The readiness probe succeeds after a random delay.
         let is_certified = process.is_some_and(|process| process.is_certified);
         let is_ready = is_certified && (pod.status.is_ready || self.random.happens(0.5));
         let status = &mut self.cluster.pods.get_mut(name).expect("it is there").status;
@@ -115,7 +115,7 @@ impl World {
         status.has_started |= runs;
         status.set_ready(is_ready, now_ms);
         if let Some(claim) = self.cluster.claims.get_mut(&names::claim(NETWORK, &pod.pool, pod.ordinal)) {
-            // a mounted file system grows
+            // A mounted file system expands to the requested size.
             claim.capacity = Some(claim.requested.clone());
         }
     }
@@ -145,7 +145,7 @@ impl World {
         status.set_ready(false, now_ms);
     }
 
-    /// Images, and what the pod mounts.
+    /// Why a pod cannot start: a broken image, or a missing object that it mounts.
     fn why_not_started(&self, pod: &Pod) -> Option<FailureReason> {
         let trouble = |reason: &str, message: String| FailureReason { reason: reason.to_owned(), message };
         if pod.image == BROKEN_IMAGE {
@@ -160,7 +160,7 @@ impl World {
             let object = ObjectName { kind: (*kind).to_owned(), name: name.clone() };
             !self.cluster.others.contains_key(&object)
         };
-        // a container that runs has its files
+        // A running container already has its files.
         let missing = [mounted, config].into_iter().find(|it| !pod.status.is_running && lacks(it))?;
         Some(trouble(FAILED_MOUNT, format!("{} {} not found", missing.0, missing.1)))
     }

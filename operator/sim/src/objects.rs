@@ -52,7 +52,7 @@ pub(crate) struct StatefulSet {
     pub(crate) rendered: Option<Arc<RenderedPool>>,
     pub(crate) immutable: Arc<Value>,
     pub(crate) claim_size: String,
-    /// `persistentVolumeClaimRetentionPolicy`, true where it says `Delete`.
+    /// `persistentVolumeClaimRetentionPolicy`: true for `Delete`.
     pub(crate) deletes_scaled: bool,
     pub(crate) deletes_deleted: bool,
     /// Digest of what the operator applied last.
@@ -107,7 +107,7 @@ pub(crate) struct Claim {
     pub(crate) name: String,
     pub(crate) pool: String,
     pub(crate) ordinal: u32,
-    /// Its StatefulSet and its pod, as far as it goes with them: it goes when none of them is left. None at all: it stays.
+    /// The owners of the claim: its StatefulSet and its pod. It is deleted once all its owners are gone, and kept if it has none.
     pub(crate) set_owner: Option<Uid>,
     pub(crate) pod_owner: Option<Uid>,
     pub(crate) created_ms: i64,
@@ -116,7 +116,7 @@ pub(crate) struct Claim {
     pub(crate) capacity: Option<String>,
     pub(crate) is_handed_over: bool,
     pub(crate) volume: VolumeId,
-    /// The node that has the volume, where volumes are local disks.
+    /// The node that has the volume, if volumes are local disks.
     pub(crate) node: Option<NodeId>,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct Memory {
     pub(crate) foreign: Vec<ForeignObject>,
     /// By uid of the pod.
     pub(crate) drains: BTreeMap<String, ObservedDrain>,
-    /// Digest of what was applied or found last.
+    /// By object: the digest that was last applied or verified.
     pub(crate) verified: BTreeMap<ObjectName, u64>,
     failures: u32,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Operator {
     pub(crate) view: View,
     pub(crate) memory: Memory,
     next_ms: i64,
-    /// Nothing shortens the wait after a failure.
+    /// While true, changes do not shorten the wait.
     is_backing_off: bool,
     /// When the next operator starts, after a crash.
     begins_ms: Option<i64>,

@@ -11,7 +11,7 @@ const CATCHING_UP_MS: i64 = 3_000;
 
 /// A peer that gets no certificate serves its applications after this time.
 const WITHOUT_CERTIFICATE_MS: i64 = 5_000;
-/// Between a last look at a pod and its end a peer can begin to serve.
+/// How recently a peer may have started to serve without the operator's last check of its pod noticing.
 const JUST_BEGUN_MS: i64 = 5_000;
 
 /// The process in a pod.
@@ -19,21 +19,21 @@ const JUST_BEGUN_MS: i64 = 5_000;
 pub(crate) struct Process {
     pub(crate) incarnation: u64,
     started_ms: i64,
-    /// Since when applications reach it: with its certificate, or after a while without.
+    /// Since when applications can use it: once it has a certificate, or after a timeout without one.
     pub(crate) serving_since_ms: Option<i64>,
-    /// Others link to it, and it answers the operator.
+    /// It has a certificate, so other peers link to it and it answers the operator.
     pub(crate) is_certified: bool,
-    /// While it hands over before it is stopped: the names of all peers that leave.
+    /// Set while it drains: the names of all leaving peers.
     pub(crate) drain: Option<Vec<String>>,
-    /// The roots that it trusts, as PEM, and the one of its certificate.
+    /// The roots that it trusts, and the root of its certificate.
     pub(crate) bundle: String,
     pub(crate) issuer: String,
-    /// It ends within its grace period.
+    /// It is shutting down within its grace period.
     is_stopping: bool,
 }
 
 impl World {
-    /// Starts the container of a pod where it does not run. True if it did not.
+    /// Starts the container of a pod unless it is running. Returns true if it was started.
     pub(crate) fn keep_running(&mut self, pod: &Pod) -> bool {
         let is_new = !self.peers.contains_key(&pod.uid);
         if is_new {
@@ -44,7 +44,7 @@ impl World {
         is_new
     }
 
-    /// A second in the life of the peers.
+    /// Advances the peers by one second.
     pub(crate) fn run_peers(&mut self) {
         self.certify_peers();
         self.accept();
@@ -104,7 +104,7 @@ impl World {
             if process.is_certified && is_current {
                 continue;
             }
-            // files come to a pod within a minute, a certificate within seconds
+            // Updated files reach a pod within a minute, a first certificate within seconds.
             let probability = if process.is_certified { 0.05 } else { 0.4 };
             if !self.random.happens(probability) {
                 continue;
@@ -126,7 +126,7 @@ impl World {
         }
     }
 
-    /// What the enrolment reads of manifest and StatefulSet for each request.
+    /// Whether enrolment would issue a certificate to this pod, by the manifest and the StatefulSet.
     fn is_wanted(&self, pod: &Pod) -> bool {
         let Some(manifest) = &self.cluster.manifest else { return false };
         let set = self
@@ -179,7 +179,7 @@ impl World {
             let (_, other) = *self.random.pick(&linked);
             self.ledger.volume(other).held.add(&held);
         }
-        // it uses its grace period while it alone holds something
+        // The peer uses its grace period while it holds the only copy of a transaction.
         let holds_alone = own.is_some_and(|own| self.cluster.held_alone(&self.ledger, own).count() > 0);
         let ends = passes_on || is_late || !holds_alone;
         if ends {

@@ -28,7 +28,7 @@ impl RandomSource {
         self.0.random_range(0..end)
     }
 
-    /// One of these; there is at least one.
+    /// A random element. The slice must not be empty.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
     }

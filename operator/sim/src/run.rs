@@ -15,19 +15,19 @@ const COMES_UP_S: u32 = 300;
 pub const CONVERGES_S: u32 = 45 * 60;
 /// After that, all peers have all transactions within this time, in seconds.
 const COMPLETE_S: u32 = 120;
-/// How often a person looks at the conditions, in seconds.
+/// How often the simulated user checks the conditions, in seconds.
 const PERSON_LOOKS_S: u32 = 60;
-/// Begin of all runs: 2026-01-01T00:00:00Z.
+/// Start time of all runs: 2026-01-01T00:00:00Z.
 const BEGIN_MS: i64 = 1_767_225_600_000;
 
-/// How a run went.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The first thing that did not hold.
+    /// The first violated property.
     pub violation: Option<Violation>,
-    /// What happened last, as lines.
+    /// The most recent events, one line each.
     pub events: Vec<String>,
-    /// Virtual time from the end of the disturbances until the network was whole, in seconds.
+    /// Virtual time from the end of the disturbances until the network converged, in seconds.
     pub converged_after_s: u32,
 }
 
@@ -192,7 +192,7 @@ impl World {
         if message.contains("stopped before handing over") {
             let stopped = self.cluster.sets.values().filter(|set| set.stopped > set.replicas);
             missed.extend(stopped.map(|set| (set.pool.clone(), set.stopped as i32)));
-            // of a pool that was deleted by hand only volumes are left
+            // Only the volumes remain of a pool that was deleted by hand.
             let claims =
                 self.cluster.claims.values().filter(|claim| self.cluster.set_of(&claim.pool).is_none());
             let abandoned = claims.filter(|claim| !claim.is_handed_over && !claim.is_deleting);

@@ -13,7 +13,7 @@ use crate::nodes::FAILED_MOUNT;
 use crate::objects::{Claim, Manifest, Other, Pod, StatefulSet, Uid};
 use crate::random::RandomSource;
 
-/// A failure that lasts for so long is looked up in Events, as `operator/controller/src/observe/diagnostics.rs` does.
+/// A failure that lasts this long is looked up in Events, as `operator/controller/src/observe/diagnostics.rs` does.
 const LASTING_MS: i64 = 5_000;
 const STARTING_MS: i64 = 30_000;
 

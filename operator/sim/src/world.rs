@@ -13,7 +13,7 @@ use crate::objects::Uid;
 use crate::peers::Process;
 use crate::random::RandomSource;
 
-/// Events that are kept of a run.
+/// Maximum number of events to keep per run.
 const EVENTS_MAX: usize = 20_000;
 
 /// A property that does not hold.
@@ -31,14 +31,14 @@ pub(crate) struct World {
     pub(crate) ledger: Ledger,
     /// By uid of their pods.
     pub(crate) peers: BTreeMap<Uid, Process>,
-    /// Containers that were started.
+    /// Number of container starts so far.
     pub(crate) starts: u64,
-    /// How certificates come to the peers, by the pod template that was applied last.
+    /// The certificate delivery of the pod template that was applied last.
     pub(crate) delivery: Option<Delivery>,
     pub(crate) random: RandomSource,
     pub(crate) faults: Faults,
     pub(crate) injected: BugInjection,
-    /// The first one.
+    /// The first violation of the run.
     pub(crate) violation: Option<Violation>,
     pub(crate) wrong_conditions: WrongConditions,
     began_ms: i64,

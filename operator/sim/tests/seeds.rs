@@ -1,13 +1,13 @@
-//! A few hundred runs hold, and mistakes that are put back are found.
+//! Tests that a few hundred seeds pass, and that the simulator finds each injected bug.
 
 use std::process::Command;
 
 use sorcha_operator_sim::cli::failures;
 use sorcha_operator_sim::{InjectedBug, run};
 
-/// Runs that CI looks at; `operator-sim --seeds 10000` looks at more.
+/// Number of seeds that CI runs; `operator-sim --seeds 10000` runs more.
 const SEEDS: u64 = 200;
-/// Within so many seeds a mistake must be found.
+/// An injected bug must be found within this many seeds.
 const FOUND_WITHIN: u64 = 300;
 
 #[test]

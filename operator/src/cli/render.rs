@@ -85,7 +85,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
     if let (None, Some(image)) = (&manifest.spec.image, &args.image) {
         manifest.spec.image = Some(image.clone());
     }
-    // A paused network has no plan, so this plans what happens when it continues.
+    // A paused network has no planned objects, so plan it as if it were resumed.
     let is_paused = std::mem::take(&mut manifest.spec.paused);
     let network = validate(&manifest).map_err(|error| input(&error))?;
     let plan = plan(&network, &ObservedNetwork::empty(&network)).map_err(|error| input(&error))?;

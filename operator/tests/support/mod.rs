@@ -1,4 +1,4 @@
-//! Runs the real `sorcha-operator local` over stand-in peers and reads its events.
+//! Runs the real `sorcha-operator local` with stand-in peers and reads its events.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -10,17 +10,17 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-/// For everything that is waited for: far above what is needed on a busy machine.
+/// Timeout of every wait: far above what a busy machine needs.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Events that wait to be looked at, at most; no test makes as many.
+/// Capacity of the event queue; no test produces that many.
 const EVENTS_MAX: usize = 10_000;
 
-/// A directory with a manifest and states.
+/// A temporary directory with a manifest and the network's state.
 pub(crate) struct Place {
     directory: tempfile::TempDir,
-    /// One network at a time on this machine: a port that a peer frees for a moment would else be taken by the network
-    /// of another test. The lock is on the directory of temporary files, so that it leaves no file behind.
+    /// Lock that allows one network at a time on this machine. Otherwise another test's network could take a port that a peer frees
+    /// briefly. It locks the temporary directory itself, so that it leaves no file behind.
     _alone: fs::File,
 }
 
@@ -37,7 +37,7 @@ impl Place {
         self.directory.path().join("network.yaml")
     }
 
-    /// Writes the manifest, with more lines of the spec. Replaces the file, as editors do.
+    /// Writes the manifest, with `more` as extra lines of the spec. Replaces the file, as editors do.
     pub(crate) fn write(&self, replicas: usize, more: &str) {
         let text = format!(
             "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork\nmetadata:\n  name: trial\n\
@@ -60,7 +60,7 @@ impl Place {
         self.network().join(format!("trial-peers-{ordinal}"))
     }
 
-    /// Puts a file into a peer's folder that changes what the stand-in does.
+    /// Puts a marker file into a peer's folder, which changes the stand-in's behaviour.
     pub(crate) fn mark(&self, ordinal: usize, name: &str) {
         fs::create_dir_all(self.folder(ordinal)).expect("made");
         fs::write(self.folder(ordinal).join(name), "").expect("written");
@@ -84,21 +84,21 @@ impl Place {
             .arg("--state-dir")
             .arg(self.directory.path().join("states"))
             .args(more)
-            // What peers write last is looked at; a backtrace would push it out of sight.
+            // Tests check the last lines of a peer's log, which a backtrace would displace.
             .env_remove("RUST_BACKTRACE")
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         command
     }
 
-    /// Starts and waits until all are linked.
+    /// Starts the network and waits until all peers are linked.
     pub(crate) fn start(&self) -> (Supervisor, Value) {
         let mut supervisor = self.launch(&[]);
         let ready = supervisor.wait_for("ready", |_| true);
         (supervisor, ready)
     }
 
-    /// Starts and waits for nothing.
+    /// Starts the network without waiting.
     pub(crate) fn launch(&self, more: &[&str]) -> Supervisor {
         let mut child = self.command(more).spawn().expect("sorcha-operator starts");
         let (sender, events) = sync_channel(EVENTS_MAX);
@@ -114,7 +114,7 @@ impl Place {
         Supervisor { child, events, seen: Vec::new(), network: self.network() }
     }
 
-    /// Runs to its end and gives exit code and stderr.
+    /// Runs to completion and returns the exit code and stderr.
     pub(crate) fn run(&self, more: &[&str]) -> (Option<i32>, String) {
         let output = self.command(more).output().expect("sorcha-operator starts");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
@@ -130,7 +130,7 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    /// The next event of this kind that fits; those before it are passed over.
+    /// Waits for the next event of this kind that matches, and skips earlier ones.
     pub(crate) fn wait_for(&mut self, kind: &str, fits: impl Fn(&Value) -> bool) -> Value {
         let end = Instant::now() + PATIENCE;
         loop {
@@ -160,7 +160,7 @@ impl Supervisor {
         kill(self.pid(), signal);
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let begin = Instant::now();
         loop {
@@ -172,7 +172,7 @@ impl Supervisor {
         }
     }
 
-    /// Stops it as Ctrl-C does; no process may be left. Gives what it wrote to stderr.
+    /// Stops the supervisor with SIGINT and asserts that no process is left. Returns its stderr.
     pub(crate) fn stop(mut self) -> String {
         self.signal(Signal::INT);
         assert_eq!(self.ended().code(), Some(0));
@@ -203,7 +203,7 @@ pub(crate) fn kill(pid: u32, signal: Signal) {
     let _ = kill_process(pid, signal);
 }
 
-/// Processes that run with a file of this network, zombies aside.
+/// Ids of the processes whose command line names a peer folder of this network, excluding zombies.
 pub(crate) fn running(network: &Path) -> Vec<u32> {
     let needle = network.join("trial-peers-").into_os_string().into_encoded_bytes();
     let processes = fs::read_dir("/proc").expect("Linux").flatten();
@@ -234,7 +234,7 @@ fn stand_in() -> PathBuf {
     path
 }
 
-/// Name to process id.
+/// Name and process id of each peer.
 pub(crate) fn pids(endpoints: &Value) -> Vec<(String, u64)> {
     let peers = endpoints["peers"].as_array().expect("peers");
     peers

@@ -70,7 +70,7 @@ impl HumanOutput {
     }
 }
 
-/// An event as text; empty if people need not know of it.
+/// An event as text; empty for events that are not shown to people.
 pub(super) fn describe(event: &Event) -> String {
     match event {
         Event::Planned { network, peers, directory, .. } => {
@@ -184,7 +184,7 @@ fn ready(event: &Event) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Peers listed in full at most: what fits a screen with the rest of the block.
+/// Maximum number of peers in the table, so that the whole block fits on one screen.
 const ROWS_MAX: usize = 24;
 
 fn unlinked(seconds: f64, peers: &[UnlinkedPeer]) -> String {
@@ -215,7 +215,7 @@ fn some(names: &[String]) -> String {
     if names.len() > 5 { format!("{shown} and {} more", names.len() - 5) } else { shown }
 }
 
-/// As a shell takes it.
+/// Quotes a path for the shell.
 fn quoted(path: &Path) -> String {
     shell_word(&path.display().to_string())
 }

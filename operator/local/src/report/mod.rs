@@ -38,7 +38,7 @@ impl Reporter {
     }
 }
 
-/// Repeats problems on stderr as text, where stdout is for programs.
+/// Repeats problems on stderr as text, for the formats whose stdout is machine-readable.
 fn repeat_problem(event: &Event) -> io::Result<()> {
     match event {
         Event::ManifestRejected { .. }

@@ -23,8 +23,7 @@ use crate::Signer;
 
 /// Longest request: names, a signing request of 200 bytes, and a token (a projected one has about 1,200).
 pub(super) const REQUEST_BYTES_MAX: usize = 16 * 1024;
-/// Requests that one address may send at once. A peer asks once in ten days, but peers behind a NAT or a load balancer share
-/// an address (guess).
+/// Burst of requests allowed per address. A peer asks once in ten days, but peers behind a NAT or a load balancer share an address (guess).
 const BURST: u32 = 30;
 /// Time until an address may send another request. Each costs the API server five reads.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -66,7 +65,7 @@ impl CertificateIssuer {
         Self { source: Box::new(source), limiter: Mutex::new(RateLimiter::new(BURST, INTERVAL)) }
     }
 
-    /// Answers a request and logs the outcome. A refused peer that has proven its identity leads to an Event of the network.
+    /// Answers a request and logs the outcome. If a peer that has proven its identity is refused, records an Event on the network.
     pub(super) async fn answer(
         &self,
         caller: &Caller,
@@ -214,8 +213,8 @@ fn check_planned(network: &Validated, peer: &str) -> Result<(), Refusal> {
     if peer == OPERATOR || !wanted { Err(Refusal::NotWanted(peer.to_owned())) } else { Ok(()) }
 }
 
-/// The peer that proves its identity by the certificate that it renews. This one may have expired within the grace period, and
-/// may have been issued by a former root while that was in use.
+/// The identity that a peer proves with the certificate that it renews. The certificate may have expired within the grace period, and may
+/// have been issued by a former root while that root was in use.
 fn renewing_peer(
     chain: &[Vec<u8>],
     signer: &Signer,

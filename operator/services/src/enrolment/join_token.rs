@@ -59,12 +59,12 @@ pub fn expiry(validity: Duration, now: Timestamp) -> Timestamp {
     now + SignedDuration::try_from(validity.min(VALIDITY_MAX)).unwrap_or_default()
 }
 
-/// What is stored of a token, from which it cannot be made: the peer's URI, a digest, and the expiry.
+/// The stored record of a token: the peer's URI, a digest of the secret, and the expiry. The token cannot be rebuilt from it.
 pub fn token_record(token: &JoinToken, expires: Timestamp) -> [String; 3] {
     [token.uri.to_string(), hex::encode(Sha256::digest(token.secret)), format!("{expires:.0}")]
 }
 
-/// Refuses a token if its record is that of another one, says that it has expired, or was `used` before.
+/// Refuses a token that does not match its record, has expired, or was `used` before.
 pub fn check_token(
     token: &JoinToken,
     record: &[String],
@@ -96,7 +96,7 @@ pub fn parse_validity(text: &str) -> Result<Duration, String> {
     validity.ok_or_else(|| "write a time above zero, such as 15m or 2h, of at most 7 days (7d)".to_owned())
 }
 
-/// Tells people how to use a token.
+/// A hint for the user on how to enrol with a token.
 pub fn enrol_hint(token: &JoinToken, expires: Timestamp, server: Option<&str>) -> String {
     let (uri, server) = (&token.uri, server.unwrap_or("HOST:7460"));
     format!(

@@ -1,7 +1,7 @@
 //! Enrolment: a peer generates its key, sends a signing request with a proof of its identity, and gets a certificate.
 //!
-//! Nothing that decides a request is cached. Manifest, pod and authority are read for each, so that no replica signs by an
-//! outdated view; a replica that cannot read them refuses.
+//! No input of a decision is cached. Manifest, pod and authority are read for each request, so that no replica signs from a stale view; a
+//! replica that cannot read them refuses.
 //!
 //! [`serve`] handles connections, `issuer.rs` decides, and [`IdentitySource`] reads manifests and authorities.
 

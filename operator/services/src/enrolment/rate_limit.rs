@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Stored addresses, of about 64 bytes each. The least recently active one is evicted (guess).
+/// Maximum number of tracked addresses, about 64 bytes each (guess). The least recently active one is evicted.
 const ADDRESSES_MAX: usize = 8_192;
 
 /// The generic cell rate algorithm (ITU-T I.371) for each address.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
-    /// Requests that may come at once.
+    /// Number of requests allowed in a burst.
     burst: u32,
-    /// Time until another one is allowed.
+    /// Time until one more request is allowed.
     interval: Duration,
     /// When an address may send a full burst again.
     full_at: HashMap<IpAddr, Instant>,

@@ -28,22 +28,22 @@ use super::rate_limit::RateLimiter;
 use super::{CertificateIssuer, IdentitySource, Refusal};
 use crate::tls;
 
-/// Open connections, each of about 60 KiB. Further ones wait in the kernel (guess: 500 peers that start together are served
-/// within seconds).
+/// Maximum number of open connections, about 60 KiB each. Further ones wait in the listen backlog (guess: 500 peers that start together are
+/// served within seconds).
 const CONNECTIONS_MAX: usize = 128;
 /// Timeout of a handshake, which includes reading manifest and authority.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longest connection: an enrolment takes one short call.
+/// Maximum lifetime of a connection: an enrolment takes one short call.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
-/// Connections that one address may open at once, and the time until it may open another. More than the requests that the
-/// issuer allows, so that a client learns why it is refused; few enough that handshakes (1 ms each) cannot fill a processor.
+/// Burst and refill interval of connections per address. Higher than the issuer's request limit, so that a client learns why it is refused;
+/// low enough that handshakes (1 ms each) cannot saturate a CPU.
 const BURST: u32 = 60;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// gRPC refuses longer messages unread. Larger than the issuer's own limit, whose refusal gives the reason.
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// How long a network's endpoint is cached before the authority is read again. Shorter than any stage of a root rotation.
 const ENDPOINT_AGE_MAX: Duration = Duration::from_secs(20);
-/// Cached endpoints. When the cache is full, it is cleared.
+/// Maximum number of cached endpoints. The cache is cleared when it is full.
 const ENDPOINTS_MAX: usize = 1_024;
 /// Validity of an endpoint's certificate. Clients' clocks may be wrong by more than an hour.
 const ENDPOINT_VALIDITY: SignedDuration = SignedDuration::from_hours(24);

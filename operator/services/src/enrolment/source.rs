@@ -13,7 +13,7 @@ use crate::Signer;
 pub struct PodPeer {
     /// `metadata.name` of the pod.
     pub name: String,
-    /// Its StatefulSet still has it. A peer that was scaled down needs a certificate until it has handed over what it holds.
+    /// Its ordinal is still within its StatefulSet's replicas. A peer that was scaled down needs a certificate until it has handed over.
     pub is_kept: bool,
 }
 

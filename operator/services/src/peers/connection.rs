@@ -19,13 +19,13 @@ use tonic::{Code, Response, Status};
 use super::Identity;
 use super::error::{PeerError, printable};
 
-/// TCP and TLS together: two round trips and 2 ms of work within a cluster (guess).
+/// Timeout of TCP connect and TLS handshake together, which take two round trips and 2 ms of work within a cluster (guess).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Cached connections, of about 60 KiB each (guess: 16 MiB in all). The least recently used one is evicted.
+/// Maximum number of cached connections, about 60 KiB each (guess: 16 MiB in all). The least recently used one is evicted.
 const CONNECTIONS_MAX: usize = 256;
-/// Longest use of a connection, so that a certificate that was replaced or revoked since is noticed.
+/// Maximum age of a connection, so that a replaced or revoked certificate is noticed.
 const AGE_MAX: Duration = Duration::from_secs(120);
-/// An unused connection is closed after this time, when the next one is needed.
+/// A connection idle for this long is closed at the next cache lookup.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 
 struct CachedConnection {
@@ -49,8 +49,7 @@ impl Connections {
         self.cached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls a peer on this port. If a cached connection has ended, for example because the peer restarted, it repeats the call
-    /// over a new one.
+    /// Calls a peer on this port. If a cached connection has closed, for example because the peer restarted, retries the call on a new one.
     pub async fn call<T>(
         &self,
         peer: &PeerAddress,
@@ -121,7 +120,7 @@ impl Connections {
         Ok(channel)
     }
 
-    /// How many are open.
+    /// The number of cached connections.
     pub fn count(&self) -> usize {
         self.lock().len()
     }

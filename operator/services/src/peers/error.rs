@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Longest text of a peer that is repeated, in characters.
+/// Maximum length of a peer's text that the operator passes on, in characters.
 pub const TEXT_CHARACTERS_MAX: usize = 512;
 
 /// Why a peer did not answer. After [`PeerError::TimedOut`] and [`PeerError::Broken`] it may have executed the call, which can
@@ -27,7 +27,7 @@ pub enum PeerError {
     NoIdentity(String),
 }
 
-/// Text of a peer on one line and of bounded length, for conditions.
+/// A peer's text on one line and truncated, for use in conditions.
 pub fn printable(text: &str) -> String {
     text.chars()
         .take(TEXT_CHARACTERS_MAX)

@@ -14,7 +14,7 @@ pub(in crate::cli) enum LogFormat {
     Json,
 }
 
-/// Module names in filters (`sorcha_operator::apply=debug`), and their present paths.
+/// Module names that filters may use (`sorcha_operator::apply=debug`), and their actual paths.
 const MODULES: [(&str, &str); 10] = [
     ("apply", "sorcha_operator_controller::apply"),
     ("controller", "sorcha_operator_controller::term"),
@@ -47,8 +47,8 @@ fn filter(level: &str) -> Result<EnvFilter, Failure> {
         .map_err(|error| Failure::input(format!("--log-level {level:?} cannot be read: {error}. Try info.")))
 }
 
-/// Replaces a module name by its present path. `sorcha_operator` alone already matches all crates of the operator, as a filter
-/// selects every path that begins with it.
+/// Replaces a module name with its actual path. `sorcha_operator` alone already matches all crates of the operator, because a filter
+/// matches by prefix.
 fn with_module_path(directive: &str) -> String {
     let moved = directive.strip_prefix("sorcha_operator::").and_then(|path| {
         MODULES.iter().find_map(|(module, target)| {
@@ -71,7 +71,7 @@ mod tests {
         assert!(failure.contains("'verbose' is not a log level"), "{failure}");
     }
 
-    /// The lines that pass a filter, of one at each level and place.
+    /// Logs one line from each of several targets, and returns those that pass the filter.
     fn logged(level: &str) -> String {
         struct Lines(Arc<Mutex<Vec<u8>>>);
         impl std::io::Write for Lines {

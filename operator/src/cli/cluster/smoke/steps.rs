@@ -40,7 +40,7 @@ pub(super) enum SmokeError {
     /// A peer gave a wrong response.
     #[error("the peer {peer} {says}")]
     Peer { peer: String, says: String },
-    /// A peer did not respond; the call is repeated.
+    /// A peer did not respond; the call is retried.
     #[error("the peer {peer} {says}")]
     Unreached { peer: String, says: String },
     #[error("stopped by a signal")]
@@ -214,7 +214,7 @@ impl SmokeTest<'_> {
         Ok(())
     }
 
-    /// Repeats a call until the peer responds.
+    /// Retries a call until the peer responds.
     async fn until_reached<T, F: Future<Output = Result<T, SmokeError>>>(
         &self,
         peer: &str,
