@@ -1,7 +1,7 @@
-//! What may be under way in bulk: chunks and what reconciliation sends, paced by acknowledgements, on each link and on all.
+//! Flow control for bulk data (chunks and reconciliation), paced by acknowledgements, per link and in total.
 //!
-//! What is live goes first on its link and is not held back by what others are sent: chunks that follow their header, and
-//! what is fetched after an announcement.
+//! Live items go first on their link and are exempt from the total limit. They are chunks that follow their header, and
+//! transactions fetched after an announcement.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -10,29 +10,29 @@ use super::caution::LARGE_BYTES;
 use super::window::{BulkWindow, MinimumRtt, WindowSample};
 use crate::types::{Time, TxId};
 
-/// Bytes sent in bulk and not yet acknowledged on one link; more waits in the queue. At first as much as
-/// is asked for at once of a large body (`WINDOW_CHUNKS`); at most what fills 200 Mbit/s at 160 ms of round trip.
+/// Unacknowledged bulk bytes on one link; more waits in the queue. Starts at the amount of a large body that is requested at once
+/// (`WINDOW_CHUNKS`). The maximum fills 200 Mbit/s at a round-trip time of 160 ms.
 const WINDOW: BulkWindow = BulkWindow::new(64 * 1024, 1024 * 1024, 4 * 1024 * 1024);
-/// Frames sent in bulk and not yet acknowledged on one link: fewer than are watched there.
+/// Unacknowledged bulk frames on one link; fewer than a session can track (`WATCHED_MAX`).
 const FRAMES_MAX: u16 = 3072;
-/// Loads under way for one link: enough to keep a disk busy, few enough to be fair.
+/// Concurrent store loads for one link: enough to keep a disk busy, few enough to be fair.
 pub(crate) const LOADS_MAX: u16 = 64;
-/// What one load is assumed to bring until it is there: a chunk with its proof, ...
+/// Assumed size of a pending chunk load, including its proof.
 const CHUNK_BYTES: u32 = 17 * 1024;
-/// ... or an envelope with the largest body that travels inside.
+/// Assumed size of a pending envelope load, including the largest inline body.
 const ENVELOPE_BYTES: u32 = 5 * 1024;
-/// Items waiting for one link; what does not fit is dropped and asked for again by the other side.
+/// Maximum number of items queued for one link. Further ones are dropped, and the remote peer requests them again.
 pub(super) const QUEUE_ITEMS_MAX: usize = 4096;
-/// A ping tells what bulk adds to a round trip, this often at most. Guess: a few bytes beside many kilobytes.
+/// Minimum interval between probes: pings that measure the delay added by bulk data. Guess: a few bytes per many kilobytes.
 const PROBE_EVERY: Duration = Duration::from_millis(10);
-/// One that is late by so much says something before it is answered. Guess: twice what is aimed at.
+/// A probe that is this late counts as a sample before its pong arrives. Guess: twice the target delay.
 const LATE: Duration = Duration::from_millis(100);
-/// Bytes under way on a link beside which a ping tells something: 50 ms of 10 Mbit/s.
+/// Bytes in flight on a link from which a probe is useful: 50 ms at 10 Mbit/s.
 const PROBE_BESIDE: u32 = 64 * 1024;
-/// One that is not answered for so long was lost, or says enough.
+/// A probe unanswered for this long is replaced: it was lost, or has already shown the delay.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
-/// That of one link.
+/// The window of one link.
 impl Default for BulkWindow {
     fn default() -> Self {
         WINDOW
@@ -42,11 +42,11 @@ impl Default for BulkWindow {
 /// One thing to be sent in bulk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Item {
-    /// An envelope, with its body where that is small.
+    /// An envelope, with its body if that is small.
     Envelope(TxId),
-    /// The same, asked for after an announcement: urgent.
+    /// An envelope requested after an announcement: urgent.
     Fetched(TxId),
-    /// The same with its certificate, which a reference did not lead to.
+    /// An envelope with its full certificate, because the remote peer could not resolve the reference.
     Whole(TxId),
     /// A chunk.
     Chunk(TxId, u32),
@@ -58,7 +58,7 @@ impl Item {
     }
 }
 
-/// A ping on its way, and what it went out beside.
+/// A pending probe, with the bytes in flight on this link and on all links when it was sent.
 #[derive(Debug)]
 struct Probe {
     at: Time,
@@ -71,10 +71,10 @@ struct Probe {
 pub(crate) struct Bulk {
     live: VecDeque<Item>,
     queue: VecDeque<Item>,
-    /// Chunks that wait: a peer that waits for long asks again.
+    /// Queued chunks, for deduplication: a peer that waits long repeats its request.
     chunks: BTreeSet<(TxId, u32)>,
     loading: u16,
-    /// What the loads under way are assumed to bring.
+    /// Assumed bytes of the pending loads.
     expected: u32,
     flying: u32,
     frames: u16,
@@ -82,24 +82,24 @@ pub(crate) struct Bulk {
     least: MinimumRtt,
     probe: Option<Probe>,
     probed: Option<Time>,
-    /// The last link to the same peer was broken by large data: until then chunks wait, and afterwards the first is a trial. All that
-    /// time one frame is under way at most.
+    /// Set if large data broke the last link to this peer. Chunks wait until this time, and then the first is a trial. While it is
+    /// set, at most one frame is in flight.
     pub(super) careful_until: Option<Time>,
     /// Whether the last large frame was acknowledged; `None`: none was sent.
     pub(super) large_passed: Option<bool>,
-    /// What of it is in the sum over all links.
+    /// This link's share of the total bytes in flight.
     pub(super) counted: u32,
-    /// It waits for its turn among all links.
+    /// Whether the link is in the round-robin queue.
     pub(super) in_turn: bool,
 }
 
 impl Bulk {
-    /// Items that wait.
+    /// Number of queued items.
     pub(crate) fn len(&self) -> usize {
         self.live.len() + self.queue.len()
     }
 
-    /// Queues an item; `false` where the queue is full.
+    /// Queues an item. Returns `false` if the queue is full.
     pub(crate) fn push(&mut self, item: Item, live: bool) -> bool {
         if self.len() >= QUEUE_ITEMS_MAX {
             return false;
@@ -113,7 +113,7 @@ impl Bulk {
         true
     }
 
-    /// The next item to be loaded, while the window has room: of those that are live, or of the others.
+    /// The next item to load from the live or the normal queue, if the window has room.
     pub(super) fn next(&mut self, live: bool, now: Time) -> Option<Item> {
         if !self.has_room(now) {
             return None;
@@ -136,7 +136,7 @@ impl Bulk {
         Some(item)
     }
 
-    /// When chunks that wait for the path are tried.
+    /// When the chunks held back by `careful_until` are tried.
     pub(crate) fn tries_at(&self) -> Option<Time> {
         self.careful_until.filter(|_| !self.chunks.is_empty())
     }
@@ -145,7 +145,7 @@ impl Bulk {
         if let Some(until) = self.careful_until {
             let is_idle = self.loading + self.frames == 0;
             if is_idle && now >= until && self.chunks.is_empty() {
-                // There is nothing to try the path with.
+                // There is no chunk to test the path with.
                 self.careful_until = None;
             }
             return is_idle;
@@ -160,7 +160,7 @@ impl Bulk {
         self.flying.saturating_add(self.expected)
     }
 
-    /// A load was answered.
+    /// Records a completed load.
     pub(crate) fn loaded(&mut self, item: Item) {
         self.loading = self.loading.saturating_sub(1);
         self.expected = self.expected.saturating_sub(item.bytes());
@@ -180,7 +180,7 @@ impl Bulk {
         self.left(bytes);
     }
 
-    /// A frame of this many bytes is given up: no acknowledgement has come.
+    /// Records a frame of this many bytes whose acknowledgement timed out.
     pub(crate) fn lost(&mut self, bytes: u32) {
         if bytes > LARGE_BYTES {
             self.large_passed = Some(false);
@@ -193,7 +193,7 @@ impl Bulk {
         self.frames = self.frames.saturating_sub(1);
     }
 
-    /// Whether to send a ping now, to see what is added to it.
+    /// Whether to send a probe now, to measure the queueing delay.
     pub(super) fn probe(&mut self, all: u32, window_all: &mut BulkWindow, now: Time) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_EVERY);
         let here = self.under_way();
@@ -202,7 +202,7 @@ impl Bulk {
         }
         if let Some(probe) = &self.probe {
             let waited = now.since(probe.at);
-            // It is late already: so much is known before it is answered.
+            // The probe is already late, so adjust the windows without waiting for the pong.
             if self.least.get().is_some_and(|least| waited > least + LATE) {
                 self.judge(waited, window_all, now);
             }
@@ -220,7 +220,7 @@ impl Bulk {
         self.least.measured(rtt, now);
     }
 
-    /// A pong came to a ping of this time.
+    /// Handles the pong for the ping sent at `sent`.
     pub(super) fn ponged(&mut self, sent: Time, window_all: &mut BulkWindow, now: Time) {
         let rtt = now.since(sent);
         if self.probe.as_ref().is_some_and(|probe| probe.at == sent) {

@@ -1,8 +1,8 @@
-//! Paths that swallow large data: connections stand and small frames pass, but a chunk never arrives, and all that follows it on the same
-//! connection waits with it. Firewalls and tunnels do that which drop what exceeds their packet size without a word (RFC 2923 § 2.1).
+//! Handles path MTU black holes: the connection is up and small frames pass, but a chunk never arrives and blocks everything behind
+//! it. The cause is a firewall or tunnel that silently drops oversized packets (RFC 2923 § 2.1).
 //!
-//! Remembers, by peer, how many links in a row have ended so. The next link begins with small frames, one at a time, and tries one large
-//! frame after a pause.
+//! Counts, per peer, the consecutive links that ended this way. The next link starts with small frames, one at a time, and tries
+//! one large frame after a pause.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use crate::view::Size;
 
 /// A frame of more bytes proves that large data passes. Guess: more than any packet of a path that drops large ones.
 pub(super) const LARGE_BYTES: u32 = 4 * 1024;
-/// Pause before the first large frame on a link after one that large data has broken; twice as long after each further one. Guess: what
-/// has been waiting meanwhile needs a few seconds.
+/// Pause before the first large frame after a link was broken by large data; doubles with each further such link. Guess: the
+/// backlog needs a few seconds.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// See `PAUSE_MIN`. Guess: paths are repaired within minutes.
 const PAUSE_MAX: Duration = Duration::from_secs(160);
-/// Peers remembered; of further ones nothing is.
+/// Maximum number of peers tracked. Further ones are ignored.
 const PEERS_MAX: usize = 1024;
 
-/// What is remembered of all peers.
+/// Consecutive links broken by large data, per peer.
 #[derive(Debug, Default)]
 pub(crate) struct Cautions(BTreeMap<PeerId, u32>);
 
 impl Cautions {
-    /// How full it is.
+    /// Number of tracked peers and its limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "peers whose path swallows large data", len: self.0.len(), max: PEERS_MAX }
     }
@@ -43,7 +43,7 @@ impl Cautions {
         self.0.remove(peer);
     }
 
-    /// How long a new link to this peer carries small frames alone.
+    /// How long a new link to this peer carries only small frames.
     pub(super) fn pause(&self, peer: &PeerId) -> Option<Duration> {
         let times = self.0.get(peer)?;
         Some(PAUSE_MIN.saturating_mul(1 << (times - 1).min(8)).min(PAUSE_MAX))

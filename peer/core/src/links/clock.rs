@@ -1,7 +1,7 @@
-//! The wall clock of this peer compared with those of linked peers. Peers tell theirs in every pong.
+//! Compares this peer's wall clock with those of linked peers, which send theirs in every pong.
 //!
-//! This peer is taken to be wrong where most linked peers disagree with it in the same direction: one peer with a wrong clock
-//! does not raise an alarm at the others. With a single linked peer nothing tells which of the two is wrong.
+//! The local clock counts as wrong if most linked peers differ from it in the same direction, so one wrong clock raises no alarm on
+//! other peers. With a single linked peer it is impossible to tell which of the two is wrong.
 
 use std::time::Duration;
 
@@ -9,32 +9,32 @@ use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
 use crate::types::{Time, WallTime};
 use crate::view::ClockView;
 
-/// Pongs that took longer are not used: half a round trip is how far off the measurement may be, here 5 s.
+/// Slower pongs are ignored: the measurement error is up to half a round trip, here 5 s.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
-/// A clock that was reported counts as right again below this, so that one near the limit is not reported again and again.
+/// Hysteresis: a clock reported as wrong counts as right again below this offset, so that the report does not flap.
 const RIGHT_AGAIN_MS: u64 = CLOCK_OFFSET_MS_MAX / 2;
 
-/// How far `own` is ahead of the clock of the peer that sent `theirs` in its pong, in ms. `None` where the pong took too long.
+/// How far `own` is ahead of the clock of the peer that sent `theirs` in its pong, in ms. `None` if the pong took too long.
 pub(crate) fn measure_offset_ms(own: WallTime, theirs: WallTime, round_trip: Duration) -> Option<i64> {
     let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     let theirs_now = theirs.as_unix_ms().saturating_add(round_trip.as_millis() as u64 / 2);
     (round_trip <= ROUND_TRIP_MAX).then(|| signed(own.as_unix_ms()) - signed(theirs_now))
 }
 
-/// That the clock of a linked peer differs from this one by more than the limit. `offset_ms` is how far this one is ahead.
+/// A warning if a linked peer's clock differs by more than the limit. `offset_ms` is how far the local clock is ahead.
 pub(crate) fn peer_fault(offset_ms: i64) -> Option<String> {
     let side = if offset_ms < 0 { "ahead of" } else { "behind" };
     let is_apart = offset_ms.unsigned_abs() > CLOCK_OFFSET_MS_MAX;
     is_apart.then(|| format!("its clock is {} {side} this peer's", in_words(offset_ms.unsigned_abs())))
 }
 
-/// The offsets of one moment.
+/// Summary of the current clock offsets.
 struct Comparison {
-    /// The median; `None` where no linked peer has told its clock.
+    /// The median; `None` if no linked peer has sent its time.
     offset_ms: Option<i64>,
-    /// Linked peers that have told their clock.
+    /// Linked peers that have sent their time.
     peers: usize,
-    /// Those whose clock differs by more than the limit, in the direction of the median; 0 where the median is within the limit.
+    /// Peers whose clock differs by more than the limit, in the direction of the median; 0 if the median is within the limit.
     apart: usize,
 }
 
@@ -43,7 +43,7 @@ impl Comparison {
         offsets_ms.sort_unstable();
         let peers = offsets_ms.len();
         let is_apart = |offset: i64| offset.unsigned_abs() > limit_ms;
-        // Of two middle values the one nearer to zero: it is beyond the limit only where those of more than half of the peers are.
+        // Of two middle values use the one nearer to zero: it exceeds the limit only if more than half of the offsets do.
         let middle = offsets_ms.get(peers.saturating_sub(1) / 2).zip(offsets_ms.get(peers / 2));
         let offset_ms = middle.map(|(lower, upper)| 0_i64.clamp(*lower, *upper));
         let apart = offset_ms.filter(|median| is_apart(*median)).map_or(0, |median| {
@@ -52,7 +52,7 @@ impl Comparison {
         Self { offset_ms, peers, apart }
     }
 
-    /// That this clock is wrong, and what to do.
+    /// The warning that the local clock is wrong, with advice.
     fn sentence(&self) -> Option<String> {
         let offset_ms = self.offset_ms.filter(|_| self.apart > 0)?;
         let side = if offset_ms < 0 { "behind" } else { "ahead of" };
@@ -65,7 +65,7 @@ impl Comparison {
     }
 }
 
-/// In the largest unit of which there are two or more.
+/// Formats a duration in the largest unit of which there are two or more.
 fn in_words(ms: u64) -> String {
     let seconds = ms.saturating_add(500) / 1000;
     let units = [("days", 86_400), ("hours", 3_600), ("minutes", 60)];
@@ -78,13 +78,13 @@ fn in_words(ms: u64) -> String {
 #[derive(Debug, Default)]
 pub(crate) struct ClockWatch {
     is_wrong: bool,
-    /// Since when the linked peers say the opposite of `is_wrong`.
+    /// Since when the measurements have contradicted `is_wrong`.
     pub(super) contradicted_since: Option<Time>,
 }
 
 impl ClockWatch {
-    /// Takes the offsets measured on all links. Answers whether the clock is wrong, where that has changed for at least `settles`:
-    /// links come up one after the other, and the first may lead to the peer that is wrong.
+    /// Evaluates the offsets of all links. Returns whether the clock is wrong once a change has lasted for `settles`: links come up
+    /// one by one, and the first may lead to the peer whose clock is wrong.
     pub(crate) fn update(&mut self, offsets_ms: Vec<i64>, now: Time, settles: Duration) -> Option<bool> {
         let found = self.compare(offsets_ms);
         let is_wrong = found.apart > 0;
@@ -99,7 +99,7 @@ impl ClockWatch {
         Some(is_wrong)
     }
 
-    /// The clock as people are shown it.
+    /// The clock status shown to users.
     pub(crate) fn view(&self, offsets_ms: Vec<i64>) -> ClockView {
         let found = self.compare(offsets_ms);
         let fault = found.sentence().filter(|_| self.is_wrong);
@@ -121,7 +121,7 @@ mod tests {
         Time::from_micros(seconds * 1_000_000)
     }
 
-    /// What is reported once these offsets have stood for a while.
+    /// The fault that is reported once these offsets have lasted for a while.
     fn reported(offsets_ms: &[i64]) -> Option<String> {
         let mut watch = ClockWatch::default();
         for second in [0, 5] {

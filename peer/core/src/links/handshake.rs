@@ -1,4 +1,4 @@
-//! How a link begins and ends, and the rules that every message on it keeps: hello first and once, an acknowledgement for each.
+//! Opening and closing of links, and the rules for all messages: hello comes first and only once, and messages are acknowledged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::types::{Address, LinkId, Now, PeerId};
 
 /// Protocol version spoken, and the lowest accepted.
 const VERSION: u32 = 1;
-/// A link that gave way to another is still read for this long, so that nothing under way is lost.
+/// A replaced link is still read for this long, so that frames in flight are not lost.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// What this peer says first on a link, but for the number of the session.
+/// Builds this peer's hello, without the session id.
 pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context) -> Hello {
     Hello {
         version: VERSION,
@@ -35,7 +35,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
     }
 }
 
-/// Why a link that still stands ends. `unused`: see [`Session::unused`].
+/// The reason text for closing a working link. `unused`: see [`Session::unused`].
 pub(super) fn retired(unused: bool) -> &'static str {
     if unused { "the grid asks for no link between the two" } else { "another link to the same peer stays" }
 }
@@ -48,7 +48,7 @@ impl Links {
         }
     }
 
-    /// Takes a link that the transport has opened, or refuses it. `ban`: why its peer is kept out.
+    /// Accepts or refuses a link that the transport has opened. `ban`: the reason, if its peer is banned.
     pub(crate) fn open(&mut self, session: Session, ban: Option<String>, hello: Hello, ctx: &mut Context) {
         let (link, dialled) = (session.link, session.dialled);
         if self.get(link).is_some() {
@@ -86,7 +86,7 @@ impl Links {
         Some((reason, detail.to_owned()))
     }
 
-    /// A frame came in, which is a sign of life. Answers what its acknowledgements say.
+    /// Records a received frame as a sign of life. Returns what it acknowledges.
     pub(crate) fn hear(&mut self, link: LinkId, frame: &Frame, now: Now) -> Acknowledged {
         let Some(session) = self.get_mut(link) else { return Acknowledged::default() };
         session.heard_at(now.time, now.wall);
@@ -97,11 +97,11 @@ impl Links {
         landed
     }
 
-    /// Applies the rules of every link to a message. Answers it where there is more to do.
+    /// Checks a message against the link's rules and acknowledges it. Returns the message if it needs further handling.
     pub(crate) fn accept(&mut self, link: LinkId, frame: Frame, ctx: &mut Context) -> Option<Message> {
         let (phase, message) = (self.get(link)?.phase, frame.message);
         let answer = match &message {
-            // The link was given up, or its end was said, while that was on its way.
+            // The link began to close while this hello was in flight.
             Message::Hello(_) if phase == LinkPhase::Closing => return None,
             Message::Hello(_) if phase == LinkPhase::Greeting => AckTiming::Soon,
             Message::Goodbye { .. } => return Some(message),
@@ -110,9 +110,9 @@ impl Links {
                 self.fault(link, "a frame came before hello".to_owned(), ctx);
                 return None;
             }
-            // The acknowledgement of a push says that it is held.
+            // Not acknowledged here: the acknowledgement of a push means that the transaction is stored.
             Message::Push(_) | Message::Garbled { chunk: None, .. } => return Some(message),
-            // An acknowledgement says that the frame was understood.
+            // Not acknowledged: that would mean that the frame was understood.
             Message::Unknown => return None,
             Message::Announce { .. } => AckTiming::Lazily,
             _ => AckTiming::Soon,
@@ -125,7 +125,7 @@ impl Links {
         Some(message)
     }
 
-    /// The frame may be acknowledged.
+    /// Marks a frame for acknowledgement, and sends the acknowledgements that are due.
     pub(crate) fn acknowledge(&mut self, link: LinkId, sequence: u64, answer: AckTiming, ctx: &mut Context) {
         for frame in self.mark(link, sequence, ctx.now.time, answer) {
             ctx.output(Output::Send { link, class: SendPriority::Control, frame });
@@ -133,7 +133,7 @@ impl Links {
         ctx.wake_at(Timer::Acks, self.next_ack());
     }
 
-    /// The other side says hello, and hears it where it has dialled. `false`: the two cannot work together, and the link ends.
+    /// Handles the remote peer's hello, and replies if that peer dialled. Returns `false` and closes the link if the two are incompatible.
     pub(crate) fn greet(&mut self, link: LinkId, theirs: &Hello, ours: Hello, ctx: &mut Context) -> bool {
         let Some(session) = self.get_mut(link) else { return false };
         let Hello { version, version_min, network, .. } = theirs;
@@ -162,8 +162,8 @@ impl Links {
         true
     }
 
-    /// Something that no peer of this version sends. The link ends with a goodbye that says the same as the log of this peer:
-    /// it may be an honest mistake of another implementation. What was on its way by then counts no further.
+    /// Handles a protocol violation. Closes the link with a goodbye that repeats the logged detail, because it may be a bug in
+    /// another implementation. Violations in frames that were already in flight are not counted.
     pub(crate) fn fault(&mut self, link: LinkId, detail: String, ctx: &mut Context) {
         if let Some(session) = self.get_mut(link).filter(|session| session.phase != LinkPhase::Closing) {
             session.misbehaved = true;
@@ -173,7 +173,7 @@ impl Links {
         }
     }
 
-    /// Says goodbye but still reads until the other side closes.
+    /// Sends a goodbye but keeps reading until the remote peer closes or `LINGER` has passed.
     pub(crate) fn retire(&mut self, link: LinkId, reason: GoodbyeReason, ctx: &mut Context) {
         let unused = reason == GoodbyeReason::Unused;
         let goodbye = Message::Goodbye { reason, detail: retired(unused).to_owned() };
@@ -186,7 +186,7 @@ impl Links {
         ctx.wake_in(Timer::Liveness, LINGER);
     }
 
-    /// Says goodbye and closes.
+    /// Sends a goodbye and closes the link.
     pub(crate) fn close(&mut self, link: LinkId, reason: GoodbyeReason, detail: &str, ctx: &mut Context) {
         self.send(link, SendPriority::Control, Message::Goodbye { reason, detail: detail.to_owned() }, ctx);
         self.close_quietly(link, detail.to_owned(), ctx);
@@ -204,7 +204,7 @@ impl Links {
         }
     }
 
-    /// Says goodbye on every link: this peer stops or has left.
+    /// Closes every link with a goodbye, because this peer is stopping or has left.
     pub(crate) fn close_all(&mut self, ctx: &mut Context) {
         let (reason, detail) = if ctx.lifecycle.has_left && !ctx.lifecycle.is_stopping {
             (GoodbyeReason::Unused, "this peer has left the network")
@@ -218,7 +218,7 @@ impl Links {
         }
     }
 
-    /// Closes the links of peers that are kept out; `ban_on` answers why a peer at an address is.
+    /// Closes the links of banned peers. `ban_on` returns the reason if a peer or its address is banned.
     pub(crate) fn close_banned(
         &mut self,
         ban_on: impl Fn(&PeerId, &Address) -> Option<String>,
@@ -229,7 +229,7 @@ impl Links {
                 && session.phase != LinkPhase::Closing
                 && let Some(detail) = ban_on(&session.peer.id, &session.address)
             {
-                // Its end says nothing of whether its peer lives.
+                // Closing this link must not count as a failure of the peer.
                 session.unused = true;
                 self.close(link, GoodbyeReason::Banned, &detail, ctx);
             }

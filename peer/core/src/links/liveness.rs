@@ -1,4 +1,4 @@
-//! What does not come on a link: signs of life and answers to pings. Also acknowledgements that are due, and the own clock.
+//! Link timers: heartbeats, pings and their timeouts, delayed acknowledgements, and the clock check.
 
 use super::handshake::retired;
 use super::session::{LOOKS_PER_INTERVAL, LinkPhase, Liveness};
@@ -12,9 +12,9 @@ use crate::types::{LinkId, PeerId, Time, WallTime};
 use crate::view::ClockView;
 
 impl Links {
-    /// Pings silent links and closes dead ones; `due` says when it was to be done. Where that is much earlier, this peer itself stood
-    /// still, and what came meanwhile is not read yet: no link is to blame for that time (as Lifeguard, arXiv:1707.00788, distrusts a
-    /// member that is itself slow). Answers the links that are closed because the other side never said hello.
+    /// Pings silent links and closes dead ones. `due` is when this check was scheduled. If it runs much later, this peer itself was
+    /// stalled and has unread input, so the delay does not count against any link (as in Lifeguard, arXiv:1707.00788). Returns the
+    /// links that were closed because no hello arrived.
     pub(crate) fn check_liveness(&mut self, due: Time, members: u64, ctx: &mut Context) -> Vec<LinkId> {
         let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
         let stood_still = Some(now.since(due)).filter(|late| *late > interval);
@@ -66,10 +66,10 @@ impl Links {
         ungreeted
     }
 
-    /// Reports when the own wall clock is found to be wrong, and when it is right again. Answers whether it has just become right.
+    /// Reports when the local wall clock becomes wrong or right again. Returns whether it has just become right.
     pub(crate) fn check_clock(&mut self, ctx: &mut Context) -> bool {
         let (interval, offsets_ms) = (ctx.config.heartbeat_interval, self.clock_offsets_ms());
-        // Every link that stands is pinged at once: within one interval all have told their clock.
+        // Every new link is pinged at once, so all linked peers have sent their time within one interval.
         let is_wrong = self.clock.update(offsets_ms, ctx.now.time, interval);
         if is_wrong.is_some() {
             let fault = self.clock_view().fault;
@@ -92,7 +92,7 @@ impl Links {
         ctx.wake_at(Timer::Acks, self.next_ack());
     }
 
-    /// Measures one round trip to a peer for a caller; answered at once where no link stands.
+    /// Measures one round trip to a peer for a caller. Replies at once if there is no link.
     pub(crate) fn ping(&mut self, token: u64, peer: &PeerId, members: u64, ctx: &mut Context) {
         let now = ctx.now.time;
         let Some(session) = self.of_mut(peer) else {
@@ -111,7 +111,7 @@ impl Links {
         self.send(link, SendPriority::Control, pong, ctx);
     }
 
-    /// A pong came; its nonce is when the ping went out. `clock`: the other side's.
+    /// Handles a pong. Its nonce is the time at which the ping was sent; `clock` is the remote peer's wall clock.
     pub(crate) fn take_pong(&mut self, link: LinkId, nonce: u64, clock: Option<WallTime>, ctx: &mut Context) {
         let (now, sent) = (ctx.now.time, Time::from_micros(nonce));
         for token in self.pings.take(link, Some(sent)) {
@@ -124,7 +124,7 @@ impl Links {
         self.ponged(link, sent, rtt, now);
     }
 
-    /// The link is gone: nothing more answers the pings on it.
+    /// Fails the pending pings of a link that has ended.
     pub(crate) fn end_pings(&mut self, link: LinkId, ctx: &mut Context) {
         for token in self.pings.take(link, None) {
             ctx.output(Output::PingReply { token, rtt: None });

@@ -1,4 +1,4 @@
-//! Links to other peers: how they begin, what is numbered and acknowledged on them, how they end. All other subsystems send over them.
+//! Links to other peers: handshake, sequence numbers, acknowledgements and closing. All other subsystems send over them.
 
 pub(crate) mod budget;
 mod caution;

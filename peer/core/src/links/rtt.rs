@@ -1,4 +1,4 @@
-//! Round-trip times of one link, and the waits that follow from them.
+//! Round-trip time estimate of one link, and the timeouts derived from it.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ pub(crate) struct Rtt {
 }
 
 impl Rtt {
-    /// One was measured.
+    /// Adds a measurement.
     pub(crate) fn sample(&mut self, rtt: Duration) {
         let us = rtt.as_micros() as u64;
         if self.smoothed_us == 0 {
@@ -26,8 +26,8 @@ impl Rtt {
         (self.smoothed_us > 0).then(|| Duration::from_micros(self.smoothed_us))
     }
 
-    /// How long to wait before another is asked too: shorter than `timeout`, since asking twice costs little. Guess:
-    /// three answers of four come within one and a half times the mean (lognormal delays, sigma 0.5).
+    /// How long to wait before also asking another peer. Shorter than `timeout`, because a second request is cheap. Guess: three in
+    /// four responses arrive within 1.5 times the mean (lognormal delays, sigma 0.5).
     pub(crate) fn answer(&self) -> Duration {
         self.smoothed().map_or_else(|| self.timeout(), |smoothed| smoothed * 3 / 2)
     }

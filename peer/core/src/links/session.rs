@@ -1,4 +1,4 @@
-//! One link's numbers: sequences, acknowledgements, round-trip time, signs of life.
+//! State of one link: sequence numbers, acknowledgements, round-trip time and liveness.
 //!
 //! A frame is acknowledged by [`Session::mark`]: at once for most frames, and for a transaction only when it is durable here.
 
@@ -20,54 +20,53 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Address, LinkId, Now, Time, TxId, WallTime};
 use crate::view::{LinkView, Size};
 
-/// How long an acknowledgement waits for a frame to ride on. TCP's minimal delayed acknowledgement (Linux), 40 ms.
+/// How long an acknowledgement waits for a frame to piggyback on. TCP's minimal delayed acknowledgement (Linux), 40 ms.
 pub(crate) const ACK_DELAY: Duration = Duration::from_millis(40);
-/// The same for the second announcement since anything was acknowledged: that is not waited for, and a sign of life comes soon enough
-/// for `ANSWER_WAIT_MIN`. Guess, a quarter of that wait.
+/// The same delay for the second unacknowledged announcement. The sender does not wait for it, and only needs a sign of life within
+/// `ANSWER_WAIT_MIN`. Guess, a quarter of that wait.
 const ACK_DELAY_LAZY: Duration = Duration::from_millis(500);
-/// So many announcements ask for an acknowledgement; a single one waits for any frame to ride on, a ping at the latest. Announcements
-/// are most of what travels: with 50 peers and two transactions a second, this leaves 3.4 frames of acknowledgement for each peer
-/// and transaction of 9.3 (simulated), and with 1,000 peers and ten a second 3.1 of 6.4.
+/// This many announcements trigger an acknowledgement; a single one waits for any outgoing frame, a ping at the latest.
+/// Announcements are most of the traffic. With 50 peers and two transactions a second, this cuts acknowledgement frames per peer
+/// and transaction from 9.3 to 3.4 (simulated), and with 1,000 peers and ten a second from 6.4 to 3.1.
 const ANNOUNCEMENTS_ACKED: usize = 2;
 /// Acknowledgements of announcements are due at multiples of this, so that those of all links wake the peer together: one
 /// transaction brings announcements on a dozen links, each a few milliseconds after the other. Guess, half the delay.
 const ACK_LAZY_EVERY: Duration = Duration::from_millis(250);
-/// Marks after which an acknowledgement waits no longer: half of what one frame's bitmap reports.
+/// Number of pending acknowledgements that forces sending at once: half of what one frame's bitmap covers.
 const ACK_AFTER_MARKS: usize = 32;
-/// A link that is never silent is pinged after so many intervals too: a ping says which members the sender knows.
+/// Even a busy link is pinged after this many intervals, because pings carry the member checksum.
 const PING_INTERVALS_MAX: u32 = 3;
-/// Links are looked at for silence at most so many times in a heartbeat interval: with hundreds of them each one's own time would
-/// come singly. Guess: a ping may well go out an eighth later.
+/// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer. Guess: a ping can be an
+/// eighth of an interval late.
 pub(crate) const LOOKS_PER_INTERVAL: u32 = 8;
-/// The least time that a ping's answer has before its silence makes suspect (RFC 6298 § 2.4). With the measured timeout alone,
-/// and none for pings that go out an eighth later, one transaction in twenty took 117 ms to the last of 50 peers, not 57 (simulated, 20 ms,
-/// two transactions in 1.5 s): it was not pushed to a peer that had been pinged just then.
+/// Minimum wait for a pong before a silent peer becomes suspect (RFC 6298 § 2.4). With only the measured timeout, and no allowance
+/// for pings sent an eighth late, a peer that had just been pinged was skipped by pushes: one transaction in twenty took 117 ms
+/// instead of 57 to reach the last of 50 peers (simulated, 20 ms, two transactions in 1.5 s).
 const PONG_WAIT_MIN: Duration = Duration::from_secs(1);
-/// Silent heartbeat intervals after which a link is dead, where its round trips take no longer.
+/// Silent heartbeat intervals after which a link is dead, unless its round trips are slow.
 const SILENT_INTERVALS_MAX: u32 = 3;
-/// Waits for a pong, as measured (RFC 6298), after which a link is dead. Guess: TCP too gives up after several, not one. On a
-/// machine so busy that answers take seconds, links given up would be dialled anew, which costs more than they did.
+/// Measured pong timeouts (RFC 6298) after which a link is dead. Guess: TCP also gives up after several, not one. On a machine so
+/// busy that answers take seconds, redialling closed links would cost more than keeping them.
 const SILENT_TIMEOUTS_MAX: u32 = 3;
-/// No link is kept longer than this for slowness alone.
+/// Upper bound on the silence allowed because of slow round trips.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// A peer that says nothing for this long after something was sent to it is suspect: it acknowledges within
-/// `ACK_DELAY` and a round trip. Guess: long enough for a lost segment of TCP and a busy disk.
+/// A peer that stays silent for this long after frames were sent to it is suspect: it should acknowledge within `ACK_DELAY` and a
+/// round trip. Guess: long enough for a lost TCP segment and a busy disk.
 const ANSWER_WAIT_MIN: Duration = Duration::from_secs(2);
-/// Frames without an answer that make suspect: where a fifth of them is dropped, one in twenty links is so wrongly.
+/// Unanswered frames needed to make a peer suspect. If a fifth of all frames is dropped, one link in twenty is wrongly suspect.
 const UNANSWERED_MIN: u32 = 3;
-/// Refused transactions remembered on one link. Guess: an honest mistake is made with every transaction, and each is sent again within
-/// seconds.
+/// Refused transactions remembered on one link. Guess: an honest mistake affects every transaction, and each is resent within seconds.
 const REFUSED_MAX: usize = 64;
 
-/// How far a link has come.
+/// The lifecycle phase of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum LinkPhase {
-    /// Hello went out, the other's has not come.
+    /// Waiting for the remote peer's hello.
     #[default]
     Greeting,
     /// Both said hello.
     Ready,
-    /// On its way out; still read, not written to.
+    /// Being closed; still read, but not written to.
     Closing,
 }
 
@@ -76,11 +75,11 @@ pub(crate) enum LinkPhase {
 pub(crate) enum AckTiming {
     /// Within `ACK_DELAY`.
     Soon,
-    /// An announcement: with the next one, or whatever goes that way.
+    /// For announcements: together with the next one, or with any outgoing frame.
     Lazily,
 }
 
-/// Which of the other side's frames may be acknowledged, and which of those it was not told yet.
+/// The received frames to acknowledge, and which of them have not been reported yet.
 #[derive(Debug, Default)]
 struct Acks {
     highest: u64,
@@ -107,7 +106,7 @@ impl Acks {
         self.fresh.push(sequence);
     }
 
-    /// The report that rides on every frame.
+    /// The acknowledgement that is piggybacked on every frame.
     fn report(&mut self) -> (u64, u64) {
         let highest = self.highest;
         self.fresh.retain(|sequence| highest - sequence > 64);
@@ -117,7 +116,7 @@ impl Acks {
         (self.highest, self.bits)
     }
 
-    /// A report of its own for marks that came too late for the bitmap.
+    /// A separate acknowledgement for marks that are too old for the bitmap.
     fn late_report(&mut self) -> Option<(u64, u64)> {
         let highest = self.fresh.iter().copied().filter(|sequence| self.highest - sequence > 64).max()?;
         let mut bits = 0;
@@ -133,18 +132,18 @@ impl Acks {
     }
 }
 
-/// What silence says.
+/// The result of a liveness check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Liveness {
     /// Nothing to do until then.
     Fine(Time),
-    /// Ask now.
+    /// Send a ping now.
     Ping,
-    /// Three intervals of silence.
+    /// Silent for too long, usually three intervals.
     Dead,
 }
 
-/// One link, as long as it lives.
+/// The state of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     pub(crate) link: LinkId,
@@ -154,7 +153,7 @@ pub(crate) struct Session {
     pub(crate) transport: TransportKind,
     pub(crate) since: Now,
     pub(crate) phase: LinkPhase,
-    /// Row count that the other side last named.
+    /// The row count that the remote peer last sent.
     pub(crate) rows: u32,
     /// Incarnation from its hello.
     pub(crate) incarnation: u64,
@@ -163,52 +162,52 @@ pub(crate) struct Session {
     /// The last sign of life.
     pub(crate) heard: Now,
     pub(crate) rtt: Rtt,
-    /// How far the own wall clock is ahead of the other side's, in ms; `None` until it has told it.
+    /// How far the local wall clock is ahead of the remote peer's, in ms; `None` until that peer has sent its time.
     pub(crate) clock_offset_ms: Option<i64>,
-    /// It wanted something in its last round of reconciliation.
+    /// Whether the remote peer requested anything in its last round of reconciliation.
     fetches: bool,
     pub(crate) bulk: Bulk,
-    /// What is asked for in bulk.
+    /// Limit on outstanding bulk requests.
     pub(crate) asks: RequestWindow,
     /// The other side can be dialled, as far as its record says.
     pub(crate) reachable: bool,
-    /// It stood for its peer at some time.
+    /// It has been the active link to its peer.
     pub(crate) stood: bool,
-    /// It was opened by an address of the configuration, or to see whether its peer lives, not because the grid asked for it.
+    /// It was opened to a bootstrap address or to check that its peer is alive, not because the grid needs it.
     pub(crate) visit: bool,
-    /// Its end was said because the other side has another link to this identity.
+    /// The remote peer said goodbye because it has another link to this identity.
     pub(crate) superseded: bool,
-    /// Its end was said because the grid asks for no link between the two.
+    /// It was closed on purpose, usually because the grid does not need it. That does not count as a failure of the peer.
     pub(crate) unused: bool,
-    /// What it stores is durable: it counts as a holder.
+    /// The remote peer stores durably, so it counts as a holder.
     pub(crate) keeps: bool,
-    /// How bodies may travel to it beside plain; none until it has said hello.
+    /// Compressions that both peers support; none until the hello arrives.
     pub(crate) codings: Codings,
-    /// From when on envelopes may refer to their certificates to it; `None`: it does not read that, or has not said hello.
+    /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported, or no hello has arrived.
     pub(super) refers_from: Option<Time>,
-    /// While the store is asked what is held here, for the other side: what that has asked about since. One question at a time.
+    /// `Some` while a store lookup for the remote peer is pending: the ids that it has asked about since. One lookup runs at a time.
     questions: Option<Vec<TxId>>,
-    /// Its last ping, and the first since anything was heard.
+    /// When the last ping was sent; `asked` is the first ping since the last pong.
     pinged: Option<Time>,
     asked: Option<Time>,
-    /// Frames sent since it was heard, and since when it owes an answer to them.
+    /// Frames sent since the remote peer was last heard; `owes_since` is since when it owes an acknowledgement.
     unanswered: u32,
     owes_since: Option<Time>,
     sent: u64,
     acks: Acks,
-    /// `Links` has it listed for an acknowledgement at this time.
+    /// The time of this link's entry in `Links::acks_due`.
     pub(super) ack_listed: Option<Time>,
     watched: VecDeque<Watched>,
     /// Why this side ended it.
     pub(crate) ended: Option<String>,
-    /// The other side did what no peer of this version does.
+    /// The remote peer violated the protocol.
     pub(crate) misbehaved: bool,
     /// Transactions that were refused.
     refused: VecDeque<TxId>,
 }
 
 impl Session {
-    /// How full it is.
+    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "frames watched on one link", len: self.watched.len(), max: WATCHED_MAX },
@@ -246,10 +245,10 @@ impl Session {
         }
     }
 
-    /// Numbers a message and lets the acknowledgements ride along. Bodies travel as the other side reads them.
+    /// Numbers a message and piggybacks the acknowledgements. Bodies are sent in a coding that the remote peer supports.
     pub(crate) fn stamp(&mut self, message: Message) -> Frame {
-        // A pong is its ping's acknowledgement, and one of a pong is not waited for. A request for records is answered by records, and
-        // the next exchange finds what was lost.
+        // These need no acknowledgement: a pong answers a ping, records answer a request for records, and the next exchange repairs
+        // any loss.
         let sequence = match message {
             Message::Ack
             | Message::Ping { .. }
@@ -272,7 +271,7 @@ impl Session {
         (self.unanswered, self.owes_since) = (0, None);
     }
 
-    /// The frame with this number may be acknowledged. Returns when acknowledgements are due at the latest, if at any time.
+    /// Marks a frame for acknowledgement. Returns the deadline for sending acknowledgements, if there is one.
     pub(crate) fn mark(&mut self, sequence: u64, now: Time, answer: AckTiming) -> Option<Time> {
         if sequence == 0 {
             return None;
@@ -306,7 +305,7 @@ impl Session {
         frames
     }
 
-    /// What the silence on this link asks for.
+    /// Decides from the link's silence whether to wait, ping or close it.
     pub(crate) fn liveness(&self, now: Time, interval: Duration) -> Liveness {
         if now >= self.heard.time + self.patience(interval) {
             return Liveness::Dead;
@@ -330,7 +329,7 @@ impl Session {
         Message::Ping { nonce: now.as_micros(), members }
     }
 
-    /// Takes a pong; returns the round trip where the nonce is of the last ping, or of the first that nothing followed.
+    /// Handles a pong. Returns the round-trip time if the nonce is that of the last ping, or of the first unanswered one.
     pub(crate) fn pong(&mut self, nonce: u64, now: Time) -> Option<Duration> {
         let pinged = self.asked.take().into_iter().chain(self.pinged).find(|at| at.as_micros() == nonce)?;
         let rtt = now.since(pinged);
@@ -338,7 +337,7 @@ impl Session {
         Some(rtt)
     }
 
-    /// Something goes out that the other side acknowledges so.
+    /// Records an outgoing frame that the remote peer should acknowledge with this timing.
     pub(crate) fn expect_answer(&mut self, now: Time, answer: AckTiming) {
         self.unanswered = self.unanswered.saturating_add(1);
         if answer == AckTiming::Soon || self.unanswered as usize >= ANNOUNCEMENTS_ACKED {
@@ -346,22 +345,22 @@ impl Session {
         }
     }
 
-    /// A round of reconciliation shows whether the other side wants something. Answers whether it did in the last one.
+    /// Records whether the remote peer requests anything in this round of reconciliation. Returns whether it did in the last one.
     pub(crate) fn note_fetches(&mut self, wants: bool) -> bool {
         std::mem::replace(&mut self.fetches, wants)
     }
 
-    /// Whether an envelope may refer to its certificate here now.
+    /// Whether an envelope sent on this link now may carry a certificate reference.
     pub(crate) fn reads_references(&self, now: Time) -> bool {
         self.refers_from.is_some_and(|from| from <= now)
     }
 
-    /// References did not lead the other side to certificates: until then it gets whole ones.
+    /// The remote peer could not resolve a reference: it gets full certificates until `from`.
     pub(crate) fn refer_later(&mut self, from: Option<Time>) {
         self.refers_from = self.refers_from.and(from);
     }
 
-    /// The other side asks which of these are held here. Answers what to ask the store about now, where it is not asked already.
+    /// The remote peer asks which of these ids are stored. Returns the ids to look up now, or queues them if a lookup is pending.
     pub(crate) fn begin_question(&mut self, ids: Vec<TxId>) -> Option<Vec<TxId>> {
         let Some(questions) = &mut self.questions else {
             self.questions = Some(Vec::new());
@@ -372,7 +371,7 @@ impl Session {
         None
     }
 
-    /// The store has answered. Answers what the other side has asked about meanwhile.
+    /// Ends the pending lookup. Returns the ids that were queued meanwhile.
     pub(crate) fn end_question(&mut self) -> Vec<TxId> {
         self.questions.take().unwrap_or_default()
     }
@@ -382,7 +381,7 @@ impl Session {
         self.phase == LinkPhase::Greeting && self.dialled
     }
 
-    /// Silent for longer than an interval and a ping, or when it should have acknowledged: not to be relied on by the grid.
+    /// Whether the grid should avoid this peer: it has been silent for an interval plus a ping timeout, or acknowledgements are overdue.
     pub(crate) fn is_suspect(&self, now: Time, interval: Duration) -> bool {
         let timeout = self.rtt.timeout();
         let answer_wait = ANSWER_WAIT_MIN.max(timeout * 4);
@@ -391,8 +390,8 @@ impl Session {
                 && self.owes_since.is_some_and(|since| now.since(since) > answer_wait)
     }
 
-    /// A transaction is refused. Answers whether that counts against the other side: it is not acknowledged, so the same one comes again
-    /// and again, and honest mistakes must not end in a ban for that.
+    /// Records a refused transaction. Returns whether it counts against the remote peer, which it does only once: an unacknowledged
+    /// transaction is resent, and an honest mistake must not lead to a ban that way.
     pub(crate) fn refuse(&mut self, id: TxId) -> bool {
         if self.refused.contains(&id) {
             return false;

@@ -1,7 +1,7 @@
-//! All sessions, and which of them stands for its peer.
+//! All sessions, and the active ("standing") link to each peer.
 //!
-//! Two links between the same two: both sides keep the one on the better transport; of two on the same the one dialled by the
-//! lower peer id, or the newer of two dialled by the same side, so that they decide alike without a word.
+//! If two peers have two links, both keep the one on the better transport. On the same transport they keep the one dialled by the
+//! lower peer id, or the newer one if the same side dialled both. So both decide alike without negotiating.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
@@ -18,35 +18,35 @@ use super::window::BulkWindow;
 use crate::message::Frame;
 use crate::types::{LinkId, PeerId, Time};
 
-/// Sessions by link, standing links by peer.
+/// Sessions by link, and active links by peer.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
-    /// Found for every frame, and links mostly come in the order of their ids: a sorted list is found in sooner than a tree.
+    /// Looked up for every frame. Links mostly arrive in id order, and a sorted list is faster to search than a tree.
     sessions: LiteMap<LinkId, Box<Session>>,
-    /// Walked for every transaction.
+    /// The active link to each peer. Iterated for every transaction.
     standing: LiteMap<PeerId, LinkId>,
-    /// Links with an acknowledgement to be sent, by the time when it is due; one entry for each link at most, and it may
-    /// have gone with another frame since.
+    /// Links with a pending acknowledgement, by due time; at most one entry per link. An entry is stale if the acknowledgement has
+    /// since been sent with another frame.
     acks_due: BTreeSet<(Time, LinkId)>,
-    /// Links that may not have said hello yet: those that have not are among them.
+    /// A superset of the links that still wait for a hello.
     greeting: Vec<LinkId>,
-    /// Links that the grid did not ask for, whatever their phase: mostly there is none.
+    /// Number of links, in any phase, that the grid does not need; usually zero.
     visits: usize,
     mean_rtt_us: u64,
     /// Callers that wait for a pong.
     pub(super) pings: PendingPings,
-    /// Bytes under way in bulk on all links, and how many may be.
+    /// Bulk bytes in flight on all links; `window` is their limit.
     under_way: u64,
     window: TotalWindow,
-    /// Links with something to be sent in bulk, in the order of their turns.
+    /// Round-robin queue of the links that have bulk data to send.
     turns: VecDeque<LinkId>,
-    /// Whose path swallows large data.
+    /// Peers whose path drops large data.
     pub(crate) cautions: Cautions,
     pub(super) clock: ClockWatch,
 }
 
-/// Bytes sent in bulk and not yet acknowledged on all links together: at most half of what the transport queues for all before it closes
-/// links (64 MiB). The least is 50 ms of 10 Mbit/s.
+/// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total before it closes
+/// links (64 MiB). The minimum is 50 ms at 10 Mbit/s.
 #[derive(Debug)]
 struct TotalWindow(BulkWindow);
 
@@ -56,14 +56,14 @@ impl Default for TotalWindow {
     }
 }
 
-/// What became of a link that said hello.
+/// The outcome for a link whose hello has arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkChoice {
     /// The only one to this peer.
     First,
-    /// It takes the place of this one.
+    /// It replaces the given link.
     Replaces(LinkId),
-    /// This other one stays.
+    /// The given link stays active instead.
     Loses(LinkId),
 }
 
@@ -74,7 +74,7 @@ impl Links {
         self.sessions.insert(session.link, Box::new(session));
     }
 
-    /// Takes a session out; its peer has no standing link any more if it was that.
+    /// Removes a session. If it was the active link, its peer has none afterwards.
     pub(crate) fn remove(&mut self, link: LinkId) -> Option<Session> {
         let session = self.sessions.remove(&link)?;
         self.visits -= usize::from(session.visit);
@@ -92,7 +92,7 @@ impl Links {
         Some(*session)
     }
 
-    /// The link stands for its peer no longer.
+    /// Stops using this link as the active link to its peer.
     pub(crate) fn release(&mut self, peer: &PeerId, link: LinkId) {
         if self.standing.get(peer) == Some(&link) {
             self.standing.remove(peer);
@@ -113,12 +113,12 @@ impl Links {
         sessions.find(|session| session.peer.id == *peer).map(|session| session.peer.uri.as_str())
     }
 
-    /// The standing link to a peer.
+    /// The active link to a peer.
     pub(crate) fn of(&self, peer: &PeerId) -> Option<&Session> {
         self.get(*self.standing.get(peer)?)
     }
 
-    /// The standing link to a peer.
+    /// The active link to a peer.
     pub(crate) fn of_mut(&mut self, peer: &PeerId) -> Option<&mut Session> {
         self.get_mut(*self.standing.get(peer)?)
     }
@@ -128,17 +128,17 @@ impl Links {
         self.sessions.len()
     }
 
-    /// Peers with a standing link, by id, and that link. Sessions are many and far apart in memory: this looks at none.
+    /// Peers with an active link, by id, and that link. Cheap: it touches no session, and those are scattered in memory.
     pub(crate) fn standing_links(&self) -> &[(PeerId, LinkId)] {
         self.standing.as_slice()
     }
 
-    /// Peers with a standing link.
+    /// Number of peers with an active link.
     pub(crate) fn linked(&self) -> usize {
         self.standing.len()
     }
 
-    /// Peers whose link is about to say hello, or that have one that stands, by id.
+    /// Peers with an active link or a handshake in progress, by id.
     pub(crate) fn reached(&self) -> Vec<PeerId> {
         let greeting = self.greeting().map(|session| session.peer.id);
         let mut reached: Vec<PeerId> = self.standing.keys().copied().chain(greeting).collect();
@@ -147,7 +147,7 @@ impl Links {
         reached
     }
 
-    /// Peers whose standing link is a visit, by id.
+    /// Peers whose active link is a visit, by id.
     pub(crate) fn visited(&self) -> Vec<PeerId> {
         if !self.has_visits() {
             return Vec::new();
@@ -155,17 +155,17 @@ impl Links {
         self.standing().filter(|session| session.visit).map(|session| session.peer.id).collect()
     }
 
-    /// Whether any link was not asked for by the grid.
+    /// Whether there is a visit: a link that the grid does not need.
     pub(crate) fn has_visits(&self) -> bool {
         self.visits > 0
     }
 
-    /// Links that were dialled and have not said hello yet.
+    /// Number of dialled links that still wait for a hello.
     pub(crate) fn greeting_dialled(&self) -> usize {
         self.greeting().filter(|session| session.dialled).count()
     }
 
-    /// Links that have not said hello yet.
+    /// Links that still wait for a hello.
     fn greeting(&self) -> impl Iterator<Item = &Session> {
         let greeting = self.greeting.iter().filter_map(|link| self.get(*link));
         greeting.filter(|session| session.phase == LinkPhase::Greeting)
@@ -175,12 +175,12 @@ impl Links {
         self.standing.contains_key(peer)
     }
 
-    /// Standing links in the order of their peers' ids.
+    /// Active links in the order of their peers' ids.
     pub(crate) fn standing(&self) -> impl Iterator<Item = &Session> {
         self.standing.values().filter_map(|link| self.get(*link))
     }
 
-    /// How far the own wall clock is ahead of that of each linked peer that has told it, in ms.
+    /// How far the local wall clock is ahead of each linked peer that has sent its time, in ms.
     pub(crate) fn clock_offsets_ms(&self) -> Vec<i64> {
         let ready = self.sessions.values().filter(|session| session.phase == LinkPhase::Ready);
         ready.filter_map(|session| session.clock_offset_ms).collect()
@@ -194,7 +194,7 @@ impl Links {
         self.sessions.iter_mut().map(|(_, session)| session.as_mut())
     }
 
-    /// A frame may be acknowledged. Answers the acknowledgements that are due at once.
+    /// Marks a frame for acknowledgement. Returns the acknowledgements that are due at once.
     pub(super) fn mark(&mut self, link: LinkId, sequence: u64, now: Time, answer: AckTiming) -> Vec<Frame> {
         let Some(session) = self.sessions.get_mut(&link) else { return Vec::new() };
         let due = session.mark(sequence, now, answer);
@@ -232,7 +232,7 @@ impl Links {
         self.acks_due.first().map(|(due, _)| *due)
     }
 
-    /// The link has said hello: decides which link stands for its peer.
+    /// Decides which link to a peer is the active one, after a hello has arrived on `link`.
     pub(crate) fn settle(&mut self, me: &PeerId, link: LinkId) -> Option<LinkChoice> {
         self.greeting.retain(|greeting| *greeting != link);
         let new = self.sessions.get(&link)?;
@@ -241,7 +241,7 @@ impl Links {
             self.standing.insert(peer, link);
             return Some(LinkChoice::First);
         };
-        // Of transports the best comes first.
+        // Better transports sort lower, so they are swapped in this comparison.
         let wins = match (new.incarnation, old.transport).cmp(&(old.incarnation, new.transport)) {
             Ordering::Equal => old.dialled == new.dialled || new.dialled == (*me < peer),
             better => better == Ordering::Greater,
@@ -255,7 +255,7 @@ impl Links {
         }
     }
 
-    /// What is under way in bulk on this link has changed.
+    /// Updates the total of bulk bytes in flight after a change on this link.
     pub(crate) fn count_bulk(&mut self, link: LinkId) {
         if let Some(session) = self.sessions.get_mut(&link) {
             let under_way = session.bulk.under_way();
@@ -264,7 +264,7 @@ impl Links {
         }
     }
 
-    /// This link stands now. Where large data has broken the last one to its peer, small frames go first.
+    /// Starts bulk transfer on a new active link. If large data broke the last link to its peer, small frames go first.
     pub(crate) fn begin_bulk(&mut self, link: LinkId, now: Time) {
         if let Some(session) = self.sessions.get_mut(&link)
             && let Some(pause) = self.cautions.pause(&session.peer.id)
@@ -280,7 +280,7 @@ impl Links {
         Some(item)
     }
 
-    /// This link takes its turn among those with something to be sent in bulk.
+    /// Adds the link to the round-robin queue for bulk data.
     pub(crate) fn take_turns(&mut self, link: LinkId) {
         if let Some(session) = self.sessions.get_mut(&link)
             && !std::mem::replace(&mut session.bulk.in_turn, true)
@@ -289,7 +289,7 @@ impl Links {
         }
     }
 
-    /// The next item to be loaded, and its link: one of each link by turns, while there is room for all.
+    /// The next item to load and its link, round-robin over the links, while the total window has room.
     pub(crate) fn next_in_turn(&mut self, now: Time) -> Option<(LinkId, Item)> {
         while self.under_way < u64::from(self.window.0.bytes) {
             let link = self.turns.pop_front()?;
@@ -304,14 +304,14 @@ impl Links {
         None
     }
 
-    /// Whether a ping on this link shall tell what bulk adds to it.
+    /// Whether to send a ping on this link to measure the delay that bulk data adds.
     pub(crate) fn probe(&mut self, link: LinkId, now: Time) -> bool {
         let under_way = u32::try_from(self.under_way).unwrap_or(u32::MAX);
         let Self { sessions, window, .. } = self;
         sessions.get_mut(&link).is_some_and(|session| session.bulk.probe(under_way, &mut window.0, now))
     }
 
-    /// The ping that was sent on this link at that time is answered. `rtt`: the round trip, where it measures one.
+    /// Handles the pong for the ping sent on this link at `sent`. `rtt`: the round-trip time, if the pong is a valid sample.
     pub(super) fn ponged(&mut self, link: LinkId, sent: Time, rtt: Option<Duration>, now: Time) {
         let Some(session) = self.sessions.get_mut(&link) else { return };
         if let Some(rtt) = rtt {
@@ -443,7 +443,7 @@ mod tests {
         }
         assert!(go_on(&mut links).1 > most + 1);
         assert_eq!(links.turns.len(), 50);
-        // What is live waits for nobody.
+        // Live items are exempt from the total limit.
         links.get_mut(LinkId(99)).expect("it is there").bulk.push(Item::Fetched(id(1)), true);
         assert_eq!(links.next_live(LinkId(99), Time::ZERO), Some(Item::Fetched(id(1))));
     }

@@ -1,32 +1,31 @@
-//! How much may be under way in bulk, from how long a ping takes beside it.
+//! Delay-based congestion windows for bulk data, driven by the round-trip time of pings sent alongside it.
 //!
-//! What is under way and not on the line waits in buffers of the system or of a router, and all that is urgent waits behind
-//! it. So bulk aims at a delay of its own making, as LEDBAT does (RFC 6817). What was under way when a ping went out, and
-//! how long that took, say what the line carries, so the window goes there at once instead of by steps.
-//! Knows sizes and times, not what is sent, nor to whom.
+//! Excess data in flight queues in kernel or router buffers and delays urgent frames. So bulk transfer targets a fixed queueing
+//! delay, as LEDBAT does (RFC 6817). The bytes in flight when a ping was sent and its round-trip time give the path's capacity, so
+//! the window jumps to its target instead of moving in steps. This module knows only sizes and times, not contents or peers.
 
 use std::time::Duration;
 
 use crate::types::Time;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 
-/// What bulk may add to a round trip. RFC 6817 § 2.5 allows 100 ms; half of it still fills a line, as windows follow round trips at once.
+/// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because windows adjust at once.
 const TARGET: Duration = Duration::from_millis(50);
-/// The shortest round trip counts for so long, and for as long again: a line may get longer (RFC 6817 § 4.2, ten minutes).
+/// The minimum round-trip time expires after two such periods, because a path may get longer (RFC 6817 § 4.2, ten minutes).
 const LEAST_HOLDS: Duration = Duration::from_secs(300);
-/// With one ping a window becomes twice as large at most as what was under way, as TCP's does (RFC 5681 § 3.1), and a quarter at least.
-/// Guess: it is right after two or three then.
+/// One ping grows the window to at most twice the bytes in flight, as in TCP (RFC 5681 § 3.1), or shrinks it to no less than a
+/// quarter. Guess: it then converges in two or three pings.
 const GROWS_MOST: u32 = 2;
 const SHRINKS_MOST: u32 = 4;
-/// So many times as large until the first ping is late: nothing is known of the line yet, and most carry more than what a window begins
-/// with. Guess: at worst that costs a second once.
+/// Growth factor until the first late ping: the path is still unknown, and most carry more than the initial window. Guess: at worst
+/// this costs a second, once.
 const GROWS_FIRST: u32 = 8;
-/// Transactions asked for: at least as many as one message may name, and at most what the other side queues (`QUEUE_ITEMS_MAX`) beside
-/// what else it is asked for.
+/// Bounds on requested transactions: at least as many as fit in one message, and at most what the remote peer can queue
+/// (`QUEUE_ITEMS_MAX`) alongside other requests.
 const ASKED_LEAST: u32 = IDS_PER_FRAME_MAX as u32;
 const ASKED_MOST: u32 = 3 * 1024;
 
-/// The shortest round trip of late: that of a line at rest.
+/// The recent minimum round-trip time, which is that of the idle path.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct MinimumRtt {
     now: Option<Duration>,
@@ -35,12 +34,12 @@ pub(crate) struct MinimumRtt {
 }
 
 impl MinimumRtt {
-    /// The shortest, once one was measured.
+    /// The minimum, if there is a measurement.
     pub(crate) fn get(&self) -> Option<Duration> {
         self.now.into_iter().chain(self.before).min()
     }
 
-    /// One was measured; answers the shortest.
+    /// Adds a measurement and returns the minimum.
     pub(crate) fn measured(&mut self, rtt: Duration, now: Time) -> Duration {
         if now.since(self.since) > LEAST_HOLDS {
             (self.before, self.now, self.since) = (self.now, None, now);
@@ -51,12 +50,12 @@ impl MinimumRtt {
     }
 }
 
-/// What a ping met.
+/// The measurement from one ping.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WindowSample {
-    /// Bytes under way when it went out.
+    /// Bytes in flight when the ping was sent.
     pub(crate) bytes: u32,
-    /// How long it took, and how long the shortest takes.
+    /// The ping's round-trip time; `least` is the link's minimum.
     pub(crate) rtt: Duration,
     pub(crate) least: Duration,
 }
@@ -66,8 +65,7 @@ impl WindowSample {
         self.rtt > self.least + TARGET
     }
 
-    /// What would have added `TARGET` to the round trip, as far as this one tells: where it was hardly longer than the shortest, there is
-    /// room for more.
+    /// Estimates the window that would add `TARGET` to the round trip. A round trip close to the minimum allows maximum growth.
     fn aim(&self) -> u32 {
         let most = self.bytes.saturating_mul(GROWS_MOST);
         if self.rtt < self.least + TARGET / 2 {
@@ -78,15 +76,15 @@ impl WindowSample {
     }
 }
 
-/// Bytes that may be under way, between two bounds.
+/// Bytes allowed in flight, between two bounds.
 #[derive(Debug)]
 pub(crate) struct BulkWindow {
     pub(super) bytes: u32,
     least: u32,
     most: u32,
-    /// A ping was late: what the line carries is known.
+    /// A ping has been late, so the path's capacity is known.
     settled: bool,
-    /// When a ping on one of many links last came through in time.
+    /// For a shared window: when a ping on any link last returned in time.
     in_time: Time,
 }
 
@@ -95,13 +93,13 @@ impl BulkWindow {
         Self { bytes: begin, least, most, settled: false, in_time: Time::ZERO }
     }
 
-    /// A ping on the only link that it is for.
+    /// Updates a window that belongs to a single link.
     pub(crate) fn alone(&mut self, met: WindowSample) {
         self.grow(met);
         self.shrink(met);
     }
 
-    /// Where little was under way, little is known, and it stays as it is.
+    /// A sample with little data in flight says little about capacity and leaves the window unchanged.
     fn grow(&mut self, met: WindowSample) {
         let first = if self.settled || met.is_late() { 1 } else { GROWS_FIRST / GROWS_MOST };
         let aim = met.aim().saturating_mul(first);
@@ -112,14 +110,14 @@ impl BulkWindow {
 
     fn shrink(&mut self, met: WindowSample) {
         if met.is_late() {
-            // One late ping may be a busy processor's.
+            // Limit the cut: a single late ping may be due to a busy CPU.
             self.bytes = met.aim().clamp(self.bytes / SHRINKS_MOST, self.bytes).max(self.least);
             self.settled = true;
         }
     }
 
-    /// A ping on one of many links. One slow reader holds up those on its own link: a late one counts where no other has come
-    /// through in time since it went out.
+    /// Updates a window shared by many links. A slow reader delays only its own link, so a late ping counts only if no other ping
+    /// has returned in time since it was sent.
     pub(crate) fn together(&mut self, met: WindowSample, now: Time) {
         self.grow(met);
         if !met.is_late() {
@@ -130,8 +128,7 @@ impl BulkWindow {
     }
 }
 
-/// How many transactions may be asked for on one link and not be here yet: what waits here for a processor or a disk delays what is
-/// live as well.
+/// Limit on transactions requested on one link and not yet received. A local backlog for CPU or disk would delay live traffic too.
 #[derive(Debug)]
 pub(crate) struct RequestWindow {
     window: BulkWindow,
@@ -140,7 +137,7 @@ pub(crate) struct RequestWindow {
 
 impl Default for RequestWindow {
     fn default() -> Self {
-        // It grows by steps from the first: what waits here for want of them is live.
+        // Skip the fast initial growth: a backlog here would delay live traffic.
         let window = BulkWindow { settled: true, ..BulkWindow::new(ASKED_LEAST, ASKED_LEAST, ASKED_MOST) };
         Self { window, least: MinimumRtt::default() }
     }
@@ -151,7 +148,7 @@ impl RequestWindow {
         self.window.bytes as usize
     }
 
-    /// The first of a message came after so long; so many were on their way when it was asked for.
+    /// The first response to a request arrived after `took`. `on_their_way` transactions were outstanding when the request was sent.
     pub(crate) fn came(&mut self, on_their_way: usize, took: Duration, now: Time) {
         let least = self.least.measured(took, now);
         self.window.alone(WindowSample { bytes: on_their_way as u32, rtt: took, least });
@@ -164,7 +161,7 @@ mod tests {
 
     const KIB: u32 = 1024;
 
-    /// Round trips over a line that carries so many bytes a second and is `least` long, with the window always full.
+    /// Simulates round trips with a full window over a path of `rate` bytes a second and a minimum round-trip time of `least`.
     fn settle(window: &mut BulkWindow, rate: f64, least: Duration, turns: u32) -> Duration {
         let mut rtt = least;
         for _ in 0..turns {

@@ -1,12 +1,12 @@
-//! The configured addresses: ways into the network, dialled until a peer is linked there, and again when no known peer is at
-//! that address any more. Links that the grid asks for are none of theirs: thousands begin with the same few.
+//! The configured bootstrap addresses. Each is dialled until a peer there is linked, and again when no known peer is at that
+//! address any more. The grid does not count on these links, because thousands of peers bootstrap from the same few addresses.
 //!
-//! A known peer may say that it is at one of them. That saves a dial while it is not waited for, but is not believed: peers that
-//! tell newcomers of one another alone would say so of every address whose peer would tell of others (an eclipse: Heilman et al.,
-//! USENIX Security 2015). So each address is visited once after a start, or as many of them as make sure that one honest peer is
-//! met.
+//! A known peer may claim one of these addresses in its record. The claim postpones the dial but is not trusted: colluding peers
+//! could claim every address of an honest peer and tell a newcomer only about each other (an eclipse attack: Heilman et al., USENIX
+//! Security 2015). So after a start each address is dialled once, or as many of them as it takes to be sure of meeting an honest
+//! peer.
 //!
-//! The name of a service stands for many peers, one of which is drawn at each dial: it is visited as if it were so many addresses.
+//! A service name resolves to many peers, and each dial picks one at random. It is therefore dialled as if it were many addresses.
 
 use std::time::Duration;
 
@@ -21,22 +21,22 @@ use crate::view::BootstrapView;
 /// Bootstrap addresses taken from the configuration; the rest is ignored.
 const ADDRESSES_MAX: usize = 256;
 
-/// Peers met at addresses until the others are believed to be where peers say they are. Where three of ten introducers work
-/// together, all of so many do with a probability of 0.3^16, 4 in 10^9.
+/// Once this many peers have answered at bootstrap addresses, claims to the remaining addresses are trusted. If 3 in 10 bootstrap
+/// peers collude, all 16 do with a probability of 0.3^16, or 4 in 10^9.
 const MET_ENOUGH: usize = 16;
-/// An address where a known peer says that it is, is visited within this time, and not in the first sixth of it: by then a
-/// network that starts is linked. Guess.
+/// An address that a known peer claims is dialled within this time, but not in its first sixth, which a starting network needs to
+/// link up. Guess.
 const VISIT_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Found {
     #[default]
     Nobody,
-    /// Not met; this peer says that it is there. To be visited from then on.
+    /// Unconfirmed: this peer claims the address. The address is dialled from the given time on.
     Claimed(PeerId, Time),
-    /// Met there.
+    /// This peer answered at the address.
     Peer(PeerId),
-    /// The own address: never dialled again.
+    /// The local peer's own address: never dialled again.
     Myself,
 }
 
@@ -46,23 +46,22 @@ struct BootstrapAddress {
     found: Found,
     dialling: bool,
     retry: Retry,
-    /// Peers met there; more than one by the name of a service alone.
+    /// Peers that answered here. Only a service name can have more than one.
     met: usize,
-    /// How often the own peer was met by a name that may stand for others, too.
+    /// How often the local peer reached itself here. A name may resolve to other peers as well.
     mirrored: usize,
-    /// What the last dial ended in; empty where it came to a link.
+    /// Error of the last dial; empty if it succeeded.
     last_error: String,
 }
 
-/// All bootstrap addresses with what was found there.
+/// All bootstrap addresses and the results of dialling them.
 #[derive(Debug, Default)]
 pub(crate) struct Bootstrap {
     seeds: Vec<BootstrapAddress>,
 }
 
 impl Bootstrap {
-    /// Takes a new list, in an order drawn by lot: not all peers of a network begin with the same. What is known of
-    /// addresses that stay is kept.
+    /// Replaces the list and shuffles it, so that peers do not all dial the same address first. Addresses that remain keep their state.
     pub(crate) fn replace(&mut self, mut addresses: Vec<Address>, rng: &mut ChaCha8Rng) {
         let mut old = std::mem::take(&mut self.seeds);
         addresses.truncate(ADDRESSES_MAX);
@@ -77,7 +76,7 @@ impl Bootstrap {
         }
     }
 
-    /// A peer says that these are its own: where no peer was met yet, it is taken to be the one there for a while.
+    /// Records that `peer` claims these addresses. The claim is assumed true for a while at addresses where no peer is known yet.
     pub(crate) fn claimed(&mut self, addresses: &[Address], peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
         for seed in &mut self.seeds {
             if seed.found == Found::Nobody && addresses.contains(&seed.address) {
@@ -86,7 +85,7 @@ impl Bootstrap {
         }
     }
 
-    /// Addresses to be dialled now; each counts as being dialled from here on. `settled`: no way to this peer is looked for.
+    /// Returns the addresses to dial now and marks them as being dialled. `settled`: whether a peer needs no bootstrap dial.
     pub(crate) fn due(
         &mut self,
         now: Time,
@@ -110,12 +109,12 @@ impl Bootstrap {
         self.seeds.iter().filter_map(|seed| seed.next(own, met, &settled)).min()
     }
 
-    /// How many were met at all addresses.
+    /// Number of peers that answered, over all addresses.
     fn met(&self) -> usize {
         self.seeds.iter().map(|seed| seed.met).sum()
     }
 
-    /// The address answered as this peer.
+    /// Records that `peer` answered at the address.
     pub(crate) fn reached(
         &mut self,
         address: &Address,
@@ -130,7 +129,7 @@ impl Bootstrap {
         if peer == *me {
             seed.mirrored += 1;
             if address.is_name() && seed.mirrored < MET_ENOUGH {
-                // Others may be behind the same name.
+                // The name may resolve to other peers too.
                 seed.retry.failed_at_first(now, rng);
             } else {
                 seed.found = Found::Myself;
@@ -147,7 +146,7 @@ impl Bootstrap {
         };
     }
 
-    /// No peer answered; returns the failures in a row.
+    /// Records a failed dial. Returns the number of consecutive failures.
     pub(crate) fn failed(
         &mut self,
         address: &Address,
@@ -163,8 +162,8 @@ impl Bootstrap {
         })
     }
 
-    /// The peer at this address takes no link, and is not to be dialled before `next`. Returns the failures in a row, where it is one
-    /// of the configured addresses.
+    /// Records that the peer at this address refused the link, and blocks dials until `next`. Returns the number of consecutive
+    /// failures, or `None` if it is not a bootstrap address.
     pub(crate) fn refused(
         &mut self,
         address: &Address,
@@ -178,7 +177,7 @@ impl Bootstrap {
         Some(failures)
     }
 
-    /// The link to a peer that was found at some address is gone: not to be dialled again before `next`.
+    /// The link to `peer` was lost: blocks dials to its bootstrap addresses until `next`.
     pub(crate) fn lost(&mut self, peer: &PeerId, next: Time) {
         for seed in &mut self.seeds {
             if matches!(&seed.found, Found::Claimed(there, _) | Found::Peer(there) if there == peer) {
@@ -187,17 +186,17 @@ impl Bootstrap {
         }
     }
 
-    /// The address is being dialled.
+    /// Whether the address is being dialled.
     pub(crate) fn is_dialling(&self, address: &Address) -> bool {
         self.seeds.iter().any(|seed| seed.dialling && seed.address == *address)
     }
 
-    /// No address but the own one: no peer is expected.
+    /// Whether every bootstrap address is this peer's own, so that no other peer is expected.
     pub(crate) fn is_alone(&self, own: &[Address]) -> bool {
         self.seeds.iter().all(|seed| seed.is_mirror() || own.contains(&seed.address))
     }
 
-    /// All of them.
+    /// The status of every address.
     pub(crate) fn views(&self, me: &PeerId) -> Vec<BootstrapView> {
         let view = |seed: &BootstrapAddress| BootstrapView {
             address: seed.address.clone(),
@@ -224,12 +223,12 @@ fn next_visit(now: Time, rng: &mut ChaCha8Rng) -> Time {
 }
 
 impl BootstrapAddress {
-    /// The own peer is there, and no other was met.
+    /// Whether the address has led only to the local peer.
     fn is_mirror(&self) -> bool {
         self.found == Found::Myself || self.found == Found::Nobody && self.mirrored > 0
     }
 
-    /// When it is to be dialled, if at all. `met`: addresses that have shown who is there.
+    /// When to dial the address next, if at all. `met`: peers that have answered at bootstrap addresses.
     fn next(&self, own: &[Address], met: usize, settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
         if self.dialling || own.contains(&self.address) {
             return None;

@@ -1,16 +1,16 @@
-//! Which members give way in a full roster.
+//! Chooses which members to evict from a full roster.
 //!
-//! A peer that tells of thousands, made up or not, must not keep out members that others tell of. So members are counted by who
-//! introduced them and, among those of the most frequent introducer, by the network of their addresses; the most crowded group
-//! gives way to any that is less so (after Bitcoin's tables of addresses, Heilman et al., USENIX Security 2015). Each exchange
-//! makes the groups more equal, so that it ends. Where all addresses are of one network, as pods' are, it decides nothing.
+//! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers introduce. So members are
+//! grouped by introducer, and those of the most frequent introducer by the network of their address. The largest group loses a
+//! member to any smaller group (as in Bitcoin's address tables, Heilman et al., USENIX Security 2015). Each eviction makes the
+//! groups more equal, so evictions end. If all addresses are in one network, as those of pods are, the network has no effect.
 
 use crate::types::{Address, PeerId};
 
-/// Introducers and networks are told apart by one byte: a member costs none more so, and that two share one now and then does no harm.
+/// Introducers and networks are hashed to one byte, which adds nothing to a member's size. An occasional collision is harmless.
 const GROUPS: usize = 256;
 
-/// The peer that told of a member first, as a number: 0 for those that came by themselves or were kept from an earlier run.
+/// Group of the peer that first sent a member's record. 0: the member sent it itself, or it was loaded from an earlier run.
 pub(crate) fn introducer(member: &PeerId, from: &PeerId) -> u8 {
     if member == from { 0 } else { 1 + (from.prefix() % (GROUPS as u64 - 1)) as u8 }
 }
@@ -25,8 +25,8 @@ fn network(address: Option<&Address>) -> u8 {
     (mixed >> 32 ^ mixed) as u8
 }
 
-/// What an address has in common with its neighbours: 16 bits of IPv4, 32 of IPv6, the last two words of a name. A single word is
-/// a machine's, in a network that no member names.
+/// The network part of an address: 16 bits of IPv4, 32 of IPv6, the last two labels of a name. All single-label host names share
+/// one unnamed network.
 fn network_text(address: &str) -> &str {
     let until_nth =
         |text: &'static str, host: &str, n| host.match_indices(text).nth(n).map_or(host.len(), |(at, _)| at);
@@ -62,7 +62,7 @@ impl RosterQuota {
         Self { introducers, networks, most: (most, fullest(&networks)) }
     }
 
-    /// Whether a member gives way to a newcomer.
+    /// Whether a member may be evicted for a newcomer with this introducer and address.
     pub(crate) fn admits(&self, introducer: u8, address: Option<&Address>) -> bool {
         let fewer = |counts: &[u16; GROUPS], group: u8, most: u8| {
             counts[usize::from(group)] + 1 < counts[usize::from(most)]
@@ -71,7 +71,7 @@ impl RosterQuota {
             || introducer == self.most.0 && fewer(&self.networks, network(address), self.most.1)
     }
 
-    /// Whether a member is of the group that gives way.
+    /// Whether a member is in the group that evictions come from.
     pub(crate) fn gives_way(&self, introducer: u8, address: Option<&Address>) -> bool {
         introducer == self.most.0 && network(address) == self.most.1
     }

@@ -1,4 +1,4 @@
-//! Whom to dial and when: addresses to begin with, members that the grid asks for, and members that may be gone.
+//! Decides what to dial and when: bootstrap addresses, members that the grid needs, and members that may be gone.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,22 +15,22 @@ use crate::timers::Timer;
 use crate::types::{Address, OpId, PeerId, Time};
 use crate::view::{Size, State};
 
-/// Changes of the roster and of links are answered by dials after this pause, so that a burst of them costs one
-/// look at the whole roster. Well below two round trips of a WAN, which a dial takes. Guess.
+/// Delay from a change of the roster or links to the next dials, so that a burst of changes costs one scan of the roster. Well
+/// below the two WAN round trips that a dial takes. Guess.
 pub(super) const DIAL_PAUSE: Duration = Duration::from_millis(25);
-/// The higher id leaves the first attempts to the lower for this long, so that links are rarely doubled.
+/// The peer with the higher id lets the other dial first for this long, so that duplicate links are rare.
 pub(super) const HIGHER_ID_WAIT: Duration = Duration::from_secs(1);
-/// While the grid lacks links, peers to dial are looked for at least this often: a member that was passed over for a dial under way
+/// While the grid lacks links, candidates are recomputed at least this often: a member that was skipped because of a pending dial
 /// may be needed after all. Guess.
 const MISSING_AGAIN: Duration = Duration::from_secs(10);
-/// The same after a new link: it may have been the last that was lacking, and the state that people see waits for that. Guess.
+/// The same interval after a new link. It may have been the last one missing, and the reported state depends on that. Guess.
 const LOOKED_AFTER_LINK: Duration = Duration::from_secs(1);
 
 /// What a dial is for.
 #[derive(Debug)]
 pub(crate) enum Dial {
     Bootstrap(Address),
-    /// `visit`: to see whether it lives, not because the grid asks for it.
+    /// `visit`: the dial only checks that the member is alive; the grid does not need the link.
     Member {
         peer: PeerId,
         address: Address,
@@ -38,38 +38,38 @@ pub(crate) enum Dial {
     },
 }
 
-/// Dials under way, and all that decides on the next.
+/// Pending dials, and the state that decides the next ones.
 #[derive(Debug, Default)]
 pub(crate) struct Dialer {
     pub(crate) bootstrap: Bootstrap,
     pub(super) contacts: Contacts,
-    /// Peers that are kept out.
+    /// Banned peers.
     pub(super) banned: BTreeSet<PeerId>,
     pub(crate) operations: Operations<Dial>,
-    /// Peers to dial, best last, as found when they were last looked for; `None`: look again. And until when that holds.
+    /// Cached dial candidates, best last; `None`: recompute them. `list_until` is when the cache expires.
     list: Option<Vec<PeerId>>,
     list_until: Option<Time>,
-    /// Dials that were not answered.
+    /// Number of pending dials.
     dialling: usize,
-    /// How many may be under way.
+    /// Limit on pending dials.
     pub(crate) window: DialWindow,
     last_state: State,
 }
 
 impl Dialer {
-    /// Dials under way, and how many may be.
+    /// Number of pending dials and their limit.
     pub(super) fn size(&self) -> Size {
         Size { name: "dials under way", len: self.dialling, max: DIALS_MAX }
     }
 
-    /// Looks for peers to dial again, after a pause.
+    /// Recomputes the dial candidates after `DIAL_PAUSE`.
     pub(super) fn look_again(&mut self, ctx: &mut Context) {
         self.list = None;
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
 
-    /// A link to this member, or the member itself, came, went or has changed: looks for peers to dial again, where that matters. In a
-    /// large network it seldom does, and some member comes or goes all the time.
+    /// Handles a change of a member or its link. Recomputes the dial candidates only if the grid is affected: in a large network
+    /// members join and leave all the time, and that seldom matters.
     pub(super) fn changed(&mut self, peer: &PeerId, directory: &Directory, links: &Links, ctx: &mut Context) {
         if matters_to_grid(peer, directory, links, ctx) {
             self.look_again(ctx);
@@ -78,7 +78,7 @@ impl Dialer {
         }
     }
 
-    /// A link to this member came to an end, or a dial to it: looks for peers to dial again, where that matters, and dials soon in any case.
+    /// Handles a lost link or a failed dial: schedules dials, and recomputes the candidates if the grid is affected.
     pub(super) fn lost(&mut self, peer: &PeerId, directory: &Directory, links: &Links, ctx: &mut Context) {
         if matters_to_grid(peer, directory, links, ctx) {
             self.list = None;
@@ -86,20 +86,20 @@ impl Dialer {
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
 
-    /// Other peers are banned from now on: looks for peers to dial again, at once.
+    /// Replaces the set of banned peers and recomputes the dial candidates at once.
     pub(crate) fn set_banned(&mut self, banned: BTreeSet<PeerId>, ctx: &mut Context) {
         (self.banned, self.list) = (banned, None);
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// A dial has ended. Answers what it was for.
+    /// Ends a dial and returns its purpose.
     pub(super) fn end(&mut self, op: OpId) -> Option<Dial> {
         let dial = self.operations.end(op)?;
         self.dialling = self.dialling.saturating_sub(1);
         Some(dial)
     }
 
-    /// The peer may be dialled again from then on.
+    /// Blocks dials to the peer until `until`.
     pub(super) fn hold(&mut self, peer: &PeerId, until: Time) {
         self.contacts.renewed(peer, until);
         self.bootstrap.lost(peer, until);
@@ -111,7 +111,7 @@ impl Dialer {
         let width = self.window.width.saturating_sub(links.greeting_dialled());
         let slots = width.saturating_sub(self.dialling).min(room);
         let reached = links.reached();
-        // A member that the roster knows is dialled where the grid asks for it.
+        // A member in the roster needs no bootstrap dial: it is dialled if the grid needs it.
         let is_linked = links.linked() > 0;
         let banned = &self.banned;
         let is_settled = |peer: &PeerId| {
@@ -142,7 +142,7 @@ impl Dialer {
         }
         self.dial_from(&mut in_doubt, width, &reached, directory, links, ctx);
         next = next.into_iter().chain(self.list_until).chain(next_in_doubt).min();
-        // What is ready and was not dialled waits for a slot; an answered dial sets this timer again.
+        // Due dials that did not start wait for a free slot. The end of a dial sets this timer again.
         ctx.wake_at(Timer::Dial, next.filter(|next| *next > now));
     }
 
@@ -152,8 +152,8 @@ impl Dialer {
         ctx.output(Output::Dial { op, address, expect });
     }
 
-    /// Where the grid lacked links and no dial is under way or planned for it any more, looks soon whether it still does. The
-    /// end of a dial brings its own look.
+    /// If the state is degraded and no dial is pending or planned, schedules an early check of the grid's links. A dial that ends
+    /// triggers its own check.
     pub(super) fn look_after_link(&mut self, now: Time) {
         let is_over = self.dialling == 0 && self.list.as_ref().is_none_or(Vec::is_empty);
         if self.last_state == State::Degraded && is_over {
@@ -162,7 +162,7 @@ impl Dialer {
         }
     }
 
-    /// Dials from the end of a list as many as there is room for, and are still wanted.
+    /// Dials peers from the end of the list while slots are free, skipping those that are no longer needed.
     fn dial_from(
         &mut self,
         list: &mut Vec<PeerId>,
@@ -193,7 +193,7 @@ impl Dialer {
             let Some(member) = directory.roster.get(&peer) else { continue };
             let addresses = &member.record.record.addresses;
             if addresses.iter().any(|address| self.bootstrap.is_dialling(address)) {
-                // It is about to be linked by the bootstrap address; that dial's end sets the timer again.
+                // A bootstrap dial to this peer is pending. Its end sets the timer again.
                 continue;
             }
             let address = addresses[self.contacts.dialling(peer, addresses.len())].clone();
@@ -203,8 +203,8 @@ impl Dialer {
         }
     }
 
-    /// The members that the grid wants to be dialled now, best last; when to look again, where one has to wait for its next attempt; and
-    /// whether a link is wanted at all, now or later. `reached`: peers with a link that stands or is about to say hello.
+    /// Returns the members to dial now (best last), the time at which a wanted member's backoff ends, and whether the grid lacks
+    /// any link. `reached`: peers with an active link or a handshake in progress.
     fn candidates(
         &self,
         reached: &[PeerId],
@@ -213,10 +213,11 @@ impl Dialer {
         ctx: &Context,
     ) -> (Vec<PeerId>, Option<Time>, bool) {
         let now = ctx.now.time;
-        // Both sides of a network that starts as a whole would dial; a peer without an address is not dialled.
+        // When a whole network starts, both sides would dial, so the higher id waits. A peer without an address cannot be dialled
+        // and does not wait.
         let higher = ctx.began.time + HIGHER_ID_WAIT;
         let waits = higher > now && !ctx.config.advertise.is_empty();
-        // Where the best candidates wait for their next attempt, the grid takes others that may be dialled now.
+        // While the best candidates are in backoff, the grid uses others that can be dialled now.
         let linked = self.links_by_row(reached, directory, links);
         let mut ready = Picker::new(ctx.me, &directory.wanted, &linked);
         let mut waiting = Vec::new();
@@ -236,9 +237,9 @@ impl Dialer {
         (list, again, !wanted.is_empty())
     }
 
-    /// Of the rows that lack links, shows all members that say where to dial them and are neither linked nor being dialled, by id, with
-    /// the time of the next attempt. `linked`: see [`Dialer::links_by_row`]. Links and contacts stand in the order of ids as the roster
-    /// does, so that one walk finds them all.
+    /// Calls `show`, in id order and with the time of the next attempt, for each dialable member of a row that lacks links, unless
+    /// it is linked or being dialled. `linked`: see [`Dialer::links_by_row`]. Links, contacts and the roster are all sorted by id,
+    /// so one pass is enough.
     fn survey(
         &self,
         reached: &[PeerId],
@@ -268,8 +269,7 @@ impl Dialer {
         }
     }
 
-    /// Members that may be gone, to be dialled whether the grid asks for them or not: those whose turn it is now,
-    /// and when that of the next one comes.
+    /// Members that may be gone and are dialled even if the grid does not need them. Returns those due now, and when the next is due.
     fn in_doubt(&self, directory: &Directory, now: Time) -> (Vec<PeerId>, Option<Time>) {
         let all = self.contacts.in_doubt().filter(|(peer, _)| !self.contacts.dialled.contains(peer));
         let (mut due, mut next) = (Vec::new(), None);
@@ -283,8 +283,7 @@ impl Dialer {
         (due, next)
     }
 
-    /// Peers with a link that stands or is being made, and those being dialled, by row, but for visits. `reached`: see
-    /// [`Links::reached`].
+    /// Counts by row the peers that are linked, in a handshake or being dialled, except for visits. `reached`: see [`Links::reached`].
     fn links_by_row(&self, reached: &[PeerId], directory: &Directory, links: &Links) -> Tally {
         let (grid, roster) = (&directory.wanted, &directory.roster);
         let mut linked = Tally::new(grid);
@@ -294,7 +293,7 @@ impl Dialer {
         for peer in reached.iter().filter(|peer| visited.binary_search(peer).is_err()) {
             linked.add(grid.row(peer), !(has_hidden && is_hidden(peer)));
         }
-        // Two that dial each other are linked once, and a peer that was banned meanwhile gets no link.
+        // Two peers that dial each other count as one link, and a peer that was banned meanwhile as none.
         let counts = |peer: &&PeerId| reached.binary_search(peer).is_err() && !self.banned.contains(peer);
         for peer in self.contacts.dialled.iter().filter(counts) {
             linked.add(grid.row(peer), true);
@@ -302,7 +301,7 @@ impl Dialer {
         linked
     }
 
-    /// How well the peer is linked. `is_missing`: whether the grid wants a link that does not stand, where that is known already.
+    /// The peer's connectivity state. `is_missing`: whether the grid lacks a link, if the caller already knows.
     pub(crate) fn state(
         &self,
         is_missing: Option<bool>,
@@ -323,7 +322,7 @@ impl Dialer {
         if is_missing { State::Degraded } else { State::Online }
     }
 
-    /// Tells when the state has changed; `is_missing` as for [`Dialer::state`].
+    /// Emits an event if the state has changed; `is_missing` as for [`Dialer::state`].
     pub(super) fn note_state(
         &mut self,
         is_missing: Option<bool>,
@@ -339,8 +338,7 @@ impl Dialer {
     }
 }
 
-/// Whether a link to this peer, or the lack of one, changes which members the grid wants dialled: one of the own row, or of a row that has
-/// no more links than it needs.
+/// Whether gaining or losing a link to this peer changes the dial candidates: it is in the local peer's row, or in a row that lacks links.
 fn matters_to_grid(peer: &PeerId, directory: &Directory, links: &Links, ctx: &Context) -> bool {
     let grid = &directory.wanted;
     let row = grid.row(peer);

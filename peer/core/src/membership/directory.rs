@@ -1,7 +1,7 @@
 //! The members of the network, and the rows of the grid that follow from them.
 //!
-//! Links are wanted for a new row count at once and those of the old one are kept, so that both sets stand while the
-//! count changes (docs/internals/dissemination.md); transactions go on travelling by the old count until the new links stand.
+//! When the row count changes, links for the new count are dialled at once and the old links are kept, so both sets exist for a
+//! while (docs/internals/dissemination.md). Transactions are routed by the old count until the new links are up.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,24 +21,23 @@ use crate::message::Marks;
 use crate::timers::Timer;
 use crate::types::{PeerId, Time};
 
-/// Transactions travel by the new row count at the latest after this time: some members may not be reached at all. Guess:
-/// a few tries to dial.
+/// Routing switches to the new row count after this time at the latest, because some members may be unreachable. Guess: a few dial
+/// attempts.
 const CHANGE_MAX: Duration = Duration::from_secs(30);
-/// Percent of the links for a row count that have to stand before transactions travel by it. Guess: what is missing
-/// then is left to announcements.
+/// Percentage of the links for a row count that must be up before routing switches to it. Guess: announcements cover the rest.
 const LINKED_PERCENT_MIN: usize = 90;
 
 /// The members and their rows.
 #[derive(Debug)]
 pub(crate) struct Directory {
     me: PeerId,
-    /// The own record, once it is signed, and since when its certificate is the same.
+    /// This peer's record, once signed, and since when it has had its current certificate.
     own: Option<(Arc<SignedRecord>, Time)>,
     pub(super) roster: Roster,
-    /// The rows that links are wanted for, and since when they are not those that transactions travel by.
+    /// The grid that links are dialled for. `wanted_since` is when it began to differ from `in_use`.
     pub(crate) wanted: Grid,
     wanted_since: Time,
-    /// The rows that transactions travel by.
+    /// The grid that transactions are routed by.
     pub(crate) in_use: Grid,
 }
 
@@ -64,17 +63,17 @@ impl Directory {
         self.roster.iter().map(|(peer, _)| peer)
     }
 
-    /// Tells in one number which peers are known, for pings to compare.
+    /// Checksum of the known peer ids, which pings carry for comparison.
     pub(crate) fn checksum(&self) -> u64 {
         self.roster.members.sum.wrapping_add(self.me.prefix())
     }
 
-    /// SPIFFE URI of another peer, where it is known.
+    /// SPIFFE URI of another peer, if known.
     pub(crate) fn uri_of(&self, peer: &PeerId) -> Option<&str> {
         self.roster.get(peer).map(|member| member.record.record.uri.as_str())
     }
 
-    /// The own record, once it is signed.
+    /// This peer's record, once signed.
     pub(super) fn own(&self) -> Option<&Arc<SignedRecord>> {
         self.own.as_ref().map(|(own, _)| own)
     }
@@ -89,7 +88,7 @@ impl Directory {
         self.roster.digest(self.own().map(|own| &**own))
     }
 
-    /// The own record and all others by id; of a part, where one is named.
+    /// This peer's record, then all others by id; limited to `part` if given.
     pub(super) fn records(&self, part: Option<&Marks>) -> impl Iterator<Item = MarkedRecord<'_>> {
         let own = self.own().filter(|own| part.is_none_or(|part| part.covers(&own.peer)));
         own.map(|own| (short(own), own)).into_iter().chain(self.roster.records(part))
@@ -103,18 +102,18 @@ impl Directory {
         self.own.as_ref().map(|(own, since)| (own.certificate.clone(), *since))
     }
 
-    /// Whether a member is known that can be dialled.
+    /// Whether the peer is a known member with an address to dial.
     pub(super) fn is_reachable(&self, peer: &PeerId) -> bool {
         self.roster.get(peer).is_some_and(|member| member.is_reachable)
     }
 
-    /// The network in so many rows.
+    /// The grid for this row count.
     pub(crate) fn grid_of(&self, rows: u32, ctx: &Context) -> Grid {
         let me = (!ctx.config.advertise.is_empty()).then_some(&self.me);
         Grid::new(rows, &self.roster.members.dialable, me)
     }
 
-    /// The number of members has changed, or may have. Answers whether links are wanted for other rows now.
+    /// Recomputes the wanted grid after a possible change of members. Returns whether it changed.
     pub(super) fn update_rows(&mut self, ctx: &mut Context) -> bool {
         let from = self.wanted.rows;
         let to = ctx.config.rows.unwrap_or_else(|| grid::rows(self.network_size(), from));
@@ -132,12 +131,12 @@ impl Directory {
         true
     }
 
-    /// Lets transactions travel by the rows that links are wanted for.
+    /// Switches routing to the wanted grid.
     pub(super) fn use_wanted_rows(&mut self) {
         self.in_use = self.wanted.clone();
     }
 
-    /// The same, once the links for them stand.
+    /// Switches routing to the wanted grid once its links are up or `CHANGE_MAX` has passed.
     pub(super) fn settle_rows(&mut self, banned: &BTreeSet<PeerId>, links: &Links, ctx: &mut Context) {
         if self.in_use != self.wanted {
             let until = self.wanted_since + CHANGE_MAX;
@@ -172,7 +171,7 @@ impl Directory {
             && rows_linked * 100 >= rows_there * LINKED_PERCENT_MIN
     }
 
-    /// Whether fewer than half of the links stand that a peer in such a network has.
+    /// Whether this peer has fewer than half of the links expected for the network's size.
     pub(super) fn has_few_links(&self, links: &Links) -> bool {
         links.linked() * 2 < grid::links_expected(self.network_size(), self.wanted.rows)
     }

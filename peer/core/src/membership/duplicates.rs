@@ -1,12 +1,12 @@
-//! Two processes under one identity: how they are told from a restart, and which were reported.
+//! Detects two processes that run under one identity, distinguishes that from a restart, and rate-limits the reports.
 //!
-//! Of two starts of one identity the later one counts: everywhere its record and its links replace those of the earlier one. But
-//! a peer that was started again leaves records and links behind as well, and after a clock was set back they may even seem
-//! later. So only this shows that two processes run:
-//! - to third peers, that both answer a ping while the earlier one's new link is being given up: a hello may have been on its way for
-//!   longer than its process lived;
-//! - to the earlier one, that others go on giving up its links, for longer than a dead process' link stands;
-//! - to the later one, a record of the earlier one that was signed after the later one began: sequences and incarnations are wall clocks.
+//! Of two starts of one identity the later one wins: on every peer its record and links replace those of the earlier one. But a
+//! restarted peer also leaves records and links behind, and after a clock was set back they may even look later. So only the
+//! following proves that two processes run:
+//! - for other peers: both processes answer a ping while the earlier one's new link is being closed. A hello alone may have
+//!   outlived the process that sent it;
+//! - for the earlier process: other peers keep closing its links for longer than the link of a dead process survives;
+//! - for the later process: a record of the earlier one was signed after the later one started (sequences and incarnations are wall times).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,44 +17,44 @@ use crate::envelope::{Record, SignedRecord};
 use crate::types::{Address, LinkId, PeerId, Time, WallTime};
 use crate::view::Size;
 
-/// The clocks of two machines are taken to agree within this. Guess: without time servers they stray by seconds a week.
+/// Assumed maximum clock skew between two machines. Guess: without time servers, clocks drift by seconds a week.
 const CLOCKS_APART_MS: u64 = 10_000;
-/// The same identity is told of again after this time, for as long as both run. Guess: seldom enough for a log.
+/// The same identity is reported again after this time, while both processes run. Guess: seldom enough for a log.
 const TELL_AGAIN: Duration = Duration::from_secs(15 * 60);
-/// Identities remembered as reported; beyond it further ones are not reported until the first are old.
+/// Maximum number of identities remembered as reported. Further ones are not reported until entries expire.
 const TOLD_MAX: usize = 64;
-/// Links being given up for one to a later process; further ones are not reported.
+/// Maximum number of superseded links tracked. Further ones are not reported.
 const GIVEN_UP_MAX: usize = 64;
 
-/// A later start without a sign of life for so long has ended: its links are given up by then.
+/// A later process without a sign of life for this long counts as ended: its links have timed out by then.
 const ENDED_AFTER: Duration = Duration::from_secs(20);
 
-/// A link that is given up for one to a later process.
+/// A link that is being closed in favour of one to a later process of the same identity.
 #[derive(Debug)]
 pub(crate) struct SupersededLink {
     /// When both were sent a ping.
     at: Time,
     /// The link to the later process.
     later: LinkId,
-    /// The earlier process' record, where it has sent it.
+    /// The earlier process's record, if it sent one.
     pub(crate) record: Option<Arc<SignedRecord>>,
     earlier_answered: bool,
     later_answered: bool,
 }
 
 impl SupersededLink {
-    /// A link is given up for the one to a `later` process, and both are sent a ping now.
+    /// Tracks a link superseded by `later`. The caller pings both at `at`.
     pub(crate) fn new(later: LinkId, record: Option<Arc<SignedRecord>>, at: Time) -> Self {
         Self { at, later, record, earlier_answered: false, later_answered: false }
     }
 
-    /// Both processes run.
+    /// Whether both processes answered the ping.
     pub(crate) fn both_run(&self) -> bool {
         self.earlier_answered && self.later_answered
     }
 }
 
-/// What is known of it.
+/// State of duplicate detection.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
     told: BTreeMap<PeerId, Time>,
@@ -62,11 +62,11 @@ pub(crate) struct Duplicates {
     rival: Option<Rival>,
     /// When this process began, ms since the Unix epoch.
     began: u64,
-    /// The incarnation in the own record, where it is not that of this start.
+    /// The incarnation in this peer's record, if it was raised above that of this start.
     shown: u64,
 }
 
-/// Another process under the own identity, or what one has left behind.
+/// Another process under this peer's identity, or a record that one left behind.
 #[derive(Debug)]
 struct Rival {
     record: Arc<SignedRecord>,
@@ -75,25 +75,25 @@ struct Rival {
 }
 
 impl Duplicates {
-    /// Of a process that begins now.
+    /// Creates the state for a process that starts at `wall`.
     pub(crate) fn new(wall: WallTime) -> Self {
         Self { began: wall.as_unix_ms(), ..Self::default() }
     }
 
-    /// The incarnation in the own record, where this start has the number `mine`.
+    /// The incarnation to put in this peer's record. `mine` is the incarnation of this start.
     pub(crate) fn shown(&self, mine: u64) -> u64 {
         mine.max(self.shown)
     }
 
-    /// When a later start than this one may be taken for ended, if one is known: others keep to its record, and only to a later one
-    /// than that. The store has forgotten it, and the clock was set back since.
+    /// When a known start with a higher incarnation can be considered ended. Other peers keep its record until they get a still
+    /// higher one. This happens if the store has lost that start and the clock was set back since.
     pub(crate) fn outlives(&self, mine: u64) -> Option<Time> {
         let shown = self.shown(mine);
         let later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > shown;
         self.rival.as_ref().filter(later).map(|rival| rival.at + ENDED_AFTER)
     }
 
-    /// The later start has ended: from now on the own record is the later one.
+    /// The start with the higher incarnation has ended: raises the incarnation in this peer's record above it.
     pub(crate) fn outlived(&mut self) {
         let Some(rival) = self.rival.take() else { return };
         self.shown = self.shown.max(rival.record.record.incarnation.saturating_add(1));
@@ -101,7 +101,7 @@ impl Duplicates {
 
     /// Whether a record of an earlier start was signed after this one, `mine`, had begun.
     fn both_run(&self, earlier: &Record, mine: u64) -> bool {
-        // An incarnation lies some time after its start, or long after it where the clock was set back.
+        // An incarnation is slightly after its start time, or long after it if the clock was set back.
         let in_step = mine.saturating_sub(self.began) <= INCARNATION_SPREAD_MS + 1;
         let began = if in_step { self.began } else { mine };
         earlier.incarnation < mine
@@ -109,7 +109,7 @@ impl Duplicates {
             && earlier.sequence > began.saturating_add(CLOCKS_APART_MS)
     }
 
-    /// How full it is.
+    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "identities told of as used twice", len: self.told.len(), max: TOLD_MAX },
@@ -117,15 +117,14 @@ impl Duplicates {
         ]
     }
 
-    /// Whether a record of the own identity comes from another process, so that its signature is worth a check. `mine`: the own
-    /// incarnation.
+    /// Whether a record with this peer's identity comes from another process and should be verified. `mine`: this start's incarnation.
     pub(crate) fn wants(&self, record: &SignedRecord, mine: u64, news: bool) -> bool {
         let is_later = record.record.incarnation > self.shown(mine);
         let is_other = is_later || news && self.both_run(&record.record, mine);
         is_other && self.rival.as_ref().is_none_or(|rival| record.record.is_newer_than(&rival.record.record))
     }
 
-    /// Such a record's signature holds. Answers whether its process runs for certain.
+    /// Stores such a record after verification. Returns whether its process is certain to be running.
     pub(crate) fn met(&mut self, record: Arc<SignedRecord>, mine: u64, now: Time) -> bool {
         let knew = self.rival.as_ref().is_some_and(|rival| rival.runs);
         let runs = knew || record.record.incarnation < mine;
@@ -133,12 +132,12 @@ impl Duplicates {
         runs
     }
 
-    /// Others go on giving up links to this process. Answers whether the one that they keep to is known.
+    /// Records that other peers keep closing links to this process. Returns whether the process that they prefer is known.
     pub(crate) fn is_superseded(&mut self) -> bool {
         self.rival.as_mut().map(|rival| rival.runs = true).is_some()
     }
 
-    /// Whether the own record, signed at `signed`, shows a later process that this one runs beside it.
+    /// Whether this peer's record, signed at `signed`, proves to a later process that both run, or a new one could not prove it yet.
     pub(crate) fn is_shown(&self, signed: u64, wall: WallTime) -> bool {
         let Some(rival) = &self.rival else { return true };
         // A process signs its first record when it begins.
@@ -147,14 +146,14 @@ impl Duplicates {
         signed > from || wall.as_unix_ms() <= from
     }
 
-    /// A link is given up for one to a later process.
+    /// Tracks a link that is being closed in favour of one to a later process.
     pub(crate) fn gives_up(&mut self, link: LinkId, given_up: SupersededLink) {
         if self.given_up.len() < GIVEN_UP_MAX {
             self.given_up.insert(link, given_up);
         }
     }
 
-    /// A ping that was sent then is answered on this link.
+    /// Records a pong on `link` for the ping sent at `sent`.
     pub(crate) fn answered(&mut self, link: LinkId, sent: Time) {
         for (earlier, given_up) in self.given_up.iter_mut().filter(|(_, given_up)| sent >= given_up.at) {
             given_up.earlier_answered |= *earlier == link;
@@ -162,7 +161,7 @@ impl Duplicates {
         }
     }
 
-    /// Whether people are to be told of this identity now.
+    /// Whether to report this identity now. Rate-limited by `TELL_AGAIN`.
     pub(crate) fn tell(&mut self, peer: &PeerId, now: Time) -> bool {
         self.told.retain(|_, at| now.since(*at) < TELL_AGAIN);
         let is_new = !self.told.contains_key(peer) && self.told.len() < TOLD_MAX;
@@ -172,8 +171,8 @@ impl Duplicates {
         is_new
     }
 
-    /// An earlier process that has not shown itself for long has ended. Of a later one that cannot be said: others leave this one
-    /// out until it is started again.
+    /// Forgets an earlier process that has been silent for long. A later one is never forgotten this way: other peers exclude this
+    /// process until it restarts.
     pub(crate) fn expire(&mut self, mine: u64, now: Time) {
         let has_ended = |rival: &mut Rival| {
             rival.record.record.incarnation < mine && now.since(rival.at) >= 2 * TELL_AGAIN
@@ -181,7 +180,7 @@ impl Duplicates {
         self.rival.take_if(has_ended);
     }
 
-    /// What people are told of the own identity, where another process runs under it.
+    /// The warning for users if another process runs under this peer's identity.
     pub(crate) fn own(&self, incarnation: u64, addresses: &[Address]) -> Option<String> {
         let Record { uri, incarnation: theirs, addresses: there, .. } =
             &self.rival.as_ref().filter(|rival| rival.runs)?.record.record;
@@ -200,7 +199,7 @@ impl Duplicates {
     }
 }
 
-/// What people are told of another peer's identity.
+/// The warning for users about another peer's duplicate identity.
 pub(crate) fn sentence(uri: &str, earlier: &[Address], later: &[Address]) -> String {
     let (earlier, later) = (places(earlier), places(later));
     format!(

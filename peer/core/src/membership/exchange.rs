@@ -1,8 +1,8 @@
-//! Spreading records: the own one, news of others, and which links were asked when.
+//! State of record gossip: signing this peer's record, queued news (new records to forward), and rate limits for requests.
 //!
-//! News goes once from every peer that learns of it to a few of its links, so that it reaches everyone in a
-//! few hops; the periodic exchange with a random peer finds what news has missed. Its pause is short after an exchange that brought
-//! something and doubles while they do not, as in Trickle (RFC 6206).
+//! Each peer forwards news once to a few of its links, so that it reaches all peers in a few hops. A periodic exchange with a
+//! random peer repairs what gossip missed. Its interval is short after an exchange that found something and doubles otherwise, as
+//! in Trickle (RFC 6206).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,22 +16,22 @@ use crate::types::bounds::{MISSED_PER_FRAME_MAX, PART_BITS_MAX, RECORD_MARKS_MAX
 use crate::types::{LinkId, PeerId, Time, WallTime};
 use crate::view::Size;
 
-/// News waits this long for company in its frame. Guess.
+/// News waits this long to be batched into one frame. Guess.
 const NEWS_BATCH: Duration = Duration::from_millis(10);
-/// A record that only renews another is not waited for: in a network of 1,000 one comes every second by default. Guess, well below
-/// the hour after which the last one would expire.
+/// Batching delay for a record that only renews another and so is not urgent. By default a network of 1,000 produces one a second.
+/// Guess, well below the hour after which the previous record would expire.
 const NEWS_BATCH_PERIODIC: Duration = Duration::from_secs(10);
-/// And goes out this often at most, so that many peers that come one after the other make few frames. Guess: the five hops to a
-/// thousand peers take about a second then.
+/// Minimum interval between batches of news, so that many peers joining in a row cause few frames. Guess: the five hops to a
+/// thousand peers then take about a second.
 const NEWS_EVERY: Duration = Duration::from_millis(250);
-/// Records of news waiting to go out; beyond it the periodic exchange has to do.
+/// Maximum number of records queued as news. Further ones are left to the periodic exchange.
 const NEWS_MAX: usize = 1024;
-/// Members that were not there, waiting to be told of; others find out about the rest when they dial them.
+/// Maximum number of missing members queued for reporting. Other peers detect the rest when they dial them.
 const MISSED_MAX: usize = 1024;
-/// Records whose signatures are being checked; beyond it they are dropped and come again.
+/// Maximum number of records being verified. Further ones are dropped and arrive again later.
 const CHECKING_MAX: usize = 4096;
-/// Records in answers to requests: this many at once, then one per `ANSWERED_EVERY`, of 1 KB each. A network of 100 that starts asks
-/// the few it begins with, all in the same second. Guess.
+/// Rate limit for records (1 KB each) sent in responses: this burst, then one per `ANSWERED_EVERY`. When a network of 100 starts,
+/// all peers ask the few bootstrap peers within the same second. Guess.
 const ANSWERED_BURST: u32 = 16_384;
 const ANSWERED_EVERY: Duration = Duration::from_millis(1);
 /// Requests on new links: this many at once, then one per `REQUEST_EVERY`.
@@ -39,20 +39,20 @@ const REQUESTS_BURST: u32 = 4;
 const REQUEST_EVERY: Duration = Duration::from_secs(2);
 /// The same link is not asked again within this time.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// The pause between exchanges while they bring something: what was spread while few links stood, at the start, has missed
-/// some. A request names each member in 8 bytes, so that it costs 8 KB a second at most. Guess: some round trips.
+/// Interval between exchanges while they find new records: gossip misses some peers at startup, when few links are up. A request
+/// takes 8 bytes per member, so this costs at most 8 KB a second. Guess: a few round trips.
 const EXCHANGE_PAUSE_MIN: Duration = Duration::from_millis(250);
 const EXCHANGE_PAUSE_PER_MEMBER: Duration = Duration::from_millis(1);
-/// The same at most after a request that came from a peer with another roster: news has missed one of the two, or is on its
-/// way. Guess: the dead are to be forgotten within a minute, also by those who heard of them too late; and what a request costs,
-/// 8 KB among a thousand peers, is little in that time.
+/// Maximum interval after a request from a peer with a different roster, which means that gossip missed one of the two or is in
+/// flight. Guess: all peers should forget a dead member within a minute, even those that learned of it late, and a request (8 KB
+/// for a thousand peers) is cheap at this rate.
 const EXCHANGE_PAUSE_DIFFERENT: Duration = Duration::from_secs(8);
-/// Bytes of records in one frame, where one is not longer. What reads a link keeps room for the longest frame that it has read, and
-/// every link begins with records: eight of usual length make frames as long as the largest pushes.
+/// Bytes of records in one frame, unless a single record is longer. A link's read buffer stays as large as the longest frame it has
+/// read, and every link starts with records. Eight typical records make a frame as long as the largest push.
 const RECORD_BYTES_PER_FRAME_MAX: usize = 8 * 1024;
 
-/// Lets a `burst` through, then one `every` so often (generic cell rate algorithm). `spent_until`: when the whole burst is there again.
-/// Answers how many of `wanted` there is room for.
+/// Rate limiter (generic cell rate algorithm): allows `burst` at once, then one per `every`. `spent_until` is when the full burst
+/// is available again. Returns how many of `wanted` are allowed.
 fn allow(spent_until: &mut Time, burst: u32, every: Duration, wanted: usize, now: Time) -> usize {
     let from = now.max(*spent_until);
     let room = (every * burst).saturating_sub(from.since(now)).as_micros() / every.as_micros();
@@ -61,20 +61,20 @@ fn allow(spent_until: &mut Time, burst: u32, every: Duration, wanted: usize, now
     allowed
 }
 
-/// What is under way.
+/// State of the record exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Exchange {
-    /// Of the own record.
+    /// Sequence number of this peer's record.
     sequence: u64,
     signing: bool,
     /// Something changed while the last record was being signed.
     again: bool,
-    /// When the own record was last signed.
+    /// When this peer's record was last signed.
     pub(super) signed_at: Time,
     news: BTreeMap<PeerId, Arc<SignedRecord>>,
-    /// Members that were not there, to be told of.
+    /// Missing members still to be reported.
     missed: BTreeSet<Missing>,
-    /// The same, told by others, of peers that are not known here: their records may come later, from a peer that has not heard of it.
+    /// Reports about missing peers that are not known here. Their records may still arrive from a peer that has not seen the report.
     missed_strangers: BTreeMap<PeerId, (Missing, Time)>,
     /// When news may go out again.
     news_from: Time,
@@ -84,12 +84,12 @@ pub(crate) struct Exchange {
     requests_spent_until: Time,
     answers_spent_until: Time,
     pause: Duration,
-    /// Something came by exchange, not as news, since the last one began.
+    /// Whether an exchange, rather than news, delivered a record since the last exchange began.
     brought: bool,
 }
 
 impl Exchange {
-    /// How full it is.
+    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 4] {
         let strangers = self.missed_strangers.len();
         [
@@ -100,43 +100,43 @@ impl Exchange {
         ]
     }
 
-    /// A record came by exchange that news had missed: there may be more.
+    /// An exchange delivered a record that gossip had missed: resets the interval, because there may be more.
     pub(crate) fn brought(&mut self) {
         self.brought = true;
         self.pause = Duration::ZERO;
     }
 
-    /// Another's roster is not the same.
+    /// A remote peer's roster differs: caps the interval.
     pub(crate) fn differs(&mut self) {
         self.pause = self.pause.min(EXCHANGE_PAUSE_DIFFERENT);
     }
 
-    /// Links have become few: others may know of more peers.
+    /// Few links are left: resets the interval, because other peers may know more members.
     pub(crate) fn hurry(&mut self) {
         self.pause = Duration::ZERO;
     }
 
-    /// An exchange begins: the next one comes later, unless this one brings something.
+    /// Starts an exchange. Doubles the interval unless the previous exchange found something.
     pub(crate) fn begins(&mut self, members: usize, most: Duration) {
         if !std::mem::take(&mut self.brought) {
             self.pause = self.pause(members, most) * 2;
         }
     }
 
-    /// How long to wait for the next exchange among so many members; `most` is the refresh interval.
+    /// Interval until the next exchange for this number of members; `most` is the refresh interval.
     pub(crate) fn pause(&self, members: usize, most: Duration) -> Duration {
         let least = EXCHANGE_PAUSE_PER_MEMBER * members.min(1_000) as u32;
         self.pause.max(least).max(EXCHANGE_PAUSE_MIN).min(most)
     }
 
-    /// Lets the next own record have a higher number than this. `false`: the one that is being signed has it.
+    /// Makes this peer's next record have a sequence above `sequence`. Returns `false` if the record being signed already has.
     pub(crate) fn outnumber(&mut self, sequence: u64) -> bool {
         let is_needed = !self.signing || self.sequence <= sequence;
         self.sequence = self.sequence.max(sequence);
         is_needed
     }
 
-    /// Numbers a new own record, unless one is being signed: then it is done again afterwards.
+    /// Assigns a sequence to a new record of this peer. Returns `None` while another is being signed; signing is then repeated afterwards.
     pub(crate) fn sign(&mut self, mut record: Record, wall: WallTime) -> Option<Record> {
         if self.signing {
             self.again = true;
@@ -148,14 +148,14 @@ impl Exchange {
         Some(record)
     }
 
-    /// The own record is signed, or could not be. Returns whether it has to be done again.
+    /// Handles the result of signing this peer's record. Returns whether it must be signed again.
     pub(crate) fn signed(&mut self, record: Option<Arc<SignedRecord>>, now: Time) -> bool {
         (self.signing, self.signed_at) = (false, now);
         self.news.extend(record.map(|record| (record.peer, record)));
         std::mem::take(&mut self.again)
     }
 
-    /// A record's signature is to be checked; `false` where that is under way, or too many are.
+    /// Starts tracking a record's verification. Returns `false` if it, or a newer one, is already being verified, or too many are.
     pub(crate) fn check(&mut self, record: &SignedRecord) -> bool {
         let number = (record.record.incarnation, record.record.sequence);
         if self.checking.get(&record.peer).is_some_and(|checking| *checking >= number)
@@ -167,7 +167,7 @@ impl Exchange {
         true
     }
 
-    /// The check is done.
+    /// Ends tracking a record's verification.
     pub(crate) fn checked(&mut self, record: &SignedRecord) {
         let number = (record.record.incarnation, record.record.sequence);
         if self.checking.get(&record.peer) == Some(&number) {
@@ -175,7 +175,7 @@ impl Exchange {
         }
     }
 
-    /// To be passed on. Returns when. `periodic`: it says nothing but that its peer still lives.
+    /// Queues a record for forwarding and returns when to send it. `periodic`: the record only shows that its peer is still alive.
     pub(crate) fn add_news(&mut self, record: Arc<SignedRecord>, periodic: bool, now: Time) -> Option<Time> {
         if self.news.len() >= NEWS_MAX && !self.news.contains_key(&record.peer) {
             return None;
@@ -185,7 +185,7 @@ impl Exchange {
         Some(self.news_from.max(now + wait))
     }
 
-    /// A member was not there: to be told of. Returns when.
+    /// Queues a report of a missing member and returns when to send it.
     pub(crate) fn add_missed(&mut self, missing: Missing, now: Time) -> Option<Time> {
         if self.missed.len() >= MISSED_MAX {
             return None;
@@ -194,7 +194,7 @@ impl Exchange {
         Some(self.news_from.max(now + NEWS_BATCH))
     }
 
-    /// Others say that a peer was not there that is not known here. That is remembered for `lasting`. Answers whether it is new.
+    /// Remembers for `lasting` a report about a missing peer that is not known here. Returns whether the report is new.
     pub(crate) fn note_stranger(&mut self, missing: Missing, now: Time, lasting: Duration) -> bool {
         let is_known = |(_, at): &(Missing, Time)| now.since(*at) < lasting;
         if self.missed_strangers.get(&missing.peer).is_some_and(is_known) {
@@ -210,23 +210,23 @@ impl Exchange {
         has_room
     }
 
-    /// What others have said of a peer before it was known here, in the last `lasting`.
+    /// Takes the report received about a peer before it became known, unless it is older than `lasting`.
     pub(crate) fn take_stranger(&mut self, peer: &PeerId, now: Time, lasting: Duration) -> Option<Missing> {
         let (missing, at) = self.missed_strangers.remove(peer)?;
         (now.since(at) < lasting).then_some(missing)
     }
 
-    /// Members that were not there, one frame full: a peer that is itself cut off misses all, and the peers that hear it dial them.
+    /// Takes at most one frame of missing members: an isolated peer finds all members missing, and each receiver dials those reported.
     pub(crate) fn take_missed(&mut self) -> Vec<Missing> {
         std::iter::from_fn(|| self.missed.pop_first()).take(MISSED_PER_FRAME_MAX).collect()
     }
 
-    /// When the next frame full may go out.
+    /// When the next frame of missing members may be sent.
     pub(crate) fn more_missed(&self) -> Option<Time> {
         (!self.missed.is_empty()).then_some(self.news_from)
     }
 
-    /// All news collected so far, packed into frames: of peers that leave, and of all others.
+    /// Takes all queued news, packed into frames: records of leaving peers, then all other records.
     pub(crate) fn take_news(&mut self, now: Time) -> (Frames, Frames) {
         self.news_from = now + NEWS_EVERY;
         let news = std::mem::take(&mut self.news).into_values();
@@ -234,7 +234,7 @@ impl Exchange {
         (pack(leaving.into_iter()), pack(staying.into_iter()))
     }
 
-    /// Whether a link that has just come up may be asked for records.
+    /// Whether the link may be asked for records now. `unprompted` requests, such as those on new links, share a rate limit.
     pub(crate) fn may_ask(&mut self, link: LinkId, now: Time, unprompted: bool) -> bool {
         let recently = self.asked.get(&link).is_some_and(|at| now.since(*at) < ASK_AGAIN_AFTER);
         let spent_until = &mut self.requests_spent_until;
@@ -254,20 +254,20 @@ impl Exchange {
 /// Records in lists that each fit a frame.
 type Frames = Vec<Vec<Arc<SignedRecord>>>;
 
-/// What two peers know of each other's records.
+/// The difference between two peers' sets of records.
 pub(crate) struct Difference {
-    /// Records that the peer that asks lacks.
+    /// Records that the requesting peer lacks.
     pub(crate) lacked_there: Vec<Arc<SignedRecord>>,
-    /// It has some that are not known here.
+    /// Whether the requesting peer has records that are not known here.
     pub(crate) lacked_here: bool,
 }
 
-/// By which a request for records names one.
+/// The short id of a record in a records request.
 pub(crate) fn short(record: &SignedRecord) -> [u8; 8] {
     mark(&record.peer, &record.record).prefix().to_be_bytes()
 }
 
-/// Of which of `count` records a request speaks: of all, or of a part drawn by lot that fits a frame.
+/// Chooses the id range that a request covers: all `count` records, or a random part that fits in a frame.
 pub(crate) fn part(count: usize, rng: &mut impl Rng) -> Marks {
     // Ids are hashes: a part is seldom larger than twice its share.
     let part_bits = (2 * count).div_ceil(RECORD_MARKS_MAX).next_power_of_two().trailing_zeros();
@@ -275,16 +275,16 @@ pub(crate) fn part(count: usize, rng: &mut impl Rng) -> Marks {
     Marks { part_bits, part: rng.random_range(0..1 << part_bits), marks: Vec::new() }
 }
 
-/// A record with the name that a request gives it.
+/// A record with its short id.
 pub(crate) type MarkedRecord<'a> = ([u8; 8], &'a Arc<SignedRecord>);
 
-/// What of `records` a request about this part says to know.
+/// Lists the short ids of `records` for a request about `part`.
 pub(crate) fn marks<'a>(part: &Marks, records: impl Iterator<Item = MarkedRecord<'a>>) -> Marks {
     let marks = records.map(|(mark, _)| mark).take(RECORD_MARKS_MAX).collect();
     Marks { part_bits: part.part_bits, part: part.part, marks }
 }
 
-/// What the peer that says to know these lacks of `records`, which are those of the part it speaks of; all where it says nothing.
+/// Compares the requester's short ids with `records`, which must cover the same part. Without `known`, it lacks all records.
 pub(crate) fn compare<'a>(
     known: Option<&Marks>,
     records: impl Iterator<Item = MarkedRecord<'a>>,

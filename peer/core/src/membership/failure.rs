@@ -1,4 +1,4 @@
-//! Which members can be reached: dials that failed, links that were lost, and for how long.
+//! Failure detection for members: failed dials, lost links, and how long each member has been unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,50 +9,50 @@ use rand_chacha::ChaCha8Rng;
 use crate::backoff::Retry;
 use crate::types::{PeerId, Time, WallTime};
 
-/// A member whose link was lost, and that answers dials too slowly, is given so many times as long as one that is not there. Guess:
-/// longer than a machine is busy with a network that starts.
+/// Multiplier of `forget_after` for a member whose link was lost and that answers dials too slowly. Guess: longer than a machine
+/// stays busy while a network starts.
 const SLOW_TIMES: u32 = 5;
-/// One that others found missing too is forgotten after this part of it. Guess: with 15 s until a silent link is given up and the
-/// way of the word, everyone has forgotten it within a minute.
+/// Divisor of `forget_after` for a member that other peers also report missing. Guess: with 15 s until a silent link is closed,
+/// plus the time for the report to spread, all peers forget it within a minute.
 pub(crate) const MISSED_SHARE: u32 = 4;
-/// One that cannot be dialled has this part of it to come back by itself before others are asked. Guess: it dials again within
-/// seconds; with the 15 s above, and 15 s until a silent link is given up, everyone has forgotten it within a minute too.
+/// Divisor of `forget_after`: the time that an undialable member has to reconnect before it is reported missing. Guess: it redials
+/// within seconds. Adding the 15 s above and 15 s until a silent link is closed, all peers forget it within a minute too.
 pub(crate) const UNHEARD_SHARE: u32 = 8;
 
-/// A member that keeps to another process under this identity is dialled again after this time, then after twice as long each time,
-/// `SUPERSEDED_WAIT_MAX` at most: where the other one has ended, this one is needed. Guess.
+/// Backoff for dialling a member that prefers another process with this peer's identity; doubles up to `SUPERSEDED_WAIT_MAX`. Dials
+/// continue because the other process may end. Guess.
 const SUPERSEDED_WAIT_MIN: Duration = Duration::from_secs(2);
 const SUPERSEDED_WAIT_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// Guess: a peer that wants to be kept for ever has to serve for so long first.
+/// Link duration after which a member is never evicted from a full roster. Guess: a peer must serve this long to earn that.
 pub(crate) const ANCHORED_AFTER: Duration = Duration::from_secs(10 * 60);
 
-/// What is known of reaching one member.
+/// Dial and link history of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     pub(super) retry: Retry,
-    /// It had a link for [`ANCHORED_AFTER`] at some time: it keeps its place in a full roster, so that others who come in numbers
-    /// do not take the place of all that this peer knew before them.
+    /// The member once had a link for [`ANCHORED_AFTER`]. It is never evicted from a full roster, so that a flood of newcomers
+    /// cannot displace all long-known members.
     pub(crate) is_anchor: bool,
     /// Which of the record's addresses comes next.
     address: usize,
     /// Since when neither a dial nor a link worked.
     unreachable: Option<Time>,
-    /// A dial since then was not answered, or it cannot be dialled.
+    /// A dial since then was not answered, or the member cannot be dialled.
     pub(super) is_gone: bool,
-    /// It cannot be dialled, its link here was lost, and others have not been asked yet.
+    /// The member cannot be dialled, its link was lost, and it has not been reported missing yet.
     is_unheard: bool,
-    /// How often in a row it has given up a link for one to another process under this identity.
+    /// How many times in a row the member closed a link in favour of another process with this peer's identity.
     superseded: u8,
-    /// When others last said that it was not there.
+    /// When another peer last reported the member missing.
     missed: Option<Time>,
     pub(crate) last_error: Option<String>,
     pub(crate) last_seen: Option<WallTime>,
 }
 
 impl Contact {
-    /// Its link was lost or it was not there when it was dialled, and nothing has shown since whether it lives: it is to be
-    /// dialled whether the grid asks for it or not.
+    /// Whether the member may be gone: its link was lost or a dial failed, with no sign of life since. Such a member is dialled
+    /// even if the grid does not need it.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.unreachable.is_some()
     }
@@ -69,11 +69,11 @@ impl Contact {
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
     pub(super) all: BTreeMap<PeerId, Contact>,
-    /// Those in doubt, which are unreachable since some time: few of many, and looked at before every dial.
+    /// Members that may be gone. Indexed separately because they are few and are checked before every dial.
     in_doubt: BTreeSet<PeerId>,
-    /// Those being dialled, few as well.
+    /// Members being dialled; also few.
     pub(super) dialled: BTreeSet<PeerId>,
-    /// When a member last kept to another process under this identity.
+    /// When a member last preferred another process with this peer's identity.
     pub(super) last_superseded: Option<Time>,
 }
 
@@ -82,7 +82,7 @@ impl Contacts {
         self.all.get(peer)
     }
 
-    /// Those in doubt, by id.
+    /// Members that may be gone, by id.
     pub(crate) fn in_doubt(&self) -> impl Iterator<Item = (&PeerId, &Contact)> {
         self.in_doubt.iter().filter_map(|peer| self.all.get_key_value(peer))
     }
@@ -99,7 +99,7 @@ impl Contacts {
         self.all.entry(peer).or_default().address % addresses.max(1)
     }
 
-    /// A dial failed; returns the failures in a row. The next one takes the next address.
+    /// Records a failed dial and moves on to the next address. Returns the number of consecutive failures.
     pub(crate) fn failed(&mut self, peer: &PeerId, error: String, now: Time, rng: &mut ChaCha8Rng) -> u32 {
         self.dialled.remove(peer);
         let Some(contact) = self.all.get_mut(peer) else { return 1 };
@@ -109,7 +109,7 @@ impl Contacts {
         contact.failed(error, now, rng)
     }
 
-    /// As [`Contacts::failed`], where the peer answered and no link came of it in time: that alone has no member forgotten soon.
+    /// Like [`Contacts::failed`], for a peer that answered but did not finish the handshake in time. Does not mark it as gone.
     pub(crate) fn unfinished(
         &mut self,
         peer: &PeerId,
@@ -121,12 +121,12 @@ impl Contacts {
         self.all.get_mut(peer).map_or(1, |contact| contact.failed(error, now, rng))
     }
 
-    /// A dial brought a link that has not said hello yet.
+    /// A dial opened a link whose hello has not arrived yet.
     pub(crate) fn answered(&mut self, peer: &PeerId) {
         self.dialled.remove(peer);
     }
 
-    /// A link stands.
+    /// Records an established link.
     pub(crate) fn linked(&mut self, peer: PeerId) {
         self.shown(&peer);
         let contact = self.all.entry(peer).or_default();
@@ -134,14 +134,14 @@ impl Contacts {
         contact.last_error = None;
     }
 
-    /// A link stood for so long.
+    /// Records how long a link lasted.
     pub(crate) fn stood(&mut self, peer: PeerId, long: Duration) {
         if long >= ANCHORED_AFTER {
             self.all.entry(peer).or_default().is_anchor = true;
         }
     }
 
-    /// The link is gone; not to be dialled before `next`, if it can be dialled at all.
+    /// Records a lost link and blocks dials until `next`.
     pub(crate) fn lost(&mut self, peer: PeerId, seen: WallTime, now: Time, next: Time, can_be_dialled: bool) {
         self.in_doubt.insert(peer);
         let contact = self.all.entry(peer).or_default();
@@ -153,14 +153,14 @@ impl Contacts {
         contact.retry.hold_until(next);
     }
 
-    /// The link was ended in agreement: that says nothing against the member. Not to be dialled before `next`.
+    /// Records a link closed by agreement, which does not count as a failure. Blocks dials until `next`.
     pub(crate) fn parted(&mut self, peer: PeerId, seen: WallTime, next: Time) {
         let contact = self.all.entry(peer).or_default();
         contact.last_seen = Some(seen);
         contact.retry.hold_until(next);
     }
 
-    /// The member keeps to another process under this identity. Answers how often in a row, and when it may be dialled again.
+    /// The member prefers another process with this peer's identity. Returns how many times in a row, and when to dial it again.
     pub(crate) fn superseded(
         &mut self,
         peer: PeerId,
@@ -179,12 +179,12 @@ impl Contacts {
         (contact.superseded, next)
     }
 
-    /// It takes no link, and has said why.
+    /// Records why the member refused a link.
     pub(crate) fn refused(&mut self, peer: &PeerId, why: String) {
         self.all.entry(*peer).or_default().last_error = Some(why);
     }
 
-    /// There is a newer record: its addresses are tried afresh, not before `next`.
+    /// Resets the backoff and the address rotation, as after a newer record. Blocks dials until `next`.
     pub(crate) fn renewed(&mut self, peer: &PeerId, next: Time) {
         if let Some(contact) = self.all.get_mut(peer) {
             contact.retry.reset();
@@ -195,14 +195,14 @@ impl Contacts {
         }
     }
 
-    /// Nothing is known any more.
+    /// Drops all state about the member.
     pub(crate) fn forget(&mut self, peer: &PeerId) {
         self.all.remove(peer);
         self.in_doubt.remove(peer);
         self.dialled.remove(peer);
     }
 
-    /// Others say that the member was not there. Answers whether that counts: not within `again_after` of the last time.
+    /// Records a report that the member is missing. Returns `false` if the previous report was less than `again_after` ago.
     pub(crate) fn missed(&mut self, peer: PeerId, now: Time, again_after: Duration) -> bool {
         let contact = self.all.entry(peer).or_default();
         if contact.missed.is_some_and(|at| now.since(at) < again_after) {
@@ -212,7 +212,7 @@ impl Contacts {
         true
     }
 
-    /// A member without a link may be gone; not to be dialled before `next`, if it can be dialled at all. Answers whether that is new.
+    /// Marks an unlinked member as possibly gone and blocks dials until `next`. Returns whether it was not marked before.
     pub(crate) fn doubt(&mut self, peer: PeerId, now: Time, next: Time, can_be_dialled: bool) -> bool {
         let contact = self.all.entry(peer).or_default();
         let is_new = contact.unreachable.is_none();
@@ -225,7 +225,7 @@ impl Contacts {
         is_new
     }
 
-    /// Members that cannot be dialled and that have not come back in time, each once: others may have a link to them.
+    /// Returns, once each, the undialable members that have not reconnected in time. Other peers may still have a link to them.
     pub(crate) fn take_unheard(&mut self, now: Time, forget_after: Duration) -> Vec<PeerId> {
         let mut unheard = Vec::new();
         for peer in &self.in_doubt {
@@ -238,7 +238,7 @@ impl Contacts {
         unheard
     }
 
-    /// A member has shown that it lives: by a link, or by a new record where it cannot be dialled.
+    /// Records a sign of life: a link, or a new record of a member that cannot be dialled.
     pub(crate) fn shown(&mut self, peer: &PeerId) {
         self.in_doubt.remove(peer);
         if let Some(contact) = self.all.get_mut(peer) {
@@ -246,7 +246,7 @@ impl Contacts {
         }
     }
 
-    /// The peer itself had no link: nothing in that time speaks against others.
+    /// Restarts the unreachable timers: this peer had no link at all, so that time does not count against other members.
     pub(crate) fn was_cut_off(&mut self, now: Time) {
         for peer in &self.in_doubt {
             if let Some(contact) = self.all.get_mut(peer) {
@@ -255,8 +255,8 @@ impl Contacts {
         }
     }
 
-    /// Members unreachable for this long, for one part in [`MISSED_SHARE`] of it where other peers did not reach it either, or for
-    /// [`SLOW_TIMES`] as long where it answered too late each time.
+    /// Members that have been unreachable for `forget_after`. The time is divided by [`MISSED_SHARE`] if other peers also report
+    /// the member missing, and multiplied by [`SLOW_TIMES`] if it always answered, but too late.
     pub(crate) fn unreachable(&self, now: Time, forget_after: Duration) -> Vec<PeerId> {
         let expired = |contact: &Contact| {
             let Some(since) = contact.unreachable else { return false };
@@ -271,7 +271,7 @@ impl Contacts {
         self.in_doubt().filter(|(_, contact)| expired(contact)).map(|(peer, _)| *peer).collect()
     }
 
-    /// Since when the longest unreachable member is so.
+    /// The earliest time since which a member has been unreachable.
     pub(crate) fn unreachable_since(&self) -> Option<Time> {
         self.in_doubt().filter_map(|(_, contact)| contact.unreachable).min()
     }
@@ -339,7 +339,7 @@ mod tests {
         assert_eq!(contacts.unreachable(at(500), minute), [dead]);
         assert!(contacts.missed(alive, at(61), minute));
         assert!(contacts.doubt(alive, at(61), at(62), true));
-        // Word of it comes before its link is noticed to be lost.
+        // The report arrives before the loss of the link is detected.
         let linked = PeerId::of_uri("linked");
         contacts.linked(linked);
         assert!(contacts.missed(linked, at(100), minute));
@@ -358,7 +358,7 @@ mod tests {
         assert_eq!(contacts.take_unheard(at(7), minute), []);
         assert_eq!(contacts.take_unheard(at(8), minute), [hidden], "whoever can be dialled is dialled");
         assert_eq!(contacts.take_unheard(at(9), minute), []);
-        // Another peer, which has no link to it, hears that: it waits for a sign.
+        // A peer without a link to the member receives the report and waits for a sign of life.
         assert!(contacts.missed(told_of, at(8), minute) && contacts.doubt(told_of, at(8), at(8), false));
         assert_eq!(contacts.take_unheard(at(20), minute), []);
         assert_eq!(contacts.unreachable(at(22), minute), []);

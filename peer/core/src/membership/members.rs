@@ -1,7 +1,7 @@
-//! The map of all members but one: the peer that keeps it.
+//! The map of all members except the local peer.
 //!
-//! Peers that begin with the same records share one map until it changes for one of them. A peer of its own process never
-//! notices; thousands in a simulator neither build nor keep thousands of maps of thousands of members.
+//! Peers that start with the same records share one map, copied on write. This matters only in the simulator, where thousands of
+//! peers would otherwise each build and keep a map of thousands of members.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -14,19 +14,19 @@ use crate::message::Fingerprint;
 use crate::types::bounds::{ROSTER_MEMBERS_MAX, ROWS_MAX};
 use crate::types::{Address, PeerId, Time};
 
-/// One member of the network, as its record says and as it became known here.
+/// One member of the network: its record and local metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     pub(crate) record: Arc<SignedRecord>,
-    /// When this record came, where that was after the start.
+    /// When this record arrived; zero if it was loaded at startup.
     pub(super) heard: Time,
-    /// It says where it can be dialled. A copy, so that a walk over thousands of members opens no record.
+    /// Whether the record has an address. Cached, so that a scan of thousands of members reads no record.
     pub(crate) is_reachable: bool,
-    /// The peer that told of it first, see [`super::crowd::introducer`].
+    /// The peer that first sent its record, see [`super::crowd::introducer`].
     pub(super) introducer: u8,
-    /// When a record with its certificate came first, in whole seconds, where that was after the start.
+    /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at startup.
     pub(super) certificate_since_s: u32,
-    /// By which a request for records names this one.
+    /// The record's short id in records requests.
     pub(super) mark: [u8; 8],
 }
 
@@ -38,26 +38,26 @@ impl Member {
         Self { record, heard, is_reachable, introducer, certificate_since_s, mark }
     }
 
-    /// By what it is counted in a full roster.
+    /// The introducer and address that determine its group in a full roster.
     pub(super) fn counted(&self) -> (u8, Option<&Address>) {
         (self.introducer, self.record.record.addresses.first())
     }
 }
 
-/// Verified records, one for each peer that has not left, of two of one peer's the newer, in the order of ids, summed up. What a peer
-/// starts with is made once and shared: thousands of simulated peers sort the records and take their sums once.
+/// The newest verified record of each peer that has not left, sorted by id, with digests and counts. The initial set is built once
+/// and shared, so that thousands of simulated peers do not each sort and sum the records.
 #[derive(Debug, Clone, Default)]
 pub struct KnownRecords {
-    /// As many peers as began with the same records have it in common.
+    /// Shared by all peers that started with the same records.
     all: Arc<BTreeMap<PeerId, Member>>,
-    /// Stands among `all` and is no member.
+    /// An entry of `all` that is hidden: the local peer.
     but: Option<PeerId>,
     pub(crate) digest: Fingerprint,
-    /// Of the prefixes of their ids.
+    /// Wrapping sum of the members' id prefixes.
     pub(crate) sum: u64,
-    /// Members that can be dialled, by row, were there `ROWS_MAX`; empty while there was none.
+    /// Number of dialable members in each of `ROWS_MAX` rows; empty until the first member is added.
     pub(crate) dialable: Vec<u16>,
-    /// Members that cannot.
+    /// Number of members that cannot be dialled.
     pub(crate) hidden: u16,
 }
 
@@ -67,7 +67,7 @@ impl KnownRecords {
         self.members().map(|(_, member)| &member.record)
     }
 
-    /// All of these but `me`.
+    /// A copy without `me`.
     pub(crate) fn without(&self, me: &PeerId) -> Self {
         let mut others = self.clone();
         if let Some(own) = self.get(me) {
@@ -89,12 +89,12 @@ impl KnownRecords {
         self.all.iter().filter(|(peer, _)| self.but.as_ref() != Some(*peer))
     }
 
-    /// Those with ids in this range.
+    /// Members with ids in this range.
     pub(crate) fn range(&self, ids: RangeInclusive<PeerId>) -> impl Iterator<Item = (&PeerId, &Member)> {
         self.all.range(ids).filter(|(peer, _)| self.but.as_ref() != Some(*peer))
     }
 
-    /// Adds a member that is not there.
+    /// Adds a member, which must not be present yet.
     pub(crate) fn insert(&mut self, member: Member) {
         self.count(&member, true);
         self.own().insert(member.record.peer, member);
@@ -107,7 +107,7 @@ impl KnownRecords {
         Some(member)
     }
 
-    /// The map, to be changed: a copy where others share it.
+    /// The map for writing; copied first if it is shared.
     fn own(&mut self) -> &mut BTreeMap<PeerId, Member> {
         let all = Arc::make_mut(&mut self.all);
         if let Some(but) = self.but.take() {
@@ -116,7 +116,7 @@ impl KnownRecords {
         all
     }
 
-    /// Takes a member into all sums, or out of them.
+    /// Adds a member to the digests and counts, or removes it from them.
     fn count(&mut self, member: &Member, is_there: bool) {
         let peer = &member.record.peer;
         self.dialable.resize(ROWS_MAX as usize, 0);
@@ -136,7 +136,7 @@ impl KnownRecords {
 }
 
 impl From<Vec<Arc<SignedRecord>>> for KnownRecords {
-    /// Beyond `ROSTER_MEMBERS_MAX` the rest is cut.
+    /// Drops records beyond `ROSTER_MEMBERS_MAX`.
     fn from(mut records: Vec<Arc<SignedRecord>>) -> Self {
         let newer_last = |record: &Arc<SignedRecord>| (record.record.incarnation, record.record.sequence);
         records.sort_by(|one, other| {

@@ -1,11 +1,12 @@
-//! Word of members that were not there: a peer that hears it tries for itself.
+//! Reports of missing members. A peer that receives one dials the member to confirm.
 //!
-//! As SWIM tells of members that it suspects (Das, Gupta, Motivala, DSN 2002), but the word is not believed: it only makes a peer
-//! dial a member that it has no link to, and only a peer that has found the member missing itself passes it on. So a liar reaches
-//! those that it is linked with, and costs each a dial.
+//! This is like SWIM's suspicion messages (Das, Gupta, Motivala, DSN 2002), but a report is not trusted. It only makes the receiver
+//! dial a member that it has no link to, and the receiver forwards it only if that dial fails. So a false report reaches only the
+//! sender's linked peers and costs each one dial.
 //!
-//! A member that cannot be dialled is told of by those whose links to it were lost and did not come back, and by all that hear it: it
-//! hears that too where it lives, and signs a newer record, as SWIM's members refute a suspicion.
+//! A member that cannot be dialled is reported by the peers whose links to it were lost and not restored, and every receiver
+//! forwards the report. If the member is alive, it receives the report too and signs a newer record, as SWIM's members refute a
+//! suspicion.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +25,11 @@ use crate::timers::Timer;
 use crate::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use crate::types::{LinkId, Now, PeerId};
 
-/// Peers that hear of a missing member at the same time dial it within this. Guess.
+/// Jitter for the dials of peers that receive the same report at the same time. Guess.
 const SPREAD: Duration = Duration::from_millis(500);
 
 impl Membership {
-    /// A dial did not find this member at its address, for the first time since it had a link; or it cannot be dialled, and has not
-    /// come back.
+    /// Reports a member missing: the first dial since its last link failed, or it cannot be dialled and has not reconnected.
     pub(super) fn report_missing(&mut self, peer: &PeerId, links: &Links, ctx: &mut Context) {
         if let Some(member) = self.directory.roster.get(peer) {
             self.pass_on_missing(Missing::from(&*member.record), links, ctx);
@@ -43,8 +43,8 @@ impl Membership {
         }
     }
 
-    /// Another peer says that these were not there. It is told which of them are not known here either: it would wait for long to hear
-    /// from others that miss them.
+    /// Handles a report of missing members. Echoes those that are unknown here, so that the sender need not wait long for
+    /// confirmation from other peers.
     pub(crate) fn hear_missing(
         &mut self,
         link: LinkId,
@@ -58,7 +58,7 @@ impl Membership {
         }
     }
 
-    /// Answers those that are not known here, and were not missed before.
+    /// Processes a report. Returns the peers that are unknown here and were not reported before.
     fn check_missing(&mut self, peers: &[Missing], links: &mut Links, ctx: &mut Context) -> Vec<Missing> {
         let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
         let mut strangers = Vec::new();
@@ -75,7 +75,7 @@ impl Membership {
                 continue;
             };
             let (known, can_be_dialled) = (&member.record.record, member.is_reachable);
-            // A newer record of the same process says nothing where a dial can tell; where none can, it is the answer.
+            // For a dialable member a dial decides, so a newer record of the same process is ignored. Otherwise it refutes the report.
             let counts = if can_be_dialled {
                 known.incarnation <= missing.incarnation
             } else {
@@ -104,7 +104,7 @@ impl Membership {
         strangers
     }
 
-    /// A peer has just become known: others may have missed it before.
+    /// Applies a report that arrived before this peer became known.
     pub(super) fn recall_missing(&mut self, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
         let missing = self.exchange.take_stranger(peer, ctx.now.time, ctx.config.forget_after);
         if let Some(missing) = missing {
@@ -112,7 +112,7 @@ impl Membership {
         }
     }
 
-    /// Others miss this peer. Those that can dial it find it; to all others a newer record says that it lives.
+    /// Refutes a report about this peer. If it has no address for other peers to dial, it signs a newer record to show that it is alive.
     fn refute_missing(&mut self, missing: &Missing, ctx: &mut Context) {
         let is_answered = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
         if ctx.config.advertise.is_empty()
@@ -126,7 +126,7 @@ impl Membership {
     }
 }
 
-/// Records are numbered by the clock of their signer, in ms: no honest one has a higher number, and every peer can go beyond it.
+/// The highest plausible sequence. Sequences are the signer's wall clock in ms, so no honest one is higher and any peer can exceed it.
 fn newest_sequence(now: Now) -> u64 {
     now.wall.as_unix_ms() + PUBLISHED_AHEAD_MS_MAX
 }

@@ -1,4 +1,4 @@
-//! Who belongs to the network: records of peers, how they are found, exchanged, dialled and forgotten.
+//! Network membership: discovers peers, exchanges their records, dials them and forgets unreachable ones.
 
 mod bootstrap;
 mod crowd;
@@ -38,19 +38,19 @@ use crate::view::{PeerView, Size};
 pub(crate) use self::directory::Directory;
 pub use self::members::KnownRecords;
 
-/// The network as transactions travel on it: its members, and the links to some of them.
+/// What dissemination needs of the network: its members, and the links to some of them.
 pub(crate) struct Network<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) links: &'a mut Links,
     pub(crate) ctx: &'a mut Context,
 }
 
-/// After a goodbye that says "not now", no dial for this long. Guess.
+/// Dial backoff after a peer has refused a link. Guess.
 const NOT_NOW: Duration = Duration::from_secs(30);
-/// Spreads dials after a lost link. Guess.
+/// Maximum jitter for the dial after a lost link. Guess.
 const REDIAL_JITTER_US: u64 = 100_000;
 
-/// The subsystem.
+/// The membership subsystem.
 #[derive(Debug)]
 pub(crate) struct Membership {
     pub(crate) directory: Directory,
@@ -58,7 +58,7 @@ pub(crate) struct Membership {
     exchange: Exchange,
     pub(crate) duplicates: Duplicates,
     pub(crate) operations: Operations<records::Operation>,
-    /// Members forgotten since the own record was last signed.
+    /// Members forgotten since this peer's record was last signed.
     forgotten: usize,
 }
 
@@ -74,7 +74,7 @@ impl Membership {
         }
     }
 
-    /// Takes the records kept from earlier runs and signs the own one.
+    /// Loads the records stored by earlier runs and signs this peer's record.
     pub(crate) fn start(&mut self, known: &KnownRecords, banned: BTreeSet<PeerId>, ctx: &mut Context) {
         self.dialer.banned = banned;
         ctx.config.advertise.truncate(RECORD_ADDRESSES_MAX);
@@ -90,7 +90,7 @@ impl Membership {
         Network { directory: &self.directory, links, ctx }
     }
 
-    /// Takes addresses to begin with.
+    /// Replaces the bootstrap addresses.
     pub(crate) fn set_bootstrap(&mut self, bootstrap: Vec<Address>, ctx: &mut Context) {
         self.dialer.bootstrap.replace(bootstrap, &mut ctx.rng);
         for (peer, member) in self.directory.roster.iter() {
@@ -100,7 +100,7 @@ impl Membership {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
-    /// Takes the addresses where this peer can be dialled from now on.
+    /// Replaces this peer's advertised addresses.
     pub(crate) fn set_addresses(&mut self, mut addresses: Vec<Address>, ctx: &mut Context) {
         addresses.truncate(RECORD_ADDRESSES_MAX);
         if addresses != ctx.config.advertise {
@@ -132,8 +132,8 @@ impl Membership {
         self.dialer.dial(&self.directory, links, ctx);
     }
 
-    /// Ends links that the grid did not ask for, once its own stand and this peer has caught up: a network's many peers all begin with
-    /// the same few, which would have a link to each.
+    /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has caught up. Otherwise the
+    /// few bootstrap peers would keep a link to every peer in the network.
     fn end_visits(&self, is_caught_up: bool, links: &mut Links, ctx: &mut Context) {
         let grid = &self.directory.wanted;
         if grid.rows <= 1 || !is_caught_up || !links.has_visits() {
@@ -156,7 +156,7 @@ impl Membership {
         }
     }
 
-    /// A dial has opened a link to this peer. Answers whether the grid had not asked for it.
+    /// Handles a dial that opened a link. Returns whether it is a visit, which the grid does not need.
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
         let (now, dialer) = (ctx.now.time, &mut self.dialer);
@@ -210,17 +210,17 @@ impl Membership {
         ctx.event(Event::DialFailed { address, peer, failures, error });
     }
 
-    /// What this peer says first on a link.
+    /// This peer's hello for a new link.
     pub(crate) fn hello(&self, ctx: &Context) -> Hello {
         links::hello(self.directory.in_use.rows, self.directory.own().cloned(), ctx)
     }
 
-    /// No use to dial this peer again at once: it never says hello, or the two cannot work together.
+    /// Backs off from a peer that sent no hello or is incompatible.
     pub(crate) fn leave_alone(&mut self, peer: &PeerId, ctx: &Context) {
         self.dialer.hold(peer, ctx.now.time + NOT_NOW);
     }
 
-    /// The other side of this link never said hello.
+    /// Handles a link on which the remote peer sent no hello.
     pub(crate) fn ungreeted(&mut self, link: LinkId, links: &Links, ctx: &Context) {
         let Some(session) = links.get(link) else { return };
         if session.dialled {
@@ -229,7 +229,7 @@ impl Membership {
         self.leave_alone(&session.peer.id, ctx);
     }
 
-    /// A link stands for its peer from now on.
+    /// Handles a link that has become the active link to its peer.
     pub(crate) fn link_ready(&mut self, link: LinkId, hello: Hello, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let Some(session) = links.get_mut(link) else { return };
@@ -253,7 +253,7 @@ impl Membership {
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
 
-    /// The other side says that the link ends.
+    /// Handles a goodbye from the remote peer.
     pub(crate) fn goodbye(
         &mut self,
         link: LinkId,
@@ -266,7 +266,7 @@ impl Membership {
         let Some(session) = links.get_mut(link) else { return };
         let peer = session.peer.id;
         match reason {
-            // The other link says hello in a moment and takes over. Or it is one to another process under this identity.
+            // The other link takes over when its hello arrives, unless it leads to another process with this peer's identity.
             GoodbyeReason::Duplicate if stands && session.phase == LinkPhase::Ready => {
                 session.superseded = true;
                 return;
@@ -287,7 +287,7 @@ impl Membership {
         links.close_quietly(link, format!("the other side said goodbye ({reason:?}): {detail}"), ctx);
     }
 
-    /// A dial came to a link that the other side does not take: people see why, as of any other failed dial.
+    /// Reports a link that the remote peer refused as a failed dial, so that users see the reason.
     fn dial_refused(&mut self, address: &Address, peer: PeerId, why: &str, until: Time, ctx: &mut Context) {
         let error = DialError::Unfinished(format!("connect to {address}: {why}"));
         let times = (ctx.now.time, until);
@@ -296,7 +296,7 @@ impl Membership {
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });
     }
 
-    /// A link is gone.
+    /// Handles the end of a link.
     pub(crate) fn link_ended(
         &mut self,
         session: &Session,
@@ -312,7 +312,7 @@ impl Membership {
             self.lost(session, reason, links, ctx);
         }
         if session.misbehaved {
-            // One mistake on a link that stood costs a second, not more: what was under way goes on.
+            // A single protocol error on an established link delays the redial by only a second, so that transfers resume.
             if !session.stood || ctx.reputation.of(&peer, now) > points(EvidenceKind::Protocol) {
                 let wait = ctx.jitter(NOT_NOW);
                 self.dialer.hold(&peer, now + wait);
@@ -324,7 +324,7 @@ impl Membership {
         }
     }
 
-    /// No link to this peer stands any more.
+    /// Handles the loss of the last link to a peer.
     fn lost(&mut self, session: &Session, reason: &str, links: &Links, ctx: &mut Context) {
         let (peer, now) = (session.peer.id, ctx.now.time);
         let jitter = Duration::from_micros(ctx.rng.random_range(0..REDIAL_JITTER_US));
@@ -339,7 +339,7 @@ impl Membership {
             dialer.bootstrap.lost(&peer, until);
             self.superseded(times, ctx);
         } else if session.unused {
-            // A peer whose links were all such visits dials those that its own grid asks for, the same peers perhaps.
+            // If all its links were visits, this peer now dials those that its grid needs, possibly the same peers.
             dialer.contacts.parted(peer, session.heard.wall, next);
         } else if session.stood {
             let can_be_dialled = self.directory.is_reachable(&peer);
@@ -354,7 +354,7 @@ impl Membership {
         }
     }
 
-    /// Forgets members that were unreachable for long, and asks others about those that only they can reach.
+    /// Forgets members that have been unreachable for too long, and reports undialable members that have not reconnected.
     pub(crate) fn forget_unreachable(&mut self, links: &Links, ctx: &mut Context) {
         let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
         // Without any link it is this peer that is cut off.
@@ -381,12 +381,12 @@ impl Membership {
         self.dialer.changed(&peer, &self.directory, links, ctx);
     }
 
-    /// Tells when the state has changed.
+    /// Emits an event if the state has changed.
     pub(crate) fn note_state(&mut self, links: &Links, ctx: &mut Context) {
         self.dialer.note_state(None, &self.directory, links, ctx);
     }
 
-    /// As a sentence, where another process runs under this peer's identity.
+    /// The warning for users if another process runs under this peer's identity.
     pub(crate) fn duplicate(&self, ctx: &Context) -> Option<String> {
         self.duplicates.own(ctx.incarnation, &ctx.config.advertise)
     }
@@ -416,12 +416,12 @@ impl Membership {
         self.directory.roster.iter().map(view).collect()
     }
 
-    /// Whether a link to this member was lost, or it was not there when it was dialled, and it has not been heard of since.
+    /// Whether the member may be gone: its link was lost or a dial failed, with no sign of life since.
     pub(crate) fn is_in_doubt(&self, peer: &PeerId) -> bool {
         self.dialer.contacts.get(peer).is_some_and(Contact::is_in_doubt)
     }
 
-    /// Takes records as they are, and travels by the rows that follow at once.
+    /// Adds records without verification and switches routing to the resulting grid at once.
     #[cfg(test)]
     pub(crate) fn take_unchecked(
         &mut self,

@@ -1,4 +1,4 @@
-//! Records of peers: the own one is signed, those of others are checked, taken and passed on, and two peers compare what they know.
+//! Peer records: signs this peer's record, verifies, stores and forwards those of other peers, and compares rosters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +17,14 @@ use crate::message::{Marks, Message};
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId, Time};
 
-/// Records passed on go to this many links where there is a grid; below it to all. Guess: with 4 copies a
-/// push epidemic misses 2 % of the peers (e^-4), whom the periodic exchange finds within seconds while it brings something;
-/// with 8 a network of 1,000 that starts reads each record eight times.
+/// Fan-out of forwarded records if there is a grid; without one they go to all links. Guess: with 4 copies push gossip misses 2 %
+/// of the peers (e^-4), which the periodic exchange repairs within seconds. With 8, a starting network of 1,000 reads each record
+/// eight times.
 const NEWS_LINKS: usize = 4;
-/// Records of peers that leave go to this many, for no exchange tells of them: with 12 copies six in a million are missed
-/// (e^-12; with 8 the soak found one peer in 150 networks that missed one).
+/// Fan-out of the records of leaving peers, which no exchange repairs. With 12 copies six peers in a million are missed (e^-12;
+/// with 8 the soak test found one peer in 150 networks that missed one).
 const FAREWELL_LINKS: usize = 12;
-/// A member whose record was not renewed for this many refresh intervals is forgotten though it is not dialled from here.
+/// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer never dials it.
 const LEASE_REFRESHES: u32 = 4;
 
 /// What an effect is for.
@@ -35,14 +35,14 @@ pub(crate) enum Operation {
 }
 
 impl Membership {
-    /// Sets when records are exchanged next, or earlier than it was.
+    /// Schedules the next record exchange, unless one is scheduled earlier.
     pub(super) fn plan_exchange(&mut self, ctx: &mut Context) {
         let pause = self.exchange.pause(self.directory.network_size(), ctx.config.refresh_interval);
         let next = ctx.jitter(pause);
         ctx.wake_in(Timer::Exchange, next);
     }
 
-    /// Has the own record signed as it is now.
+    /// Requests a signature for this peer's current record.
     pub(crate) fn sign_record(&mut self, leaving: bool, ctx: &mut Context) {
         let record = Record {
             uri: ctx.uri.clone(),
@@ -60,7 +60,7 @@ impl Membership {
         }
     }
 
-    /// The own record is signed, or could not be. Answers whether the members now know that this peer leaves.
+    /// Handles the result of signing this peer's record. Returns whether its departure has now been announced.
     pub(crate) fn record_signed(
         &mut self,
         op: OpId,
@@ -85,7 +85,7 @@ impl Membership {
         false
     }
 
-    /// A peer that was cut off is forgotten with its present record; a newer one brings it back everywhere.
+    /// Signs a new record after this peer was isolated: other peers have forgotten it, and accept only a newer record.
     pub(super) fn sign_after_isolation(&mut self, links: &Links, ctx: &mut Context) {
         let first = links.linked() == 1;
         if first {
@@ -97,7 +97,7 @@ impl Membership {
         }
     }
 
-    /// Has a record checked that another peer sends, if it would change anything. `news`: unasked, as something new.
+    /// Requests verification of a received record if it would change anything. `news`: it came by gossip, not in a response.
     pub(crate) fn consider(
         &mut self,
         record: Arc<SignedRecord>,
@@ -128,7 +128,7 @@ impl Membership {
         match verdict {
             Verdict::Valid if record.peer == ctx.me => self.meet_rival(record, ctx),
             Verdict::Valid => self.take_record(&record, from, news, links, ctx),
-            // The sender is to blame, not the peer that the record speaks of.
+            // The sender is at fault, not the peer that the record describes.
             Verdict::Forged(detail) => ctx.report(from, EvidenceKind::BadSignature, detail),
             Verdict::Untrusted(detail) => ctx.report(record.peer, EvidenceKind::UntrustedSigner, detail),
         }
@@ -146,7 +146,7 @@ impl Membership {
         let from_itself = peer == from;
         let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
         let old = self.directory.roster.get(&peer).map(|member| &member.record);
-        // Where a member's life is in doubt, its record is the answer that others wait for.
+        // If the member may be gone, other peers are waiting for its record, so it is forwarded promptly.
         let in_doubt = self.is_in_doubt(&peer);
         let periodic = !in_doubt && old.is_some_and(|old| record.only_renews(old, refresh_ms));
         let has_new_certificate = old.is_some_and(|old| record.certificate != old.certificate);
@@ -189,14 +189,14 @@ impl Membership {
         if change == Change::Joined {
             self.recall_missing(&peer, links, ctx);
         }
-        // An answer that overtakes the news must not end its way.
+        // Also forward a renewal that came in a response: it may have overtaken the gossip, which would otherwise stop here.
         if news || from_itself || change == Change::Renewed {
             ctx.wake_at(Timer::News, self.exchange.add_news(record.clone(), periodic, now));
         }
     }
 
-    /// In a full roster a newcomer takes the place of one of many that the same peer told of; never that of a peer with a link,
-    /// or which had one for long.
+    /// If the roster is full, evicts a member of the largest group for a newcomer. Never evicts a member that is linked, is being
+    /// dialled, or once had a long-lived link.
     fn make_room(&mut self, record: &SignedRecord, from: &PeerId, links: &Links, ctx: &mut Context) {
         let roster = &mut self.directory.roster;
         if !roster.wants(record, from) {
@@ -213,7 +213,7 @@ impl Membership {
         }
     }
 
-    /// A peer is a member no longer.
+    /// Deletes a former member's contact and stored record, and emits `PeerLeft`.
     pub(super) fn drop_member(&mut self, last: &SignedRecord, reason: &str, ctx: &mut Context) {
         let (peer, uri, reason) = (last.peer, last.record.uri.clone(), reason.to_owned());
         self.dialer.contacts.forget(&peer);
@@ -221,13 +221,13 @@ impl Membership {
         ctx.event(Event::PeerLeft { peer, uri, reason });
     }
 
-    /// Passes on what is new of members.
+    /// Forwards queued records and reports of missing members.
     pub(crate) fn spread_news(&mut self, links: &mut Links, ctx: &mut Context) {
         let mut all: Vec<LinkId> = links.standing_links().iter().map(|(_, link)| *link).collect();
         let (mut farewell, mut news) = (all.len(), all.len());
         if self.directory.wanted.rows > 1 && all.len() > NEWS_LINKS {
             (farewell, news) = (farewell.min(FAREWELL_LINKS), NEWS_LINKS);
-            // What is drawn is at the end.
+            // `partial_shuffle` puts the chosen links at the end.
             all.partial_shuffle(&mut ctx.rng, farewell);
         }
         let peers = self.exchange.take_missed();
@@ -247,8 +247,8 @@ impl Membership {
         }
     }
 
-    /// Another peer tells which members it knows, see [`super::Directory::checksum`]. News has missed one of the two where they differ, or is on
-    /// its way.
+    /// Compares a remote peer's member checksum, see [`super::Directory::checksum`]. A difference means that gossip missed one of
+    /// the two peers or is still in flight.
     pub(crate) fn compare(&mut self, checksum: u64, ctx: &mut Context) {
         if checksum != 0 && checksum != self.directory.checksum() {
             self.exchange.differs();
@@ -272,7 +272,7 @@ impl Membership {
         }
     }
 
-    /// Sends the records that another peer lacks, and asks for those that are lacking here.
+    /// Sends the records that the requester lacks, and requests those that this peer lacks.
     pub(crate) fn answer_records_request(
         &mut self,
         link: LinkId,
@@ -298,7 +298,7 @@ impl Membership {
         let limit = if limit == 0 { usize::MAX } else { limit as usize };
         let Difference { mut lacked_there, lacked_here } =
             exchange::compare(known, self.directory.records(known));
-        // The dead would go from newcomer to newcomer: none of them has a tombstone.
+        // Otherwise records of dead peers would spread from newcomer to newcomer, which have no tombstones for them.
         lacked_there.retain(|record| !self.is_in_doubt(&record.peer));
         let nothing = lacked_there.is_empty().then(Vec::new);
         let count = self.exchange.may_answer(lacked_there.len().min(limit), ctx.now.time);
@@ -310,7 +310,7 @@ impl Membership {
         }
     }
 
-    /// Compares records with a random linked peer, renews the own one, and forgets members whose record is too old.
+    /// Compares records with a random linked peer, renews this peer's record, and forgets members whose record is too old.
     pub(crate) fn exchange_records(&mut self, is_caught_up: bool, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         if let Some((_, link)) = links.standing_links().choose(&mut ctx.rng) {

@@ -1,4 +1,4 @@
-//! Two processes under one identity: the later one stays, the earlier one dials ever less often, and people hear of both.
+//! Handles two processes under one identity: the later one stays, the earlier one backs off, and the conflict is reported.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,17 +13,17 @@ use crate::message::Message;
 use crate::timers::Timer;
 use crate::types::LinkId;
 
-/// Links that one member has given up in a row for certain: the waits between them come to 15 s and more, after which the link of
-/// a process that has ended is given up itself.
+/// A duplicate is certain once one member has superseded this many links in a row. The backoffs between them add up to at least 15
+/// s, by when the link of a dead process has timed out.
 const SUPERSEDED_FOR_CERTAIN: u8 = 5;
-/// Whether a later start has ended is looked at so often. Guess.
+/// Interval for checking whether a later start has ended. Guess.
 const LOOKED_AT: Duration = Duration::from_secs(5);
-/// No member has given up a link to this process for so long: the later start has ended, and so have its links. The pauses between
-/// the first `SUPERSEDED_FOR_CERTAIN` attempts come to as much.
+/// If no member has superseded a link to this process for this long, the later start and its links have ended. The backoffs between
+/// the first `SUPERSEDED_FOR_CERTAIN` attempts add up to the same time.
 const NOT_SUPERSEDED_FOR: Duration = Duration::from_secs(60);
 
 impl Membership {
-    /// A record of this peer's identity that another process has signed is valid.
+    /// Handles a verified record with this peer's identity that another process signed.
     pub(super) fn meet_rival(&mut self, record: Arc<SignedRecord>, ctx: &mut Context) {
         if self.duplicates.met(record, ctx.incarnation, ctx.now.time) {
             self.report_rival(ctx);
@@ -31,8 +31,8 @@ impl Membership {
         ctx.wake_at(Timer::Exchange, self.duplicates.outlives(ctx.incarnation));
     }
 
-    /// Under which incarnation the own record is signed. Others take no record that is earlier than one that they know, so a later
-    /// start of this peer that has ended is outnumbered. A peer that leaves is believed to have no other process.
+    /// Chooses the incarnation for this peer's record. Other peers reject records older than the one they know, so it must exceed
+    /// that of a later start that has ended. A leaving peer assumes that no other process runs.
     pub(super) fn choose_incarnation(&mut self, leaving: bool, ctx: &Context) -> u64 {
         let now = ctx.now.time;
         let until = self.duplicates.outlives(ctx.incarnation);
@@ -44,7 +44,7 @@ impl Membership {
         self.duplicates.shown(ctx.incarnation)
     }
 
-    /// Signs the own record anew once a later start of this peer is known to have ended.
+    /// Signs this peer's record again once a later start with its identity is known to have ended.
     pub(super) fn outlive_later_start(&mut self, ctx: &mut Context) {
         let shown = self.duplicates.shown(ctx.incarnation);
         if self.choose_incarnation(false, ctx) != shown {
@@ -62,20 +62,20 @@ impl Membership {
         }
     }
 
-    /// A member has given up a link to this process for one to another, `times` in a row.
+    /// A member has closed a link to this process in favour of another process, `times` in a row.
     pub(super) fn superseded(&mut self, times: u8, ctx: &mut Context) {
         if times >= SUPERSEDED_FOR_CERTAIN && self.duplicates.is_superseded() {
             self.report_rival(ctx);
         }
-        // One record that was signed after the other process began tells that one.
+        // One record signed after the other process started is enough for it to detect the duplicate.
         let signed = self.directory.own().map_or(u64::MAX, |own| own.record.sequence);
         if !self.duplicates.is_shown(signed, ctx.now.wall) {
             self.sign_record(false, ctx);
         }
     }
 
-    /// `link` is given up for one to a later process. Either may have ended without having been noticed, so both are asked whether they are
-    /// there. The earlier one is shown the later record.
+    /// Handles `link` being superseded by one to a later process. Pings both, because either may have ended unnoticed, and sends
+    /// the later record to the earlier process.
     pub(crate) fn give_up_earlier(
         &mut self,
         link: LinkId,
@@ -99,7 +99,7 @@ impl Membership {
         self.duplicates.gives_up(link, SupersededLink::new(later, record, ctx.now.time));
     }
 
-    /// A link has ended. Where it was given up for a later process that has answered since, two run.
+    /// Handles the end of a link. If it was superseded and both processes answered the ping, reports a duplicate identity.
     pub(crate) fn check_given_up(&mut self, session: &Session, links: &mut Links, ctx: &mut Context) {
         self.exchange.asked.remove(&session.link);
         let Some(given_up) = self.duplicates.given_up.remove(&session.link).filter(SupersededLink::both_run)

@@ -18,14 +18,14 @@ use crate::types::bounds::{MISSED_PER_FRAME_MAX, ROSTER_MEMBERS_MAX};
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 
-/// Tombstones at most; beyond it the oldest goes, and a stale record may then return until it is forgotten again.
+/// Maximum number of tombstones. Beyond it the oldest is dropped, and a stale record may return until it is forgotten again.
 const TOMBSTONES_MAX: usize = 4096;
 
 #[derive(Debug)]
 struct Tombstone {
     last: Missing,
     at: Time,
-    /// By which a request for records names its last record that was known here.
+    /// Short id of the member's last known record, as used in records requests.
     mark: [u8; 8],
 }
 
@@ -49,14 +49,14 @@ pub(crate) struct Roster {
     /// When this peer began.
     began: Time,
     tombstones: BTreeMap<PeerId, Tombstone>,
-    /// No member's record came before this.
+    /// Lower bound of the arrival times of all members' records.
     oldest: Time,
-    /// Which members give way, once the roster is full.
+    /// Decides which members to evict once the roster is full.
     crowd: Option<Box<RosterQuota>>,
 }
 
 impl Roster {
-    /// How full it is.
+    /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "members", len: self.members.len(), max: ROSTER_MEMBERS_MAX },
@@ -64,7 +64,7 @@ impl Roster {
         ]
     }
 
-    /// Whether a record that comes from this peer would change anything, so that its signature is worth a check.
+    /// Whether a record received from `from` would change anything and so should be verified.
     pub(crate) fn wants(&self, record: &SignedRecord, from: &PeerId) -> bool {
         let from_itself = record.peer == *from;
         if let Some(member) = self.members.get(&record.peer) {
@@ -87,8 +87,8 @@ impl Roster {
         self.crowd.as_ref().is_some_and(|crowd| crowd.admits(introducer, record.record.addresses.first()))
     }
 
-    /// Where a wanted newcomer finds the roster full, a member gives way: of the most crowded group the one whose record is
-    /// oldest, but for those that are to be kept. Answers the member that is left out; others may bring it back.
+    /// If the roster is full, evicts a member for a newcomer: the one with the oldest record in the largest group, unless
+    /// `is_kept`. Returns the evicted record. It gets no tombstone, so other peers may introduce it again.
     pub(crate) fn make_room(
         &mut self,
         record: &SignedRecord,
@@ -115,8 +115,8 @@ impl Roster {
         self.crowd = is_full.then(|| Box::new(RosterQuota::of(members)));
     }
 
-    /// Members that were forgotten, or are `missed` here, with the very record that another peer says to know, at most one frame full: word of
-    /// their end has not reached it, or it heard of them afterwards.
+    /// Forgotten or `missed` members whose exact record the remote peer still lists, at most one frame of them. That peer has not
+    /// received the report, or learned of them afterwards.
     pub(crate) fn gone_of<'a>(
         &self,
         known: &Marks,
@@ -134,13 +134,13 @@ impl Roster {
         gone.take(MISSED_PER_FRAME_MAX).collect()
     }
 
-    /// Fills an empty roster with all that is known, but for `me`.
+    /// Fills an empty roster with the known records, except that of `me`.
     pub(crate) fn load(&mut self, known: &KnownRecords, me: &PeerId, now: Time) {
         (self.members, self.began, self.oldest) = (known.without(me), now, now);
         self.count_crowd();
     }
 
-    /// Takes a verified record that came from this peer. No new member where the roster is full: see [`Roster::make_room`].
+    /// Adds a verified record received from `from`. A full roster accepts no new member: see [`Roster::make_room`].
     pub(crate) fn take(&mut self, record: Arc<SignedRecord>, from: &PeerId, now: Time) -> Change {
         let peer = record.peer;
         let has_room = self.members.len() < ROSTER_MEMBERS_MAX || self.members.get(&peer).is_some();
@@ -170,7 +170,7 @@ impl Roster {
         Change::Renewed
     }
 
-    /// Forgets a member; its record is not taken again.
+    /// Forgets a member and leaves a tombstone.
     pub(crate) fn forget(&mut self, peer: &PeerId, now: Time) -> Option<Arc<SignedRecord>> {
         let member = self.members.remove(peer)?;
         self.bury(&member.record, member.mark, now);
@@ -202,7 +202,7 @@ impl Roster {
         self.members.members()
     }
 
-    /// Their records, by id; of a part, where one is named.
+    /// The members' records by id; limited to `part` if given.
     pub(crate) fn records(&self, part: Option<&Marks>) -> impl Iterator<Item = MarkedRecord<'_>> {
         let all = PeerId::from_bytes([0; 32])..=PeerId::from_bytes([u8::MAX; 32]);
         self.members.range(part.map_or(all, Marks::covered)).map(|(_, member)| (member.mark, &member.record))
@@ -212,7 +212,7 @@ impl Roster {
         self.members.len()
     }
 
-    /// Members without a sign in this long: their record was renewed neither directly nor through others.
+    /// Members whose record was not renewed within `lease`, directly or through other peers.
     pub(crate) fn stale(&mut self, now: Time, lease: Duration) -> Vec<PeerId> {
         if now.since(self.oldest) < lease {
             return Vec::new();
@@ -223,7 +223,7 @@ impl Roster {
         stale.map(|(peer, _)| *peer).collect()
     }
 
-    /// Order-independent digest of what is known, the own record included.
+    /// Order-independent digest of all records, including this peer's.
     pub(crate) fn digest(&self, own: Option<&SignedRecord>) -> [u8; 32] {
         let mut digest = self.members.digest;
         if let Some(own) = own {

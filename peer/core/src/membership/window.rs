@@ -1,27 +1,26 @@
-//! How many dials may be under way.
+//! Adaptive limit on concurrent dials.
 //!
-//! As TCP finds out how much a path carries (slow start and congestion avoidance, RFC 5681 § 3.1): few at first, twice as
-//! many each time they are answered, half as many where the other side was there and did not get so far as to say hello in
-//! time. Where many peers start on machines that are busy with handshakes, all go slower instead of giving up and starting
-//! again. Addresses that do not answer say nothing about that.
+//! Works like TCP's slow start and congestion avoidance (RFC 5681 § 3.1). The limit starts low, doubles with each round of
+//! successful dials, and halves when a peer answers but sends no hello in time. So when many peers start on machines busy with
+//! handshakes, they slow down instead of timing out and retrying. Addresses that do not answer at all do not affect the limit.
 
 use std::time::Duration;
 
 use crate::types::Time;
 
-/// Dials under way at once: enough to fill a grid's links in seconds, few enough for any file limit.
+/// Maximum concurrent dials: enough to open a grid's links in seconds, few enough for any file descriptor limit.
 pub(crate) const DIALS_MAX: usize = 32;
-/// At first. Guess.
+/// Initial limit. Guess.
 const DIALS_START: usize = 4;
-/// What the dials of one moment meet counts once. Guess: what a loaded machine needs for the handshakes under way.
+/// The limit is halved at most once in this time. Guess: what a loaded machine needs to finish its pending handshakes.
 const CUT_EVERY: Duration = Duration::from_secs(2);
 
-/// The window.
+/// The current limit and its growth state.
 #[derive(Debug)]
 pub(crate) struct DialWindow {
-    /// Dials that may be under way.
+    /// Number of concurrent dials allowed.
     pub(crate) width: usize,
-    /// From this width on it grows by one each time as many dials were answered.
+    /// Slow-start threshold: from here on the width grows by one per `width` successful dials.
     slow_from: usize,
     answered: usize,
     cut: Option<Time>,
@@ -34,7 +33,7 @@ impl Default for DialWindow {
 }
 
 impl DialWindow {
-    /// A dial came to a link that said hello.
+    /// Records a dial whose handshake completed.
     pub(crate) fn answered(&mut self) {
         self.answered += 1;
         if self.width < self.slow_from || self.answered >= self.width {
@@ -43,7 +42,7 @@ impl DialWindow {
         }
     }
 
-    /// A peer answered, and no link came of it in time.
+    /// Records a dial that was answered but whose handshake did not complete in time.
     pub(crate) fn unfinished(&mut self, now: Time) {
         if self.cut.is_none_or(|cut| now >= cut + CUT_EVERY) {
             self.cut = Some(now);

@@ -1,4 +1,4 @@
-//! Frames whose acknowledgement matters: what goes out again where none comes.
+//! Tracks frames that await acknowledgement, and decides which to resend.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,34 +9,34 @@ use crate::types::{Time, TxId};
 
 /// Frames watched for acknowledgement on one link; further ones go unwatched, reconciliation covers them.
 pub(super) const WATCHED_MAX: usize = 4096;
-/// Watched frames looked at for one transaction: those of the last milliseconds.
+/// Most recent watched frames searched for a transaction; they cover the last few milliseconds.
 const LOOKED_AT_MAX: usize = 64;
 /// Shortest wait for an acknowledgement: the other side verifies and syncs to disk before it acknowledges.
 const RESEND_AFTER_MIN: Duration = Duration::from_millis(300);
-/// How often an unacknowledged push goes out on the same link, the first time included; the first three at the same distance, as
-/// frames are lost more often than others are slow (simulated, ten peers with a fifth of all frames lost, 60 seeds: the last of 10,800
-/// deliveries after 1.8 s; with two at the same distance after 4.8 s).
+/// Maximum sends of an unacknowledged push on one link, including the first. The first three are evenly spaced, because lost frames
+/// are more common than slow peers (simulated, ten peers, a fifth of all frames lost, 60 seeds: the last of 10,800 deliveries took
+/// 1.8 s; with two evenly spaced, 4.8 s).
 pub(crate) const SENDS_MAX: u8 = 6;
-/// A head that has not acknowledged a transaction after so many sends is taken for lost to it, and another serves in its place.
+/// If a head has not acknowledged a transaction after this many sends, another peer replaces it as head for that transaction.
 pub(crate) const HEAD_SENDS: u8 = 2;
 
-/// A frame whose acknowledgement matters.
+/// A frame that awaits acknowledgement.
 #[derive(Debug)]
 pub(super) struct Watched {
     sequence: u64,
     at: Time,
-    /// Bytes that it takes of the bulk window; 0 for others.
+    /// Bytes that it takes of the bulk window; 0 for non-bulk frames.
     bulk_bytes: u32,
-    /// What to send again, and how often it went out.
+    /// The push to resend, and how often it was sent.
     again: Option<(Box<Push>, u8)>,
-    /// The transaction of this peer's that it carries whole: its acknowledgement says that it is held there.
+    /// This peer's own transaction, if the frame carries all of it. The acknowledgement then confirms that the remote peer holds it.
     own: Option<TxId>,
 }
 
 /// What [`Session::acknowledged`] found.
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledged {
-    /// Bulk frames landed.
+    /// Whether any bulk frame was acknowledged.
     pub(crate) bulk: bool,
     /// Transactions of this peer's that the other side holds.
     pub(crate) own: Vec<TxId>,
@@ -45,17 +45,17 @@ pub(crate) struct Acknowledged {
 /// What [`Session::overdue`] found.
 #[derive(Debug, Default)]
 pub(crate) struct Overdue {
-    /// To be sent again, with how often they went out.
+    /// Pushes to resend, with how often each was sent.
     pub(crate) again: Vec<(Box<Push>, u8)>,
-    /// Pushes wait until the other side is heard, and it was not asked lately.
+    /// Whether to ping the remote peer: pushes are waiting for a sign of life, and it was not pinged recently.
     pub(crate) ask: bool,
-    /// When to look again.
+    /// When to check again.
     pub(crate) next: Option<Time>,
 }
 
 impl Session {
-    /// Watches the frame just stamped. `again`: send it again where no acknowledgement comes. `own`: it carries this
-    /// transaction of this peer's whole.
+    /// Watches the frame just stamped. `again`: the push to resend if no acknowledgement arrives. `own`: this peer's own
+    /// transaction, if the frame carries all of it.
     pub(crate) fn watch(
         &mut self,
         now: Time,
@@ -79,7 +79,7 @@ impl Session {
         base.saturating_mul(1 << u32::from(sends.saturating_sub(3)).min(2))
     }
 
-    /// Takes the other side's acknowledgements.
+    /// Processes the remote peer's acknowledgements.
     pub(crate) fn acknowledged(&mut self, ack: u64, bits: u64) -> Acknowledged {
         let mut found = Acknowledged::default();
         if self.watched.is_empty() || ack == 0 {
@@ -105,13 +105,13 @@ impl Session {
         found
     }
 
-    /// Whether a transaction of this peer's went out here lately, whole, and is not acknowledged.
+    /// Whether this peer's own transaction was recently sent in full on this link and is still unacknowledged.
     pub(crate) fn was_sent(&self, id: &TxId) -> bool {
         self.watched.iter().rev().take(LOOKED_AT_MAX).any(|watched| watched.own.as_ref() == Some(id))
     }
 
-    /// Frames whose acknowledgement is late: pushes come back to be sent again, the rest is given up. While the other side is silent
-    /// pushes wait, but for those that another head may have to take.
+    /// Handles overdue frames: returns pushes for resending and drops the rest. While the remote peer is silent, pushes wait,
+    /// except those that another head may have to take over.
     pub(crate) fn overdue(&mut self, now: Time, interval: Duration) -> Overdue {
         let is_silent = self.is_suspect(now, interval);
         let asked = self.pinged.filter(|pinged| *pinged > self.heard.time);
