@@ -11,10 +11,10 @@ use crate::types::Time;
 const RETRY_MIN: Duration = Duration::from_millis(200);
 /// Longest wait: a peer that comes back is dialled within half a minute. Guess.
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Longest wait at first for an address that is configured: where a whole network starts at once, names
-/// come into being seconds after the peers that ask for them (Kubernetes keeps "no such name" for 5 s).
+/// Longest initial wait for a bootstrap address. When a whole network starts at once, DNS names appear seconds after the peers that
+/// resolve them (Kubernetes caches "no such name" for 5 s).
 const SOON_MAX: Duration = Duration::from_secs(2);
-/// Failures until that ends: about half a minute.
+/// Number of failures for which `SOON_MAX` applies: about half a minute.
 const SOON_FAILURES: u32 = 18;
 /// Doublings until `RETRY_MAX` is reached for certain.
 const DOUBLINGS_MAX: u32 = 8;
@@ -22,7 +22,7 @@ const DOUBLINGS_MAX: u32 = 8;
 /// When to try again: exponential backoff with jitter.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Retry {
-    /// In a row.
+    /// Consecutive failures.
     pub(crate) failures: u32,
     /// The earliest next attempt.
     pub(crate) next: Time,
@@ -46,12 +46,12 @@ impl Retry {
         self.next = now + doubled / 2 + Duration::from_micros(jitter);
     }
 
-    /// No attempt before `next`, whatever the failures say.
+    /// Blocks attempts until `next`, regardless of the failure count.
     pub(crate) fn hold_until(&mut self, next: Time) {
         self.next = self.next.max(next);
     }
 
-    /// It worked, or there is news that it may.
+    /// Clears the backoff after a success, or when new information suggests that a dial may work.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }

@@ -1,4 +1,4 @@
-//! Bans: which peer or network, by which authority, and until when. Values that the core, its driver and people share.
+//! Bans: which peer or network, by which authority, and until when. Types shared by the core, its driver and user interfaces.
 
 use core::net::IpAddr;
 use std::fmt;
@@ -6,23 +6,23 @@ use std::str::FromStr;
 
 use crate::types::{PeerId, WallTime};
 
-/// What a ban keeps out.
+/// The banned peer or network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Subject {
     /// One peer, wherever it comes from.
     Peer(PeerId),
-    /// Every peer that comes from there.
+    /// Every peer with an address in this network.
     Network(Network),
 }
 
-/// Addresses that agree with one in so many leading bits (CIDR, RFC 4632).
+/// An IP address range given by a prefix (CIDR, RFC 4632).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Network {
     first: IpAddr,
     bits: u8,
 }
 
-/// A text that was meant to be a network.
+/// Error: a text is not a valid address or CIDR range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' is no address or network: write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32")]
 pub struct NotANetwork {
@@ -31,13 +31,13 @@ pub struct NotANetwork {
 }
 
 impl Network {
-    /// Whether an address is of it; one of IPv4 may be written as one of IPv6.
+    /// Whether the network contains the address. IPv4-mapped IPv6 addresses count as IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         masked(address.to_canonical(), self.bits) == Some(self.first)
     }
 }
 
-/// The address with all but its first bits cleared; `None` where it has fewer.
+/// The address with all but its first `bits` bits cleared; `None` if it has fewer bits.
 fn masked(address: IpAddr, bits: u8) -> Option<IpAddr> {
     let bits = u32::from(bits);
     match address {
@@ -78,14 +78,14 @@ impl fmt::Display for Network {
     }
 }
 
-/// Whose word a ban is.
+/// The authority that issued the ban.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BannedBy {
-    /// The peer's own, after evidence (docs/operating/access.md): for a while.
+    /// The peer itself, based on evidence (docs/operating/access.md). Temporary.
     Evidence,
-    /// A person's, by command line, API or dashboard.
+    /// A user, by command line, API or dashboard.
     Person,
-    /// The network's configuration, which alone takes it back.
+    /// The network's configuration. Only a configuration change lifts the ban.
     Configuration,
 }
 
@@ -106,22 +106,22 @@ impl BannedBy {
 /// One ban.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ban {
-    /// What it keeps out.
+    /// The banned peer or network.
     pub subject: Subject,
-    /// As people know it: the peer's SPIFFE URI, or its id where nothing else is known; the network.
+    /// Display name: the peer's SPIFFE URI (its id if the URI is unknown), or the network.
     pub name: String,
-    /// Whose word it is.
+    /// The authority that issued the ban.
     pub by: BannedBy,
-    /// As a sentence; may be empty.
+    /// Human-readable reason; may be empty.
     pub reason: String,
-    /// When it was said.
+    /// When the ban was issued.
     pub since: WallTime,
-    /// `None`: until it is taken back.
+    /// When the ban expires; `None`: it lasts until it is lifted.
     pub until: Option<WallTime>,
 }
 
 impl Ban {
-    /// What the one that it keeps out is told.
+    /// The message sent to the banned peer.
     pub(crate) fn sentence(&self, now: WallTime) -> String {
         let reason = if self.reason.is_empty() { String::new() } else { format!(": {}", self.reason) };
         let minutes = |until: WallTime| until.as_unix_ms().saturating_sub(now.as_unix_ms()).div_ceil(60_000);

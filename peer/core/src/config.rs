@@ -16,11 +16,11 @@ pub struct Config {
     pub advertise: Vec<Address>,
     /// Peers to contact first; the peer skips its own address.
     pub bootstrap: Vec<Address>,
-    /// A word for the peer's location, shown to other peers.
+    /// A label for the peer's location, shown to other peers.
     pub site: String,
     /// Program and version, shown to other peers.
     pub software: String,
-    /// How often records are exchanged with a random peer and the own record is renewed.
+    /// How often records are exchanged with a random peer and this peer's record is renewed.
     pub refresh_interval: Duration,
     /// A link that is silent for this long is pinged; after three times as long it is closed.
     pub heartbeat_interval: Duration,
@@ -40,21 +40,21 @@ pub struct Config {
     pub rows: Option<u32>,
     /// Bodies being fetched may take this much memory together; further ones wait.
     pub fetch_bytes_max: u64,
-    /// Transactions published longer ago are removed; `None`: never for their age.
+    /// Transactions published longer ago are removed; `None`: no age limit.
     pub retention_age: Option<Duration>,
-    /// While the transactions take more bytes in the store, the oldest is removed; `None`: never for that.
+    /// While the transactions take more bytes in the store, the oldest is removed; `None`: no size limit.
     pub retention_bytes: Option<u64>,
     /// The store outlives the machine; otherwise other peers do not count this one as a holder.
     pub durable: bool,
     /// Compressions for bodies, announced to other peers and used with those that announce the same.
     pub codings: Codings,
-    /// A sent transaction refers to its origin's certificate, instead of carrying it, once this peer has known the origin's record with that
-    /// certificate, and has had the link, for this long; `None`: never, and other peers are told that this peer does not read references,
-    /// as older versions do not.
+    /// A sent transaction refers to its origin's certificate instead of carrying it, once both the link and the origin's record
+    /// with that certificate have existed here for this long. `None`: never, and this peer announces that it does not read
+    /// references, like older versions.
     pub references_after: Option<Duration>,
 }
 
-/// The defaults of the settings, and of what no setting changes.
+/// The settings' defaults, and fixed values for fields that have no setting.
 impl Default for Config {
     fn default() -> Self {
         let number = |key| setting(key).default_number();
@@ -79,13 +79,13 @@ impl Default for Config {
             retention_bytes: None,
             durable: true,
             codings: Codings::ALL,
-            // docs/internals/encoding.md. Guess: news of a record spreads in a second, the exchange finds what it missed in some more.
+            // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange repairs gaps in a few more.
             references_after: Some(Duration::from_secs(10)),
         }
     }
 }
 
-/// Who this peer is: from its certificate.
+/// This peer's identity, from its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Identity {
     /// SPIFFE URI.
@@ -104,22 +104,22 @@ pub const INCARNATION_SPREAD_MS: u64 = 1 << 16;
 /// 2025-01-01T00:00:00Z, in ms. A clock that shows less has not been set since the machine was switched on.
 const CLOCK_IS_SET_FROM_MS: u64 = 1_735_689_600_000;
 
-/// The incarnation of a start whose store remembers `last` (0: none), in ms since the Unix epoch. Sequence numbers begin again with each
-/// incarnation; under one that was used before they would name two transactions.
+/// Chooses the incarnation for a start, in ms since the Unix epoch. `last` is the one in the store (0: none). Sequence numbers
+/// restart with each incarnation, so reusing one would give two transactions the same number.
 ///
-/// It is higher than `last`, and than those of starts that the store has forgotten because it was wiped or comes from a copy, where the
-/// clock has gone on since. Where the clock was set back, or begins at the same time whenever the machine is switched on, `entropy`
-/// keeps it from being one of theirs. `entropy` is any number that no other start can have.
+/// The result is higher than `last`. If the clock has advanced, it is also higher than those that the store lost by a wipe or a
+/// restore. If the clock was set back, or shows the same time at every boot, `entropy` prevents a collision with them. `entropy` is
+/// any number unique to this start.
 ///
-/// `is_steady`: the machine has run for long enough that its clock does not show the time of an earlier start again. That time is then
-/// the safer number: two random ones within a minute can be equal.
+/// `is_steady`: the machine has been up long enough that its clock cannot repeat the time of an earlier start. The plain time is
+/// then safer, because two random incarnations within a minute can collide.
 pub fn next_incarnation(last: u64, wall: WallTime, is_steady: bool, entropy: u64) -> u64 {
     let wall = wall.as_unix_ms();
     if is_steady && last < wall && wall >= CLOCK_IS_SET_FROM_MS {
         return wall;
     }
     if last == 0 && wall < CLOCK_IS_SET_FROM_MS {
-        // Earlier than every start by a clock that was set.
+        // Lower than the incarnation of any start with a correctly set clock.
         return wall + 1 + entropy % (CLOCK_IS_SET_FROM_MS - wall);
     }
     last.max(wall) + 1 + entropy % INCARNATION_SPREAD_MS

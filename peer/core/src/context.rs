@@ -1,5 +1,5 @@
-//! What every subsystem works with: settings and identity, the time of the present input, and the ways out: outputs,
-//! timers, operation tokens, signals to other subsystems.
+//! State shared by all subsystems: configuration, identity, the time of the current input, outputs, timers, operation tokens and
+//! signals to other subsystems.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::reputation::Reputation;
 use crate::timers::{Timer, Timers};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 
-/// Characters of a piece of evidence that are kept until it is judged: a ban's reason repeats them.
+/// Characters of an evidence detail that are kept for use in a ban's reason.
 const EVIDENCE_CHARS_MAX: usize = 200;
 
 /// Whether the peer takes part in the network.
@@ -28,11 +28,11 @@ pub(crate) enum Phase {
     Disconnected,
 }
 
-/// How the peer's part in the network begins to end.
+/// Progress of draining, leaving and shutdown.
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     pub(crate) phase: Phase,
-    /// No submission is accepted: what is held here is being handed over, or was.
+    /// Submissions are refused: stored transactions are being handed over, or have been.
     pub(crate) is_draining: bool,
     /// Everything was handed over, and the members are told that this peer leaves.
     pub(crate) has_left: bool,
@@ -43,15 +43,15 @@ pub(crate) struct Lifecycle {
 /// What is known of the store.
 #[derive(Debug)]
 pub(crate) struct StoreStatus {
-    /// Transactions held: as the store said when a round of reconciliation was last opened, and what came since.
+    /// Number of stored transactions: the store's count when the last round of reconciliation opened, plus arrivals since.
     pub(crate) held: u64,
-    /// Nothing published before this is taken here, nor held but for what no other peer is known to hold.
+    /// Transactions published before this are not accepted, and are kept only if they are in the outbox.
     pub(crate) floor: WallTime,
     /// Why nothing can be written.
     pub(crate) fault: Option<StoreFault>,
 }
 
-/// Something that speaks against a peer, until it is judged at the end of the input.
+/// Evidence against a peer, queued until the current input has been handled.
 #[derive(Debug)]
 pub(crate) struct Evidence {
     pub(crate) peer: PeerId,
@@ -59,22 +59,22 @@ pub(crate) struct Evidence {
     pub(crate) detail: String,
 }
 
-/// What a subsystem tells those above it; `Peer` delivers it when the subsystem has returned.
+/// A notification from a subsystem to higher-level ones. `Peer` delivers it after the subsystem has returned.
 #[derive(Debug)]
 pub(crate) enum Signal {
-    /// A transaction has come in, by whatever way, and is durable or is not kept.
+    /// A transaction has arrived by any route, and was either stored durably or dropped.
     Arrived { id: TxId, is_kept: bool },
     /// A part of a transaction has come in.
     Progressed { id: TxId },
     /// A transaction refers to a certificate that is not known here.
     UnknownCertificate { link: LinkId, from: PeerId },
-    /// The signer of a transaction is not trusted here: it is kept aside. `from` has brought it.
+    /// A transaction from `from` has an untrusted signer and is to be quarantined.
     Untrusted { push: Push, from: PeerId, reason: String },
-    /// The outbox has changed: one round of reconciliation confirms more of it than many questions.
+    /// The outbox has changed, and one round of reconciliation confirms more of it than many single queries.
     CompareOutbox,
 }
 
-/// What every subsystem works with.
+/// State shared by all subsystems.
 #[derive(Debug)]
 pub(crate) struct Context {
     pub(crate) config: Config,
@@ -84,7 +84,7 @@ pub(crate) struct Context {
     pub(crate) incarnation: u64,
     /// When this peer began.
     pub(crate) began: Now,
-    /// When the present input came.
+    /// When the current input arrived.
     pub(crate) now: Now,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) lifecycle: Lifecycle,
@@ -93,9 +93,9 @@ pub(crate) struct Context {
     pub(crate) timers: Timers,
     /// What the driver shall do, in order.
     pub(crate) outputs: VecDeque<Output>,
-    /// What is judged at the end of the present input.
+    /// Evidence to evaluate after the current input.
     pub(crate) evidence: Vec<Evidence>,
-    /// What is still to be delivered.
+    /// Signals not yet delivered.
     pub(crate) signals: VecDeque<Signal>,
     last_op: u64,
 }
@@ -140,7 +140,7 @@ impl Context {
         self.signals.push_back(signal);
     }
 
-    /// Something speaks against a peer. It is judged at the end of the input, for a ban ends links.
+    /// Reports evidence against a peer. It is evaluated after the current input, because a ban closes links.
     pub(crate) fn report(&mut self, peer: PeerId, kind: EvidenceKind, detail: String) {
         self.evidence.push(Evidence {
             peer,
@@ -150,10 +150,10 @@ impl Context {
         self.event(Event::Evidence { peer, kind, detail });
     }
 
-    /// The store has written, or has failed to.
+    /// Updates the store's fault status from the result of a write.
     pub(crate) fn note_written(&mut self, result: &Result<(), StoreFault>) {
         let fault = result.as_ref().err();
-        // A store that is busy, or refuses one thing, works.
+        // A store that is busy, or refuses one request, is not faulty.
         let says_nothing = matches!(fault, Some(StoreFault::Busy(_) | StoreFault::Refused(_)));
         if !says_nothing && self.store.fault.as_ref() != fault {
             self.store.fault = fault.cloned();
@@ -173,13 +173,13 @@ impl Context {
         self.timers.set(timer, self.now.time + pause);
     }
 
-    /// The timer fires then, whatever it was set to.
+    /// Sets the timer to `at`, replacing any previous deadline.
     pub(crate) fn reset_timer(&mut self, timer: Timer, at: Option<Time>) {
         self.timers.clear(timer);
         self.wake_at(timer, at);
     }
 
-    /// Between half and one and a half of it.
+    /// A random duration between 0.5 and 1.5 times `interval`.
     pub(crate) fn jitter(&mut self, interval: Duration) -> Duration {
         let us = interval.as_micros() as u64;
         Duration::from_micros(self.rng.random_range(us / 2..=us / 2 + us))
@@ -197,7 +197,7 @@ impl<P> Default for Operations<P> {
 }
 
 impl<P> Operations<P> {
-    /// A token for an effect that begins now. Tokens are numbered over all subsystems.
+    /// Starts an effect and returns its token. Tokens are unique across all subsystems.
     pub(crate) fn begin(&mut self, purpose: P, ctx: &mut Context) -> OpId {
         ctx.last_op += 1;
         let op = OpId(ctx.last_op);
@@ -205,7 +205,7 @@ impl<P> Operations<P> {
         op
     }
 
-    /// The effect was answered.
+    /// Ends an effect and returns its purpose.
     pub(crate) fn end(&mut self, op: OpId) -> Option<P> {
         self.0.remove(&op)
     }

@@ -20,7 +20,7 @@ pub struct Header {
     pub sequence: u64,
     /// Label of the register it belongs to.
     pub register: String,
-    /// When the origin accepted it, and published it unless it could reach no peer then.
+    /// When the origin accepted it. It was published at the same time, unless no peer was reachable.
     pub published: WallTime,
     /// Length of the body.
     pub body_bytes: u64,
@@ -28,13 +28,13 @@ pub struct Header {
     pub body_root: Hash,
 }
 
-/// A header with the bytes that were signed and their signature: what an envelope is beside its certificate.
+/// A header with its signed bytes and signature: an envelope without the certificate.
 #[derive(Debug, PartialEq, Eq)]
 struct Signed {
     id: TxId,
     header: Header,
     bytes: Bytes,
-    /// When it was published again, where it was.
+    /// When it was republished, if it was.
     again: Option<WallTime>,
     signature: Bytes,
 }
@@ -50,7 +50,7 @@ impl Signed {
 pub struct Envelope {
     signed: Arc<Signed>,
     certificate: Bytes,
-    /// Hashed when first asked for.
+    /// SHA-256 of the certificate, computed on first use.
     digest: OnceLock<Hash>,
 }
 
@@ -63,13 +63,13 @@ impl PartialEq for Envelope {
 impl Eq for Envelope {}
 
 impl Envelope {
-    /// `signed` are the header's bytes as they travel; `header` is what they say.
+    /// `signed` is the encoded header; `header` is its decoded form.
     pub fn new(header: Header, signed: Bytes, signature: Bytes, certificate: Bytes) -> Self {
         Self::published_again(header, signed, None, signature, certificate)
     }
 
-    /// The same, of a transaction that its origin published again at that time: no peer had taken it before, and by then it was
-    /// older than what the others keep. Its age counts from there, its id is as it was.
+    /// Creates an envelope that its origin republished at `again`, because no peer had stored it before it became too old for their
+    /// retention. Its age counts from `again`; its id does not change.
     pub fn published_again(
         header: Header,
         signed: Bytes,
@@ -86,17 +86,17 @@ impl Envelope {
         self.signed.id
     }
 
-    /// What the signed bytes say.
+    /// The decoded header.
     pub fn header(&self) -> &Header {
         &self.signed.header
     }
 
-    /// The header's bytes as they travel.
+    /// The encoded header, as sent on the wire.
     pub fn signed(&self) -> &Bytes {
         &self.signed.bytes
     }
 
-    /// When it was published again, where it was.
+    /// When it was republished, if it was.
     pub fn again(&self) -> Option<WallTime> {
         self.signed.again
     }
@@ -116,19 +116,19 @@ impl Envelope {
         self.digest.get_or_init(|| certificate_digest(&self.certificate))
     }
 
-    /// Where it stands in the order of reconciliation.
+    /// Its sort key for reconciliation.
     pub fn key(&self) -> SyncKey {
         self.signed.key()
     }
 
-    /// The same with its certificate by reference; `digest` is the certificate's SHA-256. Nothing is copied.
+    /// This envelope with its certificate by reference; `digest` is the certificate's SHA-256. Nothing is copied.
     pub fn referring(&self, digest: Hash) -> Referring {
         Referring { signed: self.signed.clone(), digest }
     }
 }
 
-/// An envelope that names its certificate by SHA-256 instead of carrying it. It is nothing that could be verified, stored or
-/// given out; a peer that knows the certificate makes an [`Envelope`] of it.
+/// An envelope that names its certificate by SHA-256 instead of carrying it. It cannot be verified, stored or delivered until a
+/// peer that knows the certificate turns it into an [`Envelope`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Referring {
     signed: Arc<Signed>,
@@ -151,14 +151,14 @@ impl Referring {
         &self.digest
     }
 
-    /// Made whole; the caller has compared the certificate with the digest.
+    /// Builds the full envelope. The caller must have checked the certificate against the digest.
     pub fn with(&self, certificate: Bytes) -> Envelope {
         Envelope { signed: self.signed.clone(), certificate, digest: self.digest.into() }
     }
 }
 
-/// What the origin signs of a transaction: its header's bytes, and when it was published again, where it was. Its SHA-256 is the id
-/// of what was published once.
+/// The message that the origin signs: the encoded header, and the time of republication if there is one. For a transaction that was
+/// not republished, its SHA-256 is the id.
 pub fn signed_message(signed: &[u8], again: Option<WallTime>) -> Vec<u8> {
     match again {
         None => [TX_DOMAIN, signed].concat(),
@@ -166,12 +166,12 @@ pub fn signed_message(signed: &[u8], again: Option<WallTime>) -> Vec<u8> {
     }
 }
 
-/// What stands for it in a signature over several: the SHA-256 of [`signed_message`].
+/// A transaction's digest in a batch signature: the SHA-256 of [`signed_message`].
 pub fn signed_digest(signed: &[u8], again: Option<WallTime>) -> Hash {
     Hash::from_bytes(sha256(&[&signed_message(signed, again)]))
 }
 
-/// By what a [`Referring`] names a certificate (DER): its SHA-256.
+/// The SHA-256 of a certificate (DER), by which a [`Referring`] names it.
 pub fn certificate_digest(certificate: &[u8]) -> Hash {
     Hash::from_bytes(sha256(&[certificate]))
 }
@@ -198,17 +198,17 @@ impl Carried {
         self.signed_part().id
     }
 
-    /// What the signed bytes say.
+    /// The decoded header.
     pub fn header(&self) -> &Header {
         &self.signed_part().header
     }
 
-    /// The header's bytes as they travel.
+    /// The encoded header, as sent on the wire.
     pub fn signed(&self) -> &Bytes {
         &self.signed_part().bytes
     }
 
-    /// When it was published again, where it was.
+    /// When it was republished, if it was.
     pub fn again(&self) -> Option<WallTime> {
         self.signed_part().again
     }
@@ -218,7 +218,7 @@ impl Carried {
         &self.signed_part().signature
     }
 
-    /// Where it stands in the order of reconciliation.
+    /// Its sort key for reconciliation.
     pub fn key(&self) -> SyncKey {
         self.signed_part().key()
     }
@@ -241,13 +241,13 @@ impl From<Arc<Envelope>> for Carried {
 /// The order of reconciliation: publication time, then id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SyncKey {
-    /// When it was published, the last time.
+    /// When it was last published.
     pub published: WallTime,
     /// Its id.
     pub id: TxId,
 }
 
-/// What a peer says of itself.
+/// A peer's description of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// SPIFFE URI.
@@ -256,18 +256,18 @@ pub struct Record {
     pub incarnation: u64,
     /// Higher replaces lower.
     pub sequence: u64,
-    /// Where it can be dialled, best first; empty: nowhere.
+    /// Where it can be dialled, best first; empty if it cannot be dialled.
     pub addresses: Vec<Address>,
-    /// Its operator's word for where it is.
+    /// The configured label for its location.
     pub site: String,
-    /// It goes; forget it.
+    /// The peer is leaving; other peers should forget it.
     pub leaving: bool,
     /// Program and version.
     pub software: String,
 }
 
 impl Record {
-    /// The id of the peer that it speaks of.
+    /// The id of the peer that the record describes.
     pub fn peer(&self) -> PeerId {
         PeerId::of_uri(&self.uri)
     }
@@ -283,9 +283,9 @@ impl Record {
 pub struct SignedRecord {
     /// Cached: SHA-256 of the record's URI.
     pub peer: PeerId,
-    /// What the signed bytes say.
+    /// The decoded record.
     pub record: Record,
-    /// The record's bytes as they travel.
+    /// The encoded record, as sent on the wire.
     pub signed: Bytes,
     /// ECDSA P-256 over domain and signed bytes, ASN.1 DER.
     pub signature: Bytes,
@@ -294,8 +294,7 @@ pub struct SignedRecord {
 }
 
 impl SignedRecord {
-    /// Whether it says nothing that `old` of the same peer does not, and comes so much later by its peer's clock as a peer renews its
-    /// record by itself.
+    /// Whether this is only a periodic renewal of `old`: nothing but the sequence has changed, and by at least the refresh interval.
     pub(crate) fn only_renews(&self, old: &Self, refresh_ms: u64) -> bool {
         let (new, before) = (&self.record, &old.record);
         let later = new.sequence.saturating_sub(before.sequence) >= refresh_ms;

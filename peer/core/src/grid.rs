@@ -6,14 +6,14 @@
 use crate::types::bounds::{GRID_PEERS_MIN, ROWS_MAX};
 use crate::types::{PeerId, TxId};
 
-/// Below this many a grid that stands is given up: a few leaving peers do not switch to and fro. Guess.
+/// An existing grid is dissolved below this many peers, so that a few leaving peers do not make it flap. Guess.
 const GRID_PEERS_KEEP: usize = 20;
 /// Rows change when the number of peers is this many percent beyond the middle between two counts. Guess.
 const HYSTERESIS_PERCENT: usize = 15;
-/// Standing links into every other row, counted from both ends (docs/internals/dissemination.md).
+/// Links into every other row, whichever side dialled (docs/internals/dissemination.md).
 pub(crate) const LINKS_PER_ROW: usize = 2;
 
-/// The row count for this many peers (oneself included), given the count that stands.
+/// The row count for this many peers (including this one), given the current count `standing`.
 pub(crate) fn rows(peers: usize, standing: u32) -> u32 {
     let peers_min = if standing > 1 { GRID_PEERS_KEEP } else { GRID_PEERS_MIN };
     if peers < peers_min {
@@ -30,33 +30,33 @@ pub(crate) fn rows(peers: usize, standing: u32) -> u32 {
     rows
 }
 
-/// Members that can be dialled which a row needs: were it one, the others would lose their way when it fails.
+/// Dialable members that a row needs. With only one, its failure would cut off the other members.
 const DIALABLE_MIN: u16 = 2;
 
-/// The rows as one peer sees them. Members that cannot be dialled have no links to one another, so a row needs some that can be dialled:
-/// twice as many rows part the members of one by the next bit of their ids, and where one part has too few of these, the two stay one
-/// row. Peers that see different numbers of rows so see the same members together, or a part of them.
+/// The rows as one peer sees them. Members that cannot be dialled have no links to each other, so every row needs dialable members.
+/// Doubling the row count splits each row by the next bit of the ids, unless one half would have too few dialable members. So the
+/// rows of peers with different row counts are equal or nested.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Grid {
-    /// How many there are, were none of them joined: a power of two; 1 while there is no grid.
+    /// The row count before merging: a power of two; 1 while there is no grid.
     pub(crate) rows: u32,
-    /// By row: the one that it has joined, or itself. Empty where none has joined another.
+    /// For each row, the row that it is merged into, or itself. Empty if no rows are merged.
     joined: Vec<u16>,
 }
 
 impl Grid {
-    /// None has joined another.
+    /// A grid without merged rows.
     pub(crate) const fn of(rows: u32) -> Self {
         Self { rows, joined: Vec::new() }
     }
 
-    /// `others`: members that can be dialled in each row, were there `ROWS_MAX`; fewer rows are sums of these. None where it is empty.
-    /// `me`: this peer, where it can be dialled.
+    /// `others`: the number of dialable members in each of `ROWS_MAX` rows, summed here for fewer rows; empty if there are none.
+    /// `me`: this peer, if it can be dialled.
     pub(crate) fn new(rows: u32, others: &[u16], me: Option<&PeerId>) -> Self {
         if rows <= 1 {
             return Self::of(1);
         }
-        // Members that can be dialled in row r, were there n rows: at n + r.
+        // Index n + r holds the number of dialable members in row r of a grid with n rows.
         let (count, mut dialable) = (rows as usize, vec![0; 2 * rows as usize]);
         for finest in others.chunks(count) {
             dialable[count..].iter_mut().zip(finest).for_each(|(sum, one)| *sum += one);
@@ -81,28 +81,28 @@ impl Grid {
         Self { rows, joined: if is_whole { Vec::new() } else { joined } }
     }
 
-    /// The row of a peer, or the one that it has joined.
+    /// The row of a peer, after merging.
     pub(crate) fn row(&self, peer: &PeerId) -> u32 {
         self.joined(row(peer, self.rows))
     }
 
-    /// The row that this one has joined, or itself.
+    /// The row that this one is merged into, or itself.
     pub(crate) fn joined(&self, row: u32) -> u32 {
         self.joined.get(row as usize).map_or(row, |joined| u32::from(*joined))
     }
 
-    /// Rows that have not joined another.
+    /// Number of rows after merging.
     pub(crate) fn len(&self) -> usize {
         (0..self.rows).filter(|row| self.joined(*row) == *row).count()
     }
 }
 
-/// The row of a peer, before any row joins another; `rows` is a power of two.
+/// The row of a peer before merging; `rows` is a power of two.
 pub fn row(peer: &PeerId, rows: u32) -> u32 {
     (peer.prefix() & u64::from(rows.max(1) - 1)) as u32
 }
 
-/// Standing links of a peer in a grid of this size, on average: its row, and its own and others' into other rows.
+/// Average number of links of a peer in a grid of this size: those in its row, plus outgoing and incoming links to other rows.
 pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     let rows = rows.max(1) as usize;
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
@@ -114,8 +114,7 @@ pub fn rank(tx: &TxId, peer: &PeerId) -> u64 {
     mix(tx.prefix() ^ peer.prefix().rotate_left(32))
 }
 
-/// How many heads a transaction has in a row, where it shall have `mean` on average over rows. Depends on ids alone, so that
-/// everyone can tell afterwards.
+/// Number of heads for a transaction in a row, averaging `mean` over rows. Depends only on ids, so every peer can recompute it.
 pub(crate) fn heads(tx: &TxId, row: u32, mean: f64) -> usize {
     // 53 bits fill a double's mantissa.
     let lot = (mix(tx.prefix() ^ u64::from(row).rotate_left(48)) >> 11) as f64 / (1_u64 << 53) as f64;
@@ -134,8 +133,8 @@ fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// Links by row, as the two that are wanted into each count them. Those to peers that cannot be dialled count for one at most: such a
-/// peer reaches but a part of its row.
+/// Links per row, counted towards `LINKS_PER_ROW`. All links to undialable peers of a row count as one at most, because such a peer
+/// reaches only part of its row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Tally {
     links: Vec<usize>,
@@ -152,21 +151,21 @@ impl Tally {
         self.links[row as usize] += usize::from(counts);
     }
 
-    /// How many more are wanted into a row that is not the own one.
+    /// Number of links still needed into a row other than this peer's.
     pub(crate) fn missing(&self, row: u32) -> usize {
         LINKS_PER_ROW.saturating_sub(self.links[row as usize])
     }
 }
 
-/// Picks peers to dial from candidates that it is shown one after the other: all of the own row, and of each other row as
-/// many as are missing there. Below the grid: all.
+/// Picks peers to dial from a sequence of candidates: all in this peer's row, and as many as each other row lacks. Without a grid
+/// it picks all.
 #[derive(Debug, Clone)]
 pub(crate) struct Picker<'a> {
     me: PeerId,
     grid: &'a Grid,
     own: u32,
     mates: Vec<PeerId>,
-    /// Links that stand or are being made.
+    /// Links that are up or being opened.
     linked: &'a Tally,
     /// By row: the preferred candidates, the best first.
     best: Vec<[Option<(u64, PeerId)>; LINKS_PER_ROW]>,
@@ -194,7 +193,7 @@ impl<'a> Picker<'a> {
         }
     }
 
-    /// The peers to dial, the best first: the own row, then the others.
+    /// The peers to dial, best first: this peer's row, then the other rows.
     pub(crate) fn wanted(mut self) -> Vec<PeerId> {
         if self.grid.rows > 1 {
             self.mates.sort_by_cached_key(|peer| preference(&self.me, peer));

@@ -1,8 +1,7 @@
 //! The peer as a pure state machine: `peer.rs` says which subsystem handles what.
 //!
-//! This crate knows no socket, no disk, no clock and no entropy: time and a seeded random generator
-//! come in, everything that shall happen in the world goes out as values. The same code runs in the
-//! real peer (`sorcha-peer`) and, by the thousand, in the simulator (`sorcha-peer-sim`).
+//! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side effects are returned as
+//! values. The same code runs in the real peer (`sorcha-peer`) and, by the thousand, in the simulator (`sorcha-peer-sim`).
 //!
 //! The contract, after the sans-IO style of str0m and connlib:
 //!
@@ -42,7 +41,7 @@ mod trust;
 pub mod types;
 pub mod view;
 
-/// What all peers of a network must compute alike, beside ids and trees: proto/vectors holds each to its bytes.
+/// Functions that all peers of a network must compute identically, besides ids and trees. proto/vectors has test vectors for each.
 pub mod rules {
     pub use crate::dissemination::salt;
     pub use crate::envelope::mark;

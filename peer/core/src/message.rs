@@ -1,4 +1,4 @@
-//! What peers say to one another, decoded: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
+//! Decoded messages between peers: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,34 +13,34 @@ use crate::types::{Hash, PeerId, TxId, WallTime};
 /// A numbered message of a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// From 1 in each direction; 0: not acknowledged.
+    /// Counts from 1 in each direction; 0: the frame needs no acknowledgement.
     pub sequence: u64,
     /// Highest number received from the other side.
     pub ack: u64,
     /// Which of the 64 before `ack` were received (bit 0: `ack - 1`).
     pub ack_bits: u64,
-    /// What it says.
+    /// The message.
     pub message: Message,
 }
 
-/// Records that a peer has, of those peers whose ids begin with these bits.
+/// The records that a peer has, limited to peer ids with a given prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Marks {
-    /// At most `PART_BITS_MAX`; 0: all peers.
+    /// Length of the prefix in bits, at most `PART_BITS_MAX`; 0: all peers.
     pub part_bits: u32,
-    /// The bits.
+    /// The prefix.
     pub part: u32,
     /// The first bytes of each record's [`mark`](crate::envelope::mark); at most `RECORD_MARKS_MAX`.
     pub marks: Vec<[u8; 8]>,
 }
 
 impl Marks {
-    /// Whether it speaks of this peer.
+    /// Whether the peer's id has the prefix.
     pub fn covers(&self, peer: &PeerId) -> bool {
         (peer.prefix() >> 32) >> (32 - self.part_bits.min(32)) == u64::from(self.part)
     }
 
-    /// From the first id that it may speak of to the last.
+    /// The range of ids that have the prefix.
     pub fn covered(&self) -> RangeInclusive<PeerId> {
         let free = 32 - self.part_bits.min(32);
         let first = (u64::from(self.part) << free) as u32;
@@ -57,31 +57,31 @@ impl Marks {
 /// The body of a frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// First of each side.
+    /// The first message from each side.
     Hello(Hello),
     /// Carries only its frame's acknowledgement.
     Ack,
-    /// Are you there?
+    /// A heartbeat and round-trip probe.
     Ping {
         /// Comes back in the pong.
         nonce: u64,
-        /// The members that the sender knows, itself included: sum of the first 8 bytes of their ids (big-endian, modulo 2^64); 0: not told.
+        /// Checksum of the sender's members, itself included: sum of the first 8 bytes of their ids (big-endian, modulo 2^64); 0: not sent.
         members: u64,
     },
-    /// Yes.
+    /// The response to a ping.
     Pong {
-        /// Of the ping.
+        /// The ping's nonce.
         nonce: u64,
         /// As in the ping.
         members: u64,
-        /// The sender's wall clock; `None`: not told.
+        /// The sender's wall clock; `None`: not sent.
         clock: Option<WallTime>,
     },
     /// The link ends.
     Goodbye {
         /// Why.
         reason: GoodbyeReason,
-        /// For people.
+        /// Human-readable detail.
         detail: String,
     },
     /// A transaction.
@@ -93,20 +93,20 @@ pub enum Message {
         /// See [`short_id`].
         short_ids: Vec<[u8; 8]>,
     },
-    /// Push me these.
+    /// Requests transactions.
     Fetch {
         /// By full id.
         ids: Vec<TxId>,
-        /// Salt of the announcement that `short_ids` are of.
+        /// Salt of the announcement that `short_ids` come from.
         salt: u64,
         /// By short id.
         short_ids: Vec<[u8; 8]>,
         /// With their certificates, not by reference.
         whole: bool,
     },
-    /// Send me these chunks.
+    /// Requests chunks of a body.
     ChunkRequest {
-        /// Of this transaction's body.
+        /// The transaction that the body belongs to.
         id: TxId,
         /// First index.
         first: u32,
@@ -115,7 +115,7 @@ pub enum Message {
     },
     /// One chunk with its proof.
     Chunk {
-        /// Of this transaction's body.
+        /// The transaction that the body belongs to.
         id: TxId,
         /// Its index.
         index: u32,
@@ -129,33 +129,33 @@ pub enum Message {
         /// What was asked for.
         ids: Vec<TxId>,
     },
-    /// Which of these do you hold, durably?
+    /// Asks which of these transactions the receiver holds durably.
     HoldsRequest {
         /// At most `IDS_PER_FRAME_MAX`.
         ids: Vec<TxId>,
     },
-    /// The sender holds these of what it was asked about, durably.
+    /// The requested transactions that the sender holds durably.
     Holds {
         /// At most `IDS_PER_FRAME_MAX`.
         ids: Vec<TxId>,
     },
-    /// Give me records that I may not know.
+    /// Requests records that the sender may lack.
     RecordsRequest {
-        /// At most this many; 0: as you see fit.
+        /// Maximum number of records; 0: the receiver decides.
         limit: u32,
         /// Digest of what the sender knows, see the proto.
         digest: Bytes,
-        /// What it has of a part of all peers; only what it lacks of these is wanted.
+        /// The sender's records for a part of all peers. It wants only the records that it lacks in that part.
         known: Option<Marks>,
     },
     /// Records of peers.
     Records {
         /// Each signed by its peer.
         records: Vec<Arc<SignedRecord>>,
-        /// To be passed on.
+        /// Whether the receiver should forward them.
         news: bool,
     },
-    /// These did not answer when they were dialled.
+    /// Reports members that did not answer a dial.
     Missed {
         /// At most `MISSED_PER_FRAME_MAX`.
         peers: Vec<Missing>,
@@ -164,11 +164,11 @@ pub enum Message {
     Sync(Sync),
     /// A frame of a later version, or an extension: ignored, and not acknowledged.
     Unknown,
-    /// A push or a chunk whose packed bytes do not unpack to what they stand for. Read, never written.
+    /// A push or chunk whose compressed bytes do not decompress correctly. Produced by decoding, never sent.
     Garbled {
-        /// Of this transaction's body.
+        /// The transaction that the body belongs to.
         id: TxId,
-        /// Of the chunk; `None`: the body within a push.
+        /// The chunk's index; `None`: the body inside a push.
         chunk: Option<u32>,
         /// What is wrong with it.
         detail: String,
@@ -185,7 +185,7 @@ impl Message {
         }
     }
 
-    /// For a side that reads these codings alone: what is packed otherwise travels plain.
+    /// Drops the compressed form of the body unless the receiver supports its coding.
     #[must_use]
     pub(crate) fn for_reader_of(mut self, codings: Codings) -> Self {
         match &mut self {
@@ -206,7 +206,7 @@ pub struct Hello {
     pub version_min: u32,
     /// Network id.
     pub network: String,
-    /// Of the sender.
+    /// The sender's incarnation.
     pub incarnation: u64,
     /// 16 random bytes of the dialler's; the other side repeats them.
     pub session: [u8; 16],
@@ -216,38 +216,38 @@ pub struct Hello {
     pub record: Option<Arc<SignedRecord>>,
     /// The sender stores nothing that outlives its machine: it does not count as a holder.
     pub keeps_nothing: bool,
-    /// What the sender reads beside plain bodies.
+    /// Compressions that the sender can decode.
     pub codings: Codings,
     /// The sender reads envelopes that refer to their certificate.
     pub references: bool,
 }
 
-/// A member that was not there when it was dialled.
+/// A member that is reported as unreachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Missing {
     /// The member.
     pub peer: PeerId,
-    /// Of the last record of it that is known: it is nothing against a process that started later.
+    /// Incarnation of its last known record. The report does not apply to a process that started later.
     pub incarnation: u64,
-    /// The same.
+    /// Sequence of that record.
     pub sequence: u64,
 }
 
-/// The member as its last record says.
+/// A report about the member with this last record.
 impl From<&SignedRecord> for Missing {
     fn from(last: &SignedRecord) -> Self {
         Self { peer: last.peer, incarnation: last.record.incarnation, sequence: last.record.sequence }
     }
 }
 
-/// Why a link ends, as the other side is told.
+/// The reason for closing a link, as sent to the remote peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GoodbyeReason {
     /// A reason of a later version, or none.
     Unspecified,
     /// The process stops.
     Shutdown,
-    /// There are two links between the same two.
+    /// The two peers have another link.
     Duplicate,
     /// Versions or networks differ.
     Incompatible,
@@ -261,18 +261,18 @@ pub enum GoodbyeReason {
     Unused,
 }
 
-/// An envelope on its way through the grid: whole, but on the wire, where it is [`Carried`].
+/// A transaction pushed through the grid. The envelope is complete, except on the wire, where it is [`Carried`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Push<E = Arc<Envelope>> {
     /// Header and proof.
     pub envelope: E,
-    /// The body where it travels along.
+    /// The body, if it is sent inline.
     pub body: Option<Payload>,
     /// Row count of the sender.
     pub rows: u32,
     /// The receiver passes it on to its row.
     pub head: bool,
-    /// 1 from the origin; 0 by repair: asked for after an announcement or by reconciliation.
+    /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,
     /// The chunks of the body follow, as if the receiver had asked for all of them.
     pub chunks_follow: bool,
@@ -302,24 +302,24 @@ pub struct Sync {
     pub ranges: Vec<SyncRange>,
     /// The sender holds nothing older.
     pub floor: WallTime,
-    /// Push me these.
+    /// Transactions that the sender requests.
     pub want: Vec<TxId>,
     /// The first message of a round.
     pub opening: bool,
     /// Something was left out: a range that is not mentioned is not known to be equal.
     pub partial: bool,
-    /// In a question: so many more frames of lists are taken in answer. In an answer: so many more may follow this one.
+    /// In a request: how many more frames of id lists the sender accepts. In a response: how many more may follow this one.
     pub lists: u32,
 }
 
-/// One range and what the sender says of it.
+/// One range and the sender's summary of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncRange {
     /// Inclusive.
     pub lower: SyncBound,
     /// Exclusive.
     pub upper: SyncBound,
-    /// What it holds there.
+    /// What the sender holds in the range.
     pub content: SyncContent,
 }
 
@@ -328,7 +328,7 @@ pub struct SyncRange {
 pub struct SyncBound {
     /// Milliseconds since the Unix epoch.
     pub published: WallTime,
-    /// An id, its tail zero where a prefix suffices.
+    /// An id, or an id prefix padded with zeros.
     pub id: [u8; 32],
 }
 
@@ -342,9 +342,9 @@ impl SyncBound {
 /// What a peer holds in a range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SyncContent {
-    /// Too much to list.
+    /// A summary, if there are too many ids to list.
     Fingerprint(Fingerprint),
-    /// All of it.
+    /// All ids in the range.
     Ids(Vec<TxId>),
 }
 
@@ -358,7 +358,7 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// No set has it: a side that reads it lists or splits the range.
+    /// Matches no set, so it forces the receiver to list or split the range.
     pub const UNEQUAL: Self = Self { count: u64::MAX, sum: [0xff; 32] };
 
     /// Adds one id.

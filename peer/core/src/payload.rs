@@ -1,30 +1,30 @@
-//! Bytes of a body, or of a chunk of one, beside the form in which they travel (docs/internals/encoding.md).
+//! The bytes of a body or chunk, in plain and optionally compressed form (docs/internals/encoding.md).
 //!
-//! Knows both forms and which codings there are. Does not make one from the other: that takes a processor's time, which the
-//! driver's loop has none of; `peer/wire` does it where frames are read and where bodies are taken in or loaded.
+//! Holds both forms and lists the codings, but does not compress or decompress: that needs CPU time that the driver's loop cannot
+//! spare. `peer/wire` does it when frames are read and when bodies are submitted or loaded.
 
 use bytes::Bytes;
 
-/// A form in which bytes of bodies may travel, other than plain.
+/// A compression format for bodies on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Coding {
     /// One block of LZ4, without a frame and without a dictionary.
     Lz4Block,
 }
 
-/// The codings that a peer reads, beside plain.
+/// The compression formats that a peer can decode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Codings {
     lz4_block: bool,
 }
 
 impl Codings {
-    /// Plain bytes alone: what a peer that says nothing reads.
+    /// No compression: the default for a peer that announces no codings.
     pub const NONE: Self = Self { lz4_block: false };
     /// All that this version knows.
     pub const ALL: Self = Self { lz4_block: true };
 
-    /// With one more.
+    /// Adds a coding.
     #[must_use]
     pub fn with(self, coding: Coding) -> Self {
         match coding {
@@ -32,26 +32,26 @@ impl Codings {
         }
     }
 
-    /// What both read.
+    /// The codings that are in both sets.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self { lz4_block: self.lz4_block && other.lz4_block }
     }
 
-    /// Whether this one is among them.
+    /// Whether the set contains this coding.
     pub fn contains(self, coding: Coding) -> bool {
         match coding {
             Coding::Lz4Block => self.lz4_block,
         }
     }
 
-    /// Each of them.
+    /// Iterates over the codings.
     pub fn iter(self) -> impl Iterator<Item = Coding> {
         self.lz4_block.then_some(Coding::Lz4Block).into_iter()
     }
 }
 
-/// Bytes of a body or a chunk; where they were packed, or came so, both forms. The packed one is the shorter.
+/// The bytes of a body or chunk, with their compressed form if there is one. The compressed form is the shorter.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Payload {
     plain: Bytes,
@@ -59,7 +59,7 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// Both forms; it is the caller's word that the one makes the other.
+    /// Creates a payload with both forms. The caller guarantees that `packed` decompresses to `plain`.
     pub fn packed(plain: Bytes, coding: Coding, packed: Bytes) -> Self {
         Self { plain, packed: Some((coding, packed)) }
     }
@@ -69,7 +69,7 @@ impl Payload {
         &self.plain
     }
 
-    /// The form in which it travels, where that is not the plain one.
+    /// The compressed form, if there is one.
     pub fn coded(&self) -> Option<(Coding, &Bytes)> {
         self.packed.as_ref().map(|(coding, bytes)| (*coding, bytes))
     }
@@ -79,29 +79,29 @@ impl Payload {
         self.plain.len()
     }
 
-    /// Whether the plain bytes are none.
+    /// Whether the plain bytes are empty.
     pub fn is_empty(&self) -> bool {
         self.plain.is_empty()
     }
 
-    /// Bytes that travel.
+    /// Length on the wire.
     pub fn carried_len(&self) -> usize {
         self.packed.as_ref().map_or(self.plain.len(), |(_, bytes)| bytes.len())
     }
 
-    /// Bytes that both forms take here.
+    /// Memory used by both forms, in bytes.
     pub fn memory(&self) -> usize {
         self.plain.len() + self.packed.as_ref().map_or(0, |(_, bytes)| bytes.len())
     }
 
-    /// The same with its plain bytes kept elsewhere; it is the caller's word that they are the same.
+    /// Replaces the buffer of the plain bytes. The caller guarantees that the contents are equal.
     #[must_use]
     pub(crate) fn kept_in(self, plain: Bytes) -> Self {
         debug_assert_eq!(plain.len(), self.plain.len());
         Self { plain, ..self }
     }
 
-    /// For a peer that reads these codings alone.
+    /// Drops the compressed form unless its coding is in `codings`.
     #[must_use]
     pub fn for_reader_of(mut self, codings: Codings) -> Self {
         self.packed = self.packed.filter(|(coding, _)| codings.contains(*coding));

@@ -1,7 +1,7 @@
 //! One peer: which subsystem handles which input, timer, message and signal.
 //!
-//! Each subsystem owns its state. It may read and call those that it stands on; what concerns those above it is passed on here,
-//! or in `peer/procedures` where several take part.
+//! Each subsystem owns its state and may read and call lower-level subsystems. Anything that concerns higher-level ones is routed
+//! here, or in `peer/procedures` if several take part.
 
 #[cfg(test)]
 mod faults;
@@ -75,7 +75,7 @@ impl Peer {
         }
     }
 
-    /// What shall happen in the world, in order; `None` when all is drained.
+    /// The next output for the driver, in order; `None` when all are drained.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.context.outputs.pop_front()
     }
@@ -190,7 +190,7 @@ impl Peer {
             Timer::HeldBack => dissemination.release_held_back(links, ctx),
             Timer::SyncPeriodic => {
                 sync.enqueue_random(links, ctx);
-                // Where frames are lost more is to be repaired, and a round may be lost as well.
+                // Frame loss leaves more to repair, and may hit a round too.
                 sync::plan_round(if dissemination.misses.is_lossy() { 2 } else { 1 }, ctx);
                 self.reconcile();
             }
@@ -210,7 +210,7 @@ impl Peer {
         }
     }
 
-    /// Delivers what subsystems have told those above them.
+    /// Delivers the subsystems' signals to higher-level subsystems.
     fn deliver_signals(&mut self) {
         let Self { context: ctx, links, membership, sync, trust, .. } = self;
         while let Some(signal) = ctx.signals.pop_front() {
@@ -220,7 +220,7 @@ impl Peer {
                 }
                 Signal::Progressed { id } => sync.schedule.progressed(&id, ctx.now.time),
                 Signal::UnknownCertificate { link, from } => {
-                    // Others have known that record for a while.
+                    // Other peers have had the origin's record for a while, so this peer has missed it.
                     membership.ask_for_records(link, true, links, ctx);
                     ctx.event(Event::Unresolved { from });
                 }

@@ -1,4 +1,4 @@
-//! Points against peers, which wear off.
+//! Penalty points for misbehaving peers, which decay over time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use crate::event::EvidenceKind;
 use crate::types::{PeerId, Time};
 use crate::view::Size;
 
-/// From here on a peer is given bodies only when it asks, and passes nothing on for others.
+/// From this score on, a peer gets bodies only on request and is not used as a relay.
 pub(crate) const GRAYLISTED: f64 = 50.0;
-/// From here on it is banned for a while.
+/// From this score on, a peer is banned temporarily.
 pub(crate) const BANNED: f64 = 100.0;
-/// Half of what speaks against a peer is forgotten after this. Guess: a peer that is repaired is trusted within the hour.
+/// Half-life of penalty points. Guess: a peer that has been fixed is trusted again within an hour.
 const HALF_LIFE: Duration = Duration::from_secs(10 * 60);
-/// Taken off for each transaction that the peer is the first to bring. Guess: a peer that brings a thousand is forgiven one bad signature;
-/// no peer can save up.
+/// Points deducted for each transaction that the peer delivers first. Guess: a thousand deliveries offset one bad signature. Scores
+/// never go below zero.
 const FIRST_DELIVERY: f64 = 0.04;
-/// The first ban by evidence; each further one is twice as long, up to [`BAN_MAX`]. Guess: longer than a restart takes.
+/// Length of the first evidence ban; each further one doubles, up to [`BAN_MAX`]. Guess: longer than a restart takes.
 pub(crate) const BAN_MIN: Duration = Duration::from_secs(5 * 60);
-/// The longest. Guess: an operator has looked by then.
+/// Length of the longest ban. Guess: an administrator has investigated by then.
 pub(crate) const BAN_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Bans older than this make no further one longer.
+/// Bans older than this do not lengthen the next one.
 const BANS_COUNT_FOR: Duration = Duration::from_secs(48 * 3600);
-/// Peers with points; beyond it the one with the fewest is forgotten. Guess: certificates in the hands of one attacker.
+/// Maximum number of scored peers; beyond it the lowest score is dropped. Guess: the number of certificates that one attacker holds.
 const SCORED_MAX: usize = 1024;
 
 /// Points that one piece of evidence costs: what an honest peer never does costs most. Documented in docs/operating/access.md.
@@ -54,7 +54,7 @@ impl Score {
     }
 }
 
-/// Peers with points against them: mostly there is none.
+/// Peers with penalty points; usually there are none.
 #[derive(Debug, Default)]
 pub(crate) struct Reputation {
     scores: BTreeMap<PeerId, Score>,
@@ -70,12 +70,12 @@ impl Reputation {
         self.scores.get(peer).map_or(0.0, |score| score.now(now))
     }
 
-    /// Whether it is given nothing unasked.
+    /// Whether the peer gets bodies only on request.
     pub(crate) fn is_graylisted(&self, peer: &PeerId, now: Time) -> bool {
         !self.scores.is_empty() && self.of(peer, now) >= GRAYLISTED
     }
 
-    /// Evidence has come. Answers for how long the peer is to be banned, where that is enough.
+    /// Adds the points for one piece of evidence. Returns the length of the ban if the score reaches the threshold.
     pub(crate) fn charge(&mut self, peer: PeerId, kind: EvidenceKind, now: Time) -> Option<Duration> {
         if points(kind) <= 0.0 {
             return None;
@@ -83,7 +83,7 @@ impl Reputation {
         self.make_room(&peer, now);
         let score = self.scores.entry(peer).or_default();
         if now < score.banned_until {
-            // It was on its way when the ban came, or is brought by others: the ban stands.
+            // The evidence was in flight when the ban began, or was relayed by other peers. It does not extend the ban.
             return None;
         }
         (score.points, score.at) = (score.now(now) + points(kind), now);
@@ -94,20 +94,20 @@ impl Reputation {
             score.bans = 0;
         }
         let length = BAN_MIN.saturating_mul(2_u32.saturating_pow(score.bans)).min(BAN_MAX);
-        // It comes back graylisted: what goes on is noticed at once.
+        // The peer returns graylisted, so that further misbehaviour is caught quickly.
         (score.points, score.bans, score.banned_at) = (GRAYLISTED, score.bans.saturating_add(1), now);
         score.banned_until = now + length;
         Some(length)
     }
 
-    /// It was the first to bring a transaction.
+    /// Credits a peer for being the first to deliver a transaction.
     pub(crate) fn credit(&mut self, peer: &PeerId) {
         if let Some(score) = self.scores.get_mut(peer) {
             score.points = (score.points - FIRST_DELIVERY).max(0.0);
         }
     }
 
-    /// Nothing speaks against it any more.
+    /// Clears a peer's points and ban history.
     pub(crate) fn forgive(&mut self, peer: &PeerId) {
         self.scores.remove(peer);
     }

@@ -9,11 +9,10 @@ pub type Function = fn(&[&[u8]]) -> [u8; 32];
 
 static FASTER: OnceLock<Function> = OnceLock::new();
 
-/// Has everything of this process hashed by another implementation, which must give the same: one in assembly takes a bit more
-/// than half as long where the processor has no instructions for SHA-256 (measured: 7.3 instead of 12.4 µs for 1 KiB). The
-/// first one stays.
+/// Installs a faster, equivalent SHA-256 implementation for the whole process; only the first call has an effect. On CPUs without
+/// SHA-256 instructions, assembly takes a bit more than half as long (measured: 7.3 instead of 12.4 µs for 1 KiB).
 pub fn hash_by(function: Function) {
-    // A second caller wants the same.
+    // Later calls can be ignored: all implementations give the same result.
     let _first = FASTER.set(function);
 }
 

@@ -51,12 +51,12 @@ impl Timer {
     }
 }
 
-/// The deadlines that are set, side by side: they are looked at after every input.
+/// The pending deadlines, stored contiguously because they are scanned after every input.
 #[derive(Debug, Default)]
 pub(crate) struct Timers(LiteMap<Timer, Time>);
 
 impl Timers {
-    /// It fires at the earlier of `at` and what it was set to.
+    /// Sets the timer to `at`, unless it is already set to an earlier time.
     pub(crate) fn set(&mut self, timer: Timer, at: Time) {
         let earlier = self.0.get(&timer).filter(|set| **set <= at);
         if earlier.is_none() {
@@ -64,17 +64,17 @@ impl Timers {
         }
     }
 
-    /// It does not fire.
+    /// Cancels the timer.
     pub(crate) fn clear(&mut self, timer: Timer) {
         self.0.remove(&timer);
     }
 
-    /// The earliest, and why.
+    /// The earliest deadline and its reason.
     pub(crate) fn next(&self) -> Option<(Time, Wake)> {
         self.0.iter().map(|(timer, at)| (*at, timer.wake())).min()
     }
 
-    /// Those that are due, each with when it was to fire.
+    /// The timers that are due, each with its deadline.
     pub(crate) fn due(&self, now: Time) -> Vec<(Timer, Time)> {
         self.0.iter().filter(|(_, at)| **at <= now).map(|(timer, at)| (*timer, *at)).collect()
     }

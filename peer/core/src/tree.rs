@@ -19,7 +19,7 @@ impl Body {
         Self::of(bytes.into())
     }
 
-    /// The same, of bytes that may also be there as they travel.
+    /// Like `new`, for a payload that may also have a compressed form.
     pub fn of(payload: Payload) -> Self {
         let bytes = payload.plain();
         let leaves =
@@ -37,7 +37,7 @@ impl Body {
         self.payload.plain()
     }
 
-    /// The whole body, and how it travels.
+    /// The whole body, with its compressed form if there is one.
     pub fn payload(&self) -> &Payload {
         &self.payload
     }
@@ -83,7 +83,7 @@ pub fn root(leaves: &[Hash]) -> Hash {
     }
 }
 
-/// Inclusion proof of leaf `index` (RFC 9162 § 2.1.3.1), leaf side first; `None` where there is no such leaf.
+/// Inclusion proof of leaf `index` (RFC 9162 § 2.1.3.1), leaf side first; `None` if there is no such leaf.
 pub fn proof(leaves: &[Hash], index: usize) -> Option<Vec<Hash>> {
     leaves.get(index)?;
     let at = leaves.len().next_power_of_two() / 2;
@@ -125,14 +125,13 @@ pub fn proof_nodes(index: u64, count: u64) -> Vec<(u32, u64)> {
     nodes
 }
 
-/// Whether `proof` shows that `leaf` stands at `index` of the tree of `count` leaves with this root
-/// (RFC 9162 § 2.1.3.2).
+/// Whether `proof` shows that `leaf` is at `index` in the tree of `count` leaves with this root (RFC 9162 § 2.1.3.2).
 pub fn verify(leaf: Hash, index: u64, count: u64, proof: &[Hash], expected: &Hash) -> bool {
     root_by_proof(leaf, index, count, proof).is_some_and(|root| root == *expected)
 }
 
-/// The root of the tree of `count` leaves where `leaf` stands at `index`, as `proof` has it (RFC 9162 § 2.1.3.2); `None`
-/// where the proof is of another length, or there is no such place.
+/// Computes the root of a tree of `count` leaves from `leaf` at `index` and its proof (RFC 9162 § 2.1.3.2). `None` if the proof has
+/// the wrong length or the index is out of range.
 pub fn root_by_proof(leaf: Hash, index: u64, count: u64, proof: &[Hash]) -> Option<Hash> {
     if index >= count {
         return None;

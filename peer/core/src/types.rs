@@ -1,4 +1,4 @@
-//! The small values that every room of the core shares: identities, times, bounds.
+//! Basic types shared by all modules of the core: ids, times and bounds.
 
 use std::fmt;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Time {
         Self(self.0 - self.0 % step.as_micros() as u64)
     }
 
-    /// How long after `earlier` this is; zero where it is not.
+    /// How long after `earlier` this is; zero if it is not later.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
@@ -63,7 +63,7 @@ impl WallTime {
 pub struct Now {
     /// For timers and measurements.
     pub time: Time,
-    /// For what people and other peers are told.
+    /// For timestamps shown to users or sent to other peers.
     pub wall: WallTime,
 }
 
@@ -94,7 +94,7 @@ macro_rules! id_of_32_bytes {
                 Self(bytes)
             }
 
-            /// From a slice, where it has exactly 32 bytes.
+            /// From a slice, if it has exactly 32 bytes.
             pub fn from_slice(bytes: &[u8]) -> Option<Self> {
                 bytes.try_into().ok().map(Self)
             }
@@ -151,7 +151,7 @@ id_of_32_bytes! {
     Hash
 }
 
-/// A text that was meant to be an id.
+/// Error: a text is not a valid id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("'{text}' is not an id: write 64 hexadecimal digits")]
 pub struct NotAnId {
@@ -182,11 +182,11 @@ impl TxId {
     }
 }
 
-/// One link, as long as it lives; never used again.
+/// Identifies one link; never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct LinkId(pub u64);
 
-/// One effect on its way; its answer carries the same token.
+/// Identifies a pending effect; its answer carries the same token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId(pub u64);
 
@@ -195,7 +195,7 @@ pub struct OpId(pub u64);
 pub struct Address(String);
 
 impl Address {
-    /// Takes the text as it is; the dialler says what is wrong with it.
+    /// Wraps the text without validation; an invalid address fails when it is dialled.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
@@ -205,12 +205,12 @@ impl Address {
         &self.0
     }
 
-    /// The name of a service (`_sorcha._tcp.example.org`), whose peers are drawn by lot at each dial, and not `host:port`.
+    /// Whether this is a service name (`_sorcha._tcp.example.org`) rather than `host:port`. Each dial picks one of its peers at random.
     pub fn is_service(&self) -> bool {
         self.0.starts_with('_') && !self.0.contains(':')
     }
 
-    /// It begins with a name, which may stand for several hosts.
+    /// Whether the host is a DNS name, which may resolve to several hosts.
     pub fn is_name(&self) -> bool {
         let host = self.0.rsplit_once(':').map_or(self.0.as_str(), |(host, _)| host);
         !host.starts_with('[') && host.bytes().any(|byte| !byte.is_ascii_digit() && byte != b'.')
@@ -260,26 +260,26 @@ pub mod bounds {
     pub const BODY_BYTES_MAX: u64 = 256 * 1024 * 1024;
     /// Bytes of a register label; longer ones are refused at submission and are evidence from a peer.
     pub const REGISTER_BYTES_MAX: usize = 128;
-    /// Members that the roster holds; beyond it newcomers are not recorded.
+    /// Members that the roster holds; beyond it a newcomer evicts a member of the largest group, or is not recorded.
     pub const ROSTER_MEMBERS_MAX: usize = 16_384;
-    /// Bans in force; beyond it those by evidence give way, and further ones are not taken.
+    /// Active bans; beyond it evidence bans are evicted, and if there are none, new bans are refused.
     pub const BANS_MAX: usize = 4096;
     /// Addresses of one record; the rest is cut.
     pub const RECORD_ADDRESSES_MAX: usize = 8;
     /// Records in one `Records` frame.
     pub const RECORDS_PER_FRAME_MAX: usize = 32;
-    /// Members in one frame that were not there.
+    /// Missing members in one `Missed` frame.
     pub const MISSED_PER_FRAME_MAX: usize = 64;
-    /// Records that one `RecordsRequest` says to know; where there are more it speaks of a part of all peers.
+    /// Records that one `RecordsRequest` lists; if there are more, it covers only a part of all peers.
     pub const RECORD_MARKS_MAX: usize = 4096;
-    /// Bits of the peers' ids that a `RecordsRequest` speaks of.
+    /// Length in bits of the id prefix that a `RecordsRequest` covers.
     pub const PART_BITS_MAX: u32 = 16;
     /// Ids in one `Fetch`, `Unavailable`, or `Sync` list.
     pub const IDS_PER_FRAME_MAX: usize = 512;
     /// Chunks asked for by one request.
     pub const CHUNKS_PER_REQUEST_MAX: u32 = 64;
-    /// Chunks that follow a header unasked, at most. 64 KiB: as much as a receiver keeps of a transaction whose header is not
-    /// checked yet, and as is little enough to send twice now and then.
+    /// Chunks that follow a header unrequested, at most. 64 KiB is what a receiver buffers for a transaction whose header is not
+    /// verified yet, and is little enough to send twice occasionally.
     pub const CHUNKS_PUSHED_MAX: u32 = 4;
     /// Ranges in one `Sync` frame.
     pub const SYNC_RANGES_MAX: usize = 64;
@@ -289,8 +289,8 @@ pub mod bounds {
     pub const RECORD_BYTES_MAX: usize = 6 * 1024;
     /// Headers under one signature at most: a proof of eight hashes.
     pub const HEADERS_PER_SIGNATURE_MAX: usize = 256;
-    /// Bytes of a transaction's signature: ECDSA P-256 in DER takes 72, count, place and proof of a header among
-    /// `HEADERS_PER_SIGNATURE_MAX` 261.
+    /// Bytes of a transaction's signature. ECDSA P-256 in DER takes 72; the count, index and proof of a header in a batch of
+    /// `HEADERS_PER_SIGNATURE_MAX` take 261.
     pub const SIGNATURE_BYTES_MAX: usize = 384;
     /// Bytes of a record's signature.
     pub const RECORD_SIGNATURE_BYTES_MAX: usize = 128;
@@ -310,8 +310,8 @@ pub mod bounds {
     pub const SHORT_IDS_PER_FRAME_MAX: usize = 1024;
     /// Ids listed in all ranges of one `Sync` together, so that it stays below `FRAME_BYTES_MAX`.
     pub const SYNC_IDS_MAX: usize = 1024;
-    /// Frames of lists that are asked for at once, and that one `Sync` is answered with at most: four name as much as comes in
-    /// half a second where the disk is fast.
+    /// Frames of id lists requested at once, and the most that answer one `Sync`. Four list as many transactions as arrive in half
+    /// a second with a fast disk.
     pub const SYNC_LISTS_MAX: u32 = 4;
     /// Rows of the grid: 16,384 members make 128.
     pub const ROWS_MAX: u32 = 1024;
@@ -319,9 +319,9 @@ pub mod bounds {
     pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
     /// Hashes of one inclusion proof: a tree over `BODY_BYTES_MAX` is 14 high.
     pub const PROOF_HASHES_MAX: usize = 32;
-    /// How far ahead of the own clock a publication time may lie before the transaction is held back, ms.
+    /// How far ahead of the local clock a publication time may be before the transaction is held back, ms.
     pub const PUBLISHED_AHEAD_MS_MAX: u64 = 5 * 60 * 1000;
-    /// How far the own clock may be from those of other peers before that is reported, ms. Clocks set by NTP differ by less than a
+    /// How far the local clock may be from those of other peers before that is reported, ms. Clocks set by NTP differ by less than a
     /// second; a tenth of `PUBLISHED_AHEAD_MS_MAX` leaves time to act before transactions are held back.
     pub const CLOCK_OFFSET_MS_MAX: u64 = PUBLISHED_AHEAD_MS_MAX / 10;
 }

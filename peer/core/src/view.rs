@@ -1,4 +1,4 @@
-//! What the core shows of itself on request: copies, so that no caller holds a piece of its state.
+//! Snapshots of the core's state for status queries. They are copies, so no caller holds a reference into the core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ pub enum State {
     Online,
     /// Fewer links than the grid wants.
     Degraded,
-    /// No link; transactions are accepted and kept. So it begins.
+    /// No link; transactions are accepted and stored. This is the initial state.
     #[default]
     Offline,
     /// Stopping: nothing is accepted.
@@ -39,13 +39,13 @@ pub struct StatusView {
     pub state: State,
     /// Peers known, itself not counted.
     pub peers_known: usize,
-    /// Peers with a link that said hello.
+    /// Peers with an established link.
     pub peers_linked: usize,
-    /// Row count of the grid; 1 where everyone is sent everything.
+    /// Row count of the grid; 1 if every peer is sent everything.
     pub rows: u32,
-    /// The own row.
+    /// This peer's row.
     pub row: u32,
-    /// Where it tells others to dial it.
+    /// This peer's advertised addresses.
     pub addresses: Vec<Address>,
     /// Submissions under way.
     pub submissions_pending: usize,
@@ -59,30 +59,30 @@ pub struct StatusView {
     pub caught_up: bool,
     /// The drain that was asked for.
     pub drain: Option<DrainView>,
-    /// Transactions kept aside because their signer is not trusted here.
+    /// Transactions quarantined because their signer is not trusted.
     pub quarantined: usize,
     /// Bans in force.
     pub bans: usize,
-    /// The addresses it begins with.
+    /// The bootstrap addresses.
     pub bootstrap: Vec<BootstrapView>,
-    /// Links that said hello, by what carries them.
+    /// Number of established links per transport.
     pub links: [(TransportKind, usize); 3],
-    /// As a sentence, that another process runs under this identity, and what to do; `None` while none is known.
+    /// A warning with advice if another process runs under this identity; `None` while none is known.
     pub duplicate: Option<String>,
-    /// The wall clock beside those of linked peers.
+    /// The wall clock compared with those of linked peers.
     pub clock: ClockView,
-    /// Transactions that wait because they are published more than `PUBLISHED_AHEAD_MS_MAX` ahead of the own clock.
+    /// Transactions that wait because they are published more than `PUBLISHED_AHEAD_MS_MAX` ahead of the local clock.
     pub held_back: usize,
 }
 
 /// How the wall clock compares with those of linked peers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClockView {
-    /// How far it is ahead of them, in ms (median); negative: behind. `None` while no linked peer has told its clock.
+    /// How far it is ahead of them, in ms (median); negative: behind. `None` while no linked peer has sent its time.
     pub offset_ms: Option<i64>,
-    /// Linked peers that have told their clock.
+    /// Linked peers that have sent their time.
     pub peers: usize,
-    /// As a sentence, that it is wrong, and what to do; `None` while it is not.
+    /// A warning with advice if the clock is wrong; otherwise `None`.
     pub fault: Option<String>,
 }
 
@@ -91,48 +91,48 @@ pub struct ClockView {
 pub struct BootstrapView {
     /// `host:port`.
     pub address: Address,
-    /// The peer that answered there, or says that it is there; this peer itself, too.
+    /// The peer that answered at the address or claims it; may be this peer itself.
     pub peer: Option<PeerId>,
-    /// Dials in a row that came to nothing.
+    /// Consecutive failed dials.
     pub failures: u32,
-    /// As a sentence, what the last one ended in; empty where it came to a link.
+    /// Error of the last dial; empty if it succeeded.
     pub last_error: String,
 }
 
 /// One transaction that no other peer is known to hold durably.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OutboxView {
-    /// Which.
+    /// The transaction.
     pub id: TxId,
-    /// For how long.
+    /// How long it has been waiting.
     pub age: Duration,
     /// How often a linked peer has said that it does not hold it.
     pub denied: u32,
-    /// As a sentence, why it is taken for undeliverable; empty while it waits for links or is on its way.
+    /// Why it is considered undeliverable; empty while it waits for links or is in flight.
     pub undeliverable: String,
 }
 
-/// One transaction that is kept aside.
+/// One quarantined transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuarantineView {
     /// Header and proof.
     pub envelope: Arc<Envelope>,
-    /// The peer that brought it; not at fault.
+    /// The peer that sent it; not at fault.
     pub from: PeerId,
-    /// As a sentence, what is wrong with its signer.
+    /// Why its signer is not trusted.
     pub reason: String,
-    /// Since when.
+    /// When it was quarantined.
     pub since: WallTime,
 }
 
-/// How far a drain is.
+/// The progress of a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainView {
     /// Everything that is held here is held by a peer that stays, and with `leave` the others were told.
     pub drained: bool,
     /// Transactions that no staying peer is known to hold.
     pub remaining: u64,
-    /// As a sentence, why it does not go on; empty while it does.
+    /// Why the drain is stalled; empty while it makes progress.
     pub reason: String,
 }
 
@@ -143,25 +143,25 @@ pub struct PeerView {
     pub id: PeerId,
     /// SPIFFE URI.
     pub uri: String,
-    /// Its row at the own row count.
+    /// Its row at this peer's row count.
     pub row: u32,
-    /// Counts its starts.
+    /// Number of its current start: later starts have higher ones.
     pub incarnation: u64,
-    /// Where it says it can be dialled.
+    /// Its advertised addresses.
     pub addresses: Vec<Address>,
-    /// Its operator's word for where it is.
+    /// The configured label for its location.
     pub site: String,
     /// Program and version.
     pub software: String,
-    /// The link to it, where there is one.
+    /// The link to it, if there is one.
     pub link: Option<LinkView>,
-    /// Last sign of life, where there was one in this run.
+    /// Last sign of life, if there was one in this run.
     pub last_seen: Option<WallTime>,
     /// What the last dial failed with, since the last link.
     pub last_error: Option<String>,
-    /// Points against it: from 50 on it is given little, at 100 it is banned for a while (docs/operating/access.md).
+    /// Penalty points: from 50 on it is graylisted, at 100 it is banned temporarily (docs/operating/access.md).
     pub points: u32,
-    /// It is kept out.
+    /// Whether it is banned.
     pub is_banned: bool,
 }
 
@@ -178,18 +178,18 @@ pub struct LinkView {
     pub transport: TransportKind,
     /// Smoothed round-trip time (RFC 6298), once measured.
     pub rtt: Option<Duration>,
-    /// Since when.
+    /// When the link was opened.
     pub since: WallTime,
-    /// As a sentence, how far the other side's clock is from that of this peer; `None` while it is less than `CLOCK_OFFSET_MS_MAX`.
+    /// A warning about the offset of the remote peer's clock; `None` while it is within `CLOCK_OFFSET_MS_MAX`.
     pub clock_fault: Option<String>,
 }
 
 /// How full one of the core's collections is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
-    /// Which.
+    /// The collection's name.
     pub name: &'static str,
-    /// What it holds.
+    /// Number of entries.
     pub len: usize,
     /// Its named bound.
     pub max: usize,

@@ -27,11 +27,11 @@ const ADVERTISED_MAX: usize = 4;
 pub struct DialBackResult {
     /// The remote peer.
     pub peer: PeerId,
-    /// Its SPIFFE URI, for people.
+    /// Its SPIFFE URI, for display.
     pub uri: String,
     /// The address that it dialled, or from which it sees this peer connect.
     pub address: SocketAddr,
-    /// The error is a sentence.
+    /// Whether the dial succeeded; the error is a human-readable message.
     pub outcome: Result<(), String>,
 }
 
@@ -71,7 +71,7 @@ pub struct AddressView {
     pub came_through: Vec<String>,
     /// How many peers failed to.
     pub failed: u32,
-    /// The latest error; empty where there is none.
+    /// The latest error; empty if there is none.
     pub last_error: String,
     /// Time since the latest result.
     pub age: Duration,
@@ -125,7 +125,7 @@ impl DialBackResults {
         self.next_request = now + if self.requests < QUICK_REQUESTS { QUICK_INTERVAL } else { interval };
     }
 
-    /// Takes the result of one peer.
+    /// Records the result of one peer.
     pub fn add(&mut self, result: DialBackResult, now: Time) {
         let ip = result.address.ip();
         // A link-local address is useless without its interface. Loopback serves several peers on one machine.
@@ -174,7 +174,7 @@ impl DialBackResults {
         }
     }
 
-    /// The results by address, for people.
+    /// The results by address, for display.
     pub fn views(&self, now: Time) -> Vec<AddressView> {
         let advertised = self.advertised();
         let view = |address: SocketAddr| {

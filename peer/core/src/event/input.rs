@@ -1,4 +1,4 @@
-//! What happens in the world, and what effects answer.
+//! Inputs of the core: external events and the results of effects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::payload::Payload;
 use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, OpId, PeerId, TransportKind, TxId, WallTime};
 
-/// Something happened in the world.
+/// An external event or the result of an effect.
 #[derive(Debug, Clone)]
 pub enum Input {
     /// The deadline of `poll_deadline` has come.
@@ -23,11 +23,11 @@ pub enum Input {
     AwaitHolders {
         /// Comes back in [`Output::HoldersReply`].
         token: u64,
-        /// Of a transaction that is held here.
+        /// A transaction that this peer holds.
         id: TxId,
         /// Answered as soon as this many others hold it (at most 64).
         wanted: u32,
-        /// Answered after this time in any case; zero: at once, with what is known.
+        /// Timeout after which the reply is sent anyway; zero: reply at once with the current count.
         wait: Duration,
     },
     /// A caller wants to know how long a round trip to a peer takes now.
@@ -37,109 +37,109 @@ pub enum Input {
         /// The peer to be measured.
         peer: PeerId,
     },
-    /// What is trusted has changed: what was kept aside for its signer is looked at again.
+    /// The trust configuration has changed: quarantined transactions are verified again.
     TrustChanged,
-    /// This peer has another certificate now: its record is signed anew, so that others know of it.
+    /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
     CertificateChanged,
-    /// Bring these to other peers now; those that are not in the outbox are passed over.
+    /// Send these transactions to other peers now. Those not in the outbox are skipped.
     RetryOutbox {
-        /// Which.
+        /// The transactions.
         ids: Vec<TxId>,
     },
-    /// Do not follow these any more; they stay in the store.
+    /// Stop tracking these transactions in the outbox; they stay in the store.
     DiscardOutbox {
-        /// Which.
+        /// The transactions.
         ids: Vec<TxId>,
     },
-    /// The disk has changed these, and the store has taken them out: others are asked for them.
+    /// The store has removed these transactions because they were corrupted on disk. They are requested from other peers.
     Damaged {
-        /// Which.
+        /// The transactions.
         ids: Vec<TxId>,
     },
     /// Answer to [`Output::Sign`] and [`Output::SignAgain`].
     Signed {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
         /// The signed envelope, or why there is none.
         result: Result<Arc<Envelope>, String>,
     },
     /// Answer to [`Output::SignRecord`].
     RecordSigned {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
         /// The signed record, or why there is none.
         result: Result<Arc<SignedRecord>, String>,
     },
     /// Answer to [`Output::LookupIdempotencyKey`].
     IdempotencyKeyLookedUp {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
-        /// The transaction accepted earlier under the key, or why that is not known.
+        /// The transaction accepted earlier under the key, if any, or the store's error.
         result: Result<Option<TxId>, StoreFault>,
     },
     /// Answer to [`Output::Verify`].
     Verified {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
-        /// What was found.
+        /// The result of the verification.
         verdict: Verdict,
     },
     /// Answer to [`Output::Persist`] and [`Output::Replace`].
     Persisted {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
         /// Durable, or why nothing was stored.
         result: Result<(), StoreFault>,
     },
     /// Answer to [`Output::Load`].
     Loaded {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
         /// What was found, if anything.
         found: Option<Loaded>,
     },
     /// Answer to [`Output::Lookup`]: which of the ids are held, in the order asked.
     LookedUp {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
         /// One for each id.
         held: Vec<bool>,
     },
-    /// Answer to [`Output::SummarizeRanges`]: one view per query; empty where the store failed.
+    /// Answer to [`Output::SummarizeRanges`]: one view per query; empty if the store failed.
     RangesSummarized {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
         /// In the order of the queries.
         views: Vec<RangeView>,
     },
-    /// Answer to [`Output::Expire`]: how far retention is.
+    /// Answer to [`Output::Expire`]: the progress of retention.
     Expired {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
-        /// What was done, durably; `None` where the store failed.
+        /// The durably completed step; `None` if the store failed.
         result: Option<RetentionStep>,
     },
     /// Answer to [`Output::ListOutbox`].
     OutboxListed {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
-        /// `None` where the store failed.
+        /// `None` if the store failed.
         list: Option<OutboxList>,
     },
-    /// A link stands: TLS is done, the other's certificate is checked. `Hello` follows on it.
+    /// A link is up: the TLS handshake is done and the remote certificate is verified. `Hello` follows on it.
     LinkUp(LinkUp),
     /// A link is gone, for whatever reason; nothing more comes from it.
     LinkDown {
-        /// Which.
+        /// The link.
         link: LinkId,
-        /// As a sentence.
+        /// Human-readable reason.
         reason: String,
     },
-    /// Answer to [`Output::Dial`] where no link came of it.
+    /// Answer to [`Output::Dial`] if the dial failed.
     DialFailed {
-        /// Of the effect.
+        /// The effect's token.
         op: OpId,
-        /// What the attempt ended in.
+        /// The error.
         error: DialError,
     },
     /// A frame came in.
@@ -151,7 +151,7 @@ pub enum Input {
         /// Its length on the wire.
         bytes: u32,
     },
-    /// Something came in that is no frame; the link still stands.
+    /// Data arrived that is not a valid frame; the link is still up.
     BadFrame {
         /// On this link.
         link: LinkId,
@@ -168,23 +168,23 @@ pub enum Input {
         /// All of them.
         addresses: Vec<Address>,
     },
-    /// Keeps a peer or a network out; replaces an earlier ban of the same subject by the same authority.
+    /// Bans a peer or a network; replaces an earlier ban of the same subject by the same authority.
     Ban(Ban),
-    /// Takes back all bans of it but a configured one, and forgets what speaks against the peer.
+    /// Lifts all bans of the subject except a configured one, and clears the peer's penalty points.
     Unban(Subject),
     /// The configured bans have changed.
     Bans {
         /// All of them.
         configured: Vec<Ban>,
     },
-    /// Accept nothing any more, and bring everything that is held here to peers that stay. Asked again it goes on.
+    /// Stop accepting submissions and hand all stored transactions over to peers that stay. Repeating it continues the drain.
     Drain {
         /// Peers that leave too: what they hold does not count (at most 10,000).
         leaving: Vec<PeerId>,
         /// Once that is done, tell the others to forget this peer.
         leave: bool,
     },
-    /// Take back a drain: accept again.
+    /// Cancel a drain and accept submissions again.
     Resume,
     /// Stop accepting, say goodbye on every link.
     Shutdown {
@@ -194,7 +194,7 @@ pub enum Input {
 }
 
 impl Input {
-    /// The effect that it answers.
+    /// The token of the effect that this input answers, if any.
     pub const fn op(&self) -> Option<OpId> {
         match self {
             Self::LinkUp(LinkUp { opened: LinkOrigin::Dialled(op), .. })
@@ -217,9 +217,9 @@ impl Input {
 /// What is in the outbox.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OutboxList {
-    /// The oldest of it.
+    /// The oldest entries.
     pub oldest: Vec<SyncKey>,
-    /// How many are in it.
+    /// Total number of entries.
     pub len: u64,
 }
 
@@ -236,7 +236,7 @@ pub struct Submit {
     pub idempotency_key: String,
 }
 
-/// A link that stands.
+/// A newly opened link.
 #[derive(Debug, Clone)]
 pub struct LinkUp {
     /// New, never used before.
@@ -245,9 +245,9 @@ pub struct LinkUp {
     pub opened: LinkOrigin,
     /// From the certificate alone.
     pub peer: LinkPeer,
-    /// Address dialled, or the source address of the other side, for people.
+    /// The dialled address, or the remote peer's source address, for display.
     pub address: Address,
-    /// What carries it.
+    /// The link's transport.
     pub transport: TransportKind,
 }
 
@@ -256,16 +256,16 @@ pub struct LinkUp {
 pub enum LinkOrigin {
     /// This side, for this dial.
     Dialled(OpId),
-    /// This side's transport, of its own accord: to take the place of a link on a worse transport, or with older certificates.
+    /// This side's transport, unprompted, to replace a link on a worse transport or with older certificates.
     Replacement,
     /// The other side.
     Accepted,
 }
 
-/// Why a dial came to nothing.
+/// Why a dial failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DialError {
-    /// The address answers as another peer than the one wanted.
+    /// A different peer than expected answered at the address.
     #[error("{address} answers as {found}, not as the peer that was expected there")]
     OtherPeer {
         /// What was dialled.
@@ -279,19 +279,19 @@ pub enum DialError {
     /// No connection: name resolution, refused, timed out.
     #[error("{0}")]
     Unreachable(String),
-    /// A peer took the connection, and it broke or timed out before it was a link: mostly a machine with much to do.
+    /// A peer accepted the connection, but it broke or timed out during the handshake. Usually the machine is overloaded.
     #[error("{0}")]
     Unfinished(String),
 }
 
-/// What came of a check of a signed value.
+/// The result of verifying a signed value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// Signature, chain, identity and validity hold.
+    /// Signature, chain, identity and validity period are all correct.
     Valid,
     /// The signature or the identity is wrong: evidence against its sender.
     Forged(String),
-    /// The signer is unknown, expired or revoked: no fault of the relay's; kept aside.
+    /// The signer is unknown, expired or revoked. The relay is not at fault; a transaction is quarantined.
     Untrusted(String),
 }
 
@@ -301,10 +301,10 @@ pub enum StoreFault {
     /// No space left on the device.
     #[error("the state directory is full: {0}")]
     Full(String),
-    /// More waits for the disk than is taken at a time: a matter of moments.
+    /// The disk's write queue is full; this is transient.
     #[error("{0}")]
     Busy(String),
-    /// The store works, and keeps no more of what was asked for: another try is refused too.
+    /// The store works but refuses this request, for example because the transaction is no longer stored. A retry is refused too.
     #[error("{0}")]
     Refused(String),
     /// Any other failure.
@@ -315,7 +315,7 @@ pub enum StoreFault {
 /// One step of retention.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetentionStep {
-    /// What was published before this is gone, and is not to come back. Moves back only to `floor_max`.
+    /// Transactions published before this are removed and not accepted again. Moves back only to `floor_max`.
     pub floor: WallTime,
     /// Transactions removed by this step.
     pub removed: u64,
@@ -326,7 +326,7 @@ pub struct RetentionStep {
 /// What [`Output::Load`] asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoadWhat {
-    /// The envelope, with its body where that is at most `PUSH_BODY_BYTES_MAX`.
+    /// The envelope, with its body if that is at most `PUSH_BODY_BYTES_MAX`.
     Envelope,
     /// One chunk with its proof.
     Chunk {
@@ -338,11 +338,11 @@ pub enum LoadWhat {
 /// What [`Output::Load`] found.
 #[derive(Debug, Clone)]
 pub enum Loaded {
-    /// Envelope and, where it is small, body.
+    /// The envelope, and the body if it is small.
     Envelope {
         /// Header and proof.
         envelope: Arc<Envelope>,
-        /// The body, where it may travel in a push.
+        /// The body, if it fits in a push.
         body: Option<Payload>,
     },
     /// One chunk.
@@ -354,27 +354,27 @@ pub enum Loaded {
     },
 }
 
-/// A question about one range of the store.
+/// A query about one range of the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RangeQuery {
     /// Inclusive.
     pub lower: SyncBound,
     /// Exclusive.
     pub upper: SyncBound,
-    /// List the ids where there are at most this many.
+    /// List the ids if there are at most this many.
     pub ids_max: u32,
     /// Otherwise split into this many parts of about equal count; 0: list the first `ids_max` instead.
     pub parts: u32,
-    /// Neither where the range's fingerprint is this: then it is all that matters.
+    /// Neither list nor split the range if it has this fingerprint.
     pub unless: Option<Fingerprint>,
 }
 
 /// What the store holds in a range.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RangeView {
-    /// Of the whole range.
+    /// Fingerprint of the whole range.
     pub fingerprint: Fingerprint,
-    /// What follows it.
+    /// The range's ids or parts.
     pub detail: RangeDetail,
 }
 
@@ -383,10 +383,10 @@ pub struct RangeView {
 pub enum RangeDetail {
     /// All ids, in order.
     Ids(Vec<TxId>),
-    /// Adjacent parts, each up to its (exclusive) bound; the last ends at the range's upper bound. None where the fingerprint
-    /// was all that matters.
+    /// Adjacent parts, each up to its (exclusive) bound; the last ends at the range's upper bound. Empty if the fingerprint matched
+    /// `unless`.
     Parts(Vec<(SyncBound, Fingerprint)>),
-    /// The first ids, in order, and the (exclusive) bound up to which these are all.
+    /// The first ids, in order, and the (exclusive) bound up to which the list is complete.
     First {
         /// As many as asked for.
         ids: Vec<TxId>,

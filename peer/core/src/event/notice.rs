@@ -1,4 +1,4 @@
-//! What happened, for people and metrics; the core itself does not depend on anyone's reading it.
+//! Events for logs and metrics. The core does not depend on them being read.
 
 use super::{DialError, StoreFault};
 use crate::ban::Ban;
@@ -6,12 +6,12 @@ use crate::message::LinkPeer;
 use crate::types::{Address, LinkId, PeerId, TxId, WallTime};
 use crate::view::State;
 
-/// What happened, for people and metrics. Names of variants are stable words in logs.
+/// An event for logs and metrics. Variant names appear in logs and are stable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
-    /// A link said hello.
+    /// A link completed its handshake.
     LinkReady {
-        /// Which.
+        /// The link.
         link: LinkId,
         /// The other side.
         peer: LinkPeer,
@@ -20,22 +20,22 @@ pub enum Event {
     },
     /// A link ended.
     LinkEnded {
-        /// Which.
+        /// The link.
         link: LinkId,
         /// The other side.
         peer: LinkPeer,
-        /// As a sentence.
+        /// Human-readable reason.
         reason: String,
     },
-    /// No link came of a dial.
+    /// A dial failed.
     DialFailed {
         /// What was dialled.
         address: Address,
         /// The peer that was expected there; `None` at a bootstrap address.
         peer: Option<PeerId>,
-        /// How often in a row.
+        /// Number of consecutive failures.
         failures: u32,
-        /// What it ended in.
+        /// The error.
         error: DialError,
     },
     /// A peer became known.
@@ -51,71 +51,71 @@ pub enum Event {
         peer: PeerId,
         /// SPIFFE URI.
         uri: String,
-        /// As a sentence.
+        /// Human-readable reason.
         reason: String,
     },
-    /// Other addresses are told to others from now on.
+    /// This peer's advertised addresses have changed.
     Readdressed {
         /// Best first; none: this peer cannot be dialled.
         addresses: Vec<Address>,
     },
-    /// Two processes run under one identity, this peer's or another's; told of once in a while.
+    /// Two processes run under one identity, this peer's or another's. Repeated periodically.
     DuplicateIdentity {
-        /// Whose.
+        /// The duplicated identity.
         peer: PeerId,
         /// SPIFFE URI.
         uri: String,
-        /// As a sentence: its URI, where both are, and what to do.
+        /// Human-readable message: the URI, the addresses of both processes, and what to do.
         detail: String,
     },
-    /// The grid has another number of rows.
+    /// The grid's row count has changed.
     RowsChanged {
         /// Before.
         from: u32,
         /// Now.
         to: u32,
     },
-    /// A transaction of this peer's is durable.
+    /// A transaction submitted to this peer is durable.
     Accepted {
-        /// Which.
+        /// The transaction.
         id: TxId,
         /// Body length.
         body_bytes: u64,
     },
-    /// A transaction of another's is durable.
+    /// A transaction from another peer is durable.
     Received {
-        /// Which.
+        /// The transaction.
         id: TxId,
-        /// The peer that brought it.
+        /// The peer that sent it.
         from: PeerId,
-        /// Hops from the origin; 0 by repair: fetched after an announcement, or reconciled.
+        /// Hops from the origin; 0 if it was fetched after an announcement or by reconciliation.
         hops: u32,
         /// Body length.
         body_bytes: u64,
-        /// Publication to durability by both peers' wall clocks, ms; 0 where the clocks disagree.
+        /// Time from publication to durability by the two peers' wall clocks, in ms; 0 if the clocks disagree.
         age_ms: u64,
     },
-    /// A transaction came again.
+    /// A known transaction was received again.
     Duplicate {
-        /// The peer that brought it.
+        /// The peer that sent it.
         from: PeerId,
     },
-    /// A transaction refers to a certificate that is not known here: it is asked for whole. No fault of the sender's.
+    /// A transaction refers to an unknown certificate and is requested again with the certificate. The sender is not at fault.
     Unresolved {
-        /// The peer that brought it.
+        /// The peer that sent it.
         from: PeerId,
     },
-    /// The store refuses, or does so no longer.
+    /// The store has started to fail, or has recovered.
     StoreFault {
         /// `None`: it works again.
         fault: Option<StoreFault>,
     },
     /// The wall clock of this peer is wrong, or is right again.
     ClockFault {
-        /// As a sentence, how far it is from those of linked peers, and what to do; `None`: it is right again.
+        /// Human-readable message: the offset from linked peers' clocks, and what to do. `None`: the clock is right again.
         fault: Option<String>,
     },
-    /// How well the peer is linked has changed.
+    /// The peer's connectivity state has changed.
     StateChanged {
         /// Before.
         from: State,
@@ -124,40 +124,40 @@ pub enum Event {
     },
     /// A drain is done: a peer that stays holds everything that is held here.
     Drained,
-    /// A transaction is kept aside: its signer is not trusted here.
+    /// A transaction was quarantined because its signer is not trusted.
     Quarantined {
-        /// Which.
+        /// The transaction.
         id: TxId,
-        /// Its signer, as it says.
+        /// The signer named in its header.
         origin: PeerId,
-        /// As a sentence.
+        /// Human-readable reason.
         reason: String,
     },
-    /// Transactions that were kept aside are looked at again.
+    /// Quarantined transactions are being verified again.
     QuarantineReleased {
         /// How many.
         count: usize,
     },
     /// An origin has published two transactions under one number; both are held.
     Equivocation {
-        /// Whose they are.
+        /// The origin of both transactions.
         origin: PeerId,
-        /// Of the origin.
+        /// The origin's incarnation.
         incarnation: u64,
-        /// The number.
+        /// The sequence number used twice.
         sequence: u64,
-        /// Held before.
+        /// The transaction that was already stored.
         first: TxId,
-        /// Came now.
+        /// The transaction that just arrived.
         second: TxId,
     },
     /// A round of reconciliation ended.
     SyncEnded {
         /// The other side.
         peer: PeerId,
-        /// Transactions that came of it.
+        /// Transactions received in the round.
         received: u64,
-        /// Transactions that went out.
+        /// Transactions sent in the round.
         sent: u64,
     },
     /// Retention has removed the oldest transactions.
@@ -167,27 +167,27 @@ pub enum Event {
         /// What was published before this is gone.
         floor: WallTime,
     },
-    /// An own transaction was published again: no other peer held it, and it had grown too old for them to take it.
+    /// This peer republished its own transaction: no other peer held it, and it had become too old for them to accept.
     PublishedAgain {
-        /// Which.
+        /// The transaction.
         id: TxId,
     },
-    /// A transaction came in that is older than what is kept here. No fault of the sender's: it keeps for longer.
+    /// A received transaction is older than this peer retains. The sender is not at fault: its retention is longer.
     TooOld {
-        /// The peer that brought it.
+        /// The peer that sent it.
         from: PeerId,
     },
-    /// A peer or network is kept out from now on.
+    /// A peer or network was banned.
     Banned(Ban),
-    /// A ban has ended, or was taken back.
+    /// A ban has expired or was lifted.
     Unbanned(Ban),
-    /// Something in favour of, or against, a peer.
+    /// Evidence was recorded about a peer.
     Evidence {
-        /// Whose link brought it.
+        /// The peer that the evidence concerns.
         peer: PeerId,
-        /// What.
+        /// The kind of evidence.
         kind: EvidenceKind,
-        /// As a sentence.
+        /// Human-readable detail.
         detail: String,
     },
 }
@@ -197,7 +197,7 @@ pub enum Event {
 pub enum EvidenceKind {
     /// A frame that cannot be read or breaks its bounds.
     Protocol,
-    /// A signature that does not hold.
+    /// An invalid signature.
     BadSignature,
     /// A body or chunk that does not match its root.
     BadBody,
@@ -207,7 +207,7 @@ pub enum EvidenceKind {
     ClockAhead,
     /// A signer that is unknown, expired or revoked: no fault of the relay's.
     UntrustedSigner,
-    /// What was announced was not delivered.
+    /// An announced transaction was not delivered.
     Unanswered,
 }
 

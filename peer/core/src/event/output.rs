@@ -19,9 +19,9 @@ use crate::types::{Address, LinkId, OpId, PeerId, TxId, WallTime};
 pub enum Output {
     /// Put a frame on a link's queue.
     Send {
-        /// Which link.
+        /// The link.
         link: LinkId,
-        /// Which queue.
+        /// The queue to use.
         class: SendPriority,
         /// To be encoded.
         frame: Frame,
@@ -30,24 +30,24 @@ pub enum Output {
     Dial {
         /// Answered by `LinkUp` or `DialFailed`.
         op: OpId,
-        /// Where.
+        /// The address to dial.
         address: Address,
-        /// Who must answer there; `None` for a bootstrap address.
+        /// The peer expected at the address; `None` for a bootstrap address.
         expect: Option<PeerId>,
     },
     /// Send what is queued, then close.
     Close {
-        /// Which link; `LinkDown` follows.
+        /// The link; `LinkDown` follows.
         link: LinkId,
-        /// As a sentence, for the log.
+        /// Human-readable reason, for the log.
         reason: String,
     },
-    /// The other side of a link that was dialled here has this certificate now: where the link was made with another, make it anew and
-    /// let the old one stand meanwhile; not answered.
+    /// The remote peer of a link that this peer dialled has a new certificate. If the link was opened with another one, open a new
+    /// link and keep the old one meanwhile; not answered.
     RenewLink {
-        /// Which link.
+        /// The link.
         link: LinkId,
-        /// DER.
+        /// The new certificate, DER.
         certificate: Bytes,
     },
     /// Sign the header of a transaction.
@@ -57,23 +57,23 @@ pub enum Output {
         /// What to sign.
         header: Header,
     },
-    /// Sign an own transaction once more, with the certificate of now: it is published again.
+    /// Sign this peer's own transaction again with the current certificate, to republish it.
     SignAgain {
         /// Answered by `Signed`.
         op: OpId,
-        /// As it was signed before.
+        /// The envelope as previously signed.
         envelope: Arc<Envelope>,
-        /// When it is published again.
+        /// The time of republication.
         at: WallTime,
     },
-    /// Encode and sign the own record.
+    /// Encode and sign this peer's record.
     SignRecord {
         /// Answered by `RecordSigned`.
         op: OpId,
         /// What to sign.
         record: Record,
     },
-    /// Which transaction was accepted under this key?
+    /// Look up the transaction that was accepted under this idempotency key.
     LookupIdempotencyKey {
         /// Answered by `IdempotencyKeyLookedUp`.
         op: OpId,
@@ -87,8 +87,9 @@ pub enum Output {
         /// What to check.
         item: Verifiable,
     },
-    /// Make durable. What was submitted here comes into the outbox at the same time, a list in the store of what no other peer is known
-    /// to hold: retention passes over that. Of one that is held already, what was published later takes the place of what was before.
+    /// Store a transaction durably. A local submission is also added to the outbox, the store's list of transactions that no other
+    /// peer is known to hold, which retention skips. If the transaction is already stored, the later publication replaces the
+    /// earlier one.
     Persist {
         /// Answered by `Persisted`.
         op: OpId,
@@ -99,29 +100,29 @@ pub enum Output {
         /// Of a transaction that was submitted here: its idempotency key, which may be empty.
         submitted: Option<String>,
     },
-    /// Let this take the place of the same transaction as it was published before, in the outbox too.
+    /// Replace the earlier publication of this transaction, in the outbox too.
     Replace {
         /// Answered by `Persisted`.
         op: OpId,
-        /// Published again.
+        /// The republished envelope.
         envelope: Arc<Envelope>,
     },
-    /// Other peers hold these: strike them off the outbox; not answered.
+    /// Remove these from the outbox, because other peers hold them; not answered.
     RemoveFromOutbox(Vec<SyncKey>),
-    /// What is in the outbox, after all that was asked for before?
+    /// List the outbox, after all earlier requests have been applied.
     ListOutbox {
         /// Answered by `OutboxListed`.
         op: OpId,
-        /// The oldest, at most.
+        /// Maximum number of entries, oldest first.
         limit: usize,
     },
     /// Read from the store.
     Load {
         /// Answered by `Loaded`.
         op: OpId,
-        /// Which transaction.
+        /// The transaction.
         id: TxId,
-        /// What of it.
+        /// The part to load.
         what: LoadWhat,
     },
     /// Which of these does the store hold?
@@ -138,52 +139,52 @@ pub enum Output {
         /// At most `SYNC_RANGES_MAX`.
         queries: Vec<RangeQuery>,
     },
-    /// Remove what retention does not keep any more, oldest first and not too much at once.
+    /// Remove a limited batch of transactions that are beyond the retention limits, oldest first.
     Expire {
         /// Answered by `Expired`.
         op: OpId,
-        /// What that is.
+        /// The retention limits.
         limits: RetentionLimits,
     },
-    /// Keep this record over restarts; not answered.
+    /// Persist this record across restarts; not answered.
     SaveRecord {
-        /// Verified.
+        /// The verified record.
         record: Arc<SignedRecord>,
     },
-    /// Keep it no longer; not answered.
+    /// Delete a persisted record; not answered.
     DeleteRecord {
-        /// Whose record.
+        /// The peer whose record to delete.
         peer: PeerId,
     },
-    /// Bans have changed: keep all but the configured ones over restarts, and refuse connections from banned networks; not answered.
+    /// Bans have changed: persist all but the configured ones, and refuse connections from banned networks; not answered.
     SaveBans(Vec<Ban>),
     /// Answer to [`Input::Submit`].
     SubmitReply {
-        /// Of the submission.
+        /// The submission's token.
         token: u64,
-        /// The id, durable, or why not.
+        /// The durably stored transaction, or why it was refused.
         result: Result<Accepted, SubmitRefused>,
     },
     /// Answer to [`Input::AwaitHolders`].
     HoldersReply {
-        /// Of the question.
+        /// The request's token.
         token: u64,
         /// Other peers that are known to hold it; at most 64 are counted.
         holders: u32,
     },
     /// Answer to [`Input::Ping`].
     PingReply {
-        /// Of the question.
+        /// The request's token.
         token: u64,
-        /// `None`: no link stands, or it ended before the answer came.
+        /// `None`: there is no link, or it ended before the pong arrived.
         rtt: Option<Duration>,
     },
-    /// For logs, metrics and followers of events.
+    /// For logs, metrics and event subscribers.
     Event(Event),
 }
 
 impl Output {
-    /// The effect that it is, where it is to be answered.
+    /// The operation token, if this output expects an answer.
     pub const fn op(&self) -> Option<OpId> {
         match self {
             Self::Dial { op, .. }
@@ -245,29 +246,29 @@ pub enum SubmitRefused {
         "the body has {bytes} bytes; this peer accepts at most {max}: split it, or raise limits.bodyBytesMax"
     )]
     BodyTooLarge {
-        /// Given.
+        /// Length of the submitted body.
         bytes: u64,
-        /// Allowed.
+        /// The limit.
         max: u64,
     },
     /// Register label longer than 128 bytes or with control characters.
     #[error("register '{register}' is not a label: use at most 128 bytes without control characters")]
     BadRegister {
-        /// Given, cut to 80 characters.
+        /// The submitted label, cut to 80 characters.
         register: String,
     },
-    /// Longer than 64 bytes.
+    /// The idempotency key is longer than 64 bytes.
     #[error("the idempotency key has {bytes} bytes; use at most 64")]
     BadKey {
-        /// Given.
+        /// Length of the submitted key.
         bytes: usize,
     },
     /// Too many submissions are under way.
     #[error("{pending} submissions are under way, as many as this peer takes at once: try again in {} ms", retry_after.as_millis())]
     Busy {
-        /// How many.
+        /// Number of pending submissions.
         pending: usize,
-        /// When to come back.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
     /// The store refused.
@@ -286,7 +287,7 @@ pub enum SubmitRefused {
 pub enum Wake {
     /// A link is to be dialled.
     Dial,
-    /// A link is to be pinged or given up.
+    /// A link is to be pinged or closed.
     Liveness,
     /// Records are to be exchanged.
     PeerExchange,
@@ -296,30 +297,30 @@ pub enum Wake {
     Sync,
     /// A member is to be forgotten, or a ban ends.
     Membership,
-    /// The store is to be asked what retention does not keep any more.
+    /// Retention is due to remove old transactions.
     Retention,
 }
 
-/// What of the transactions a store keeps, by the times they were published at.
+/// Which transactions a store keeps, by publication time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RetentionLimits {
-    /// What is older goes.
+    /// Transactions published before this are removed.
     pub before: WallTime,
-    /// While they take more than this, the oldest goes; `u64::MAX`: no bound.
+    /// While transactions take more bytes than this, the oldest is removed; `u64::MAX`: no limit.
     pub bytes_max: u64,
-    /// What is as old or younger stays, whatever else is asked.
+    /// Transactions published at or after this are kept, regardless of the other limits.
     pub keep_from: WallTime,
-    /// A floor that lies later came of a clock that was ahead, and is moved back to this.
+    /// A later floor was caused by a clock that was ahead, and is moved back to this.
     pub floor_max: WallTime,
 }
 
 impl RetentionLimits {
-    /// Where the floor lies when a step of retention begins, after it lay at `floor`.
+    /// The floor at the start of a retention step, given the previous `floor`.
     pub fn floor(&self, floor: WallTime) -> WallTime {
         floor.min(self.floor_max).max(self.before.min(self.keep_from))
     }
 
-    /// Whether what was published then goes, unless it is in the outbox, where the floor lies at `floor` and so many bytes are held.
+    /// Whether to remove a transaction published at this time, given the floor and the stored bytes. Does not apply to the outbox.
     pub fn removes(&self, published: WallTime, floor: WallTime, bytes: u64) -> bool {
         published < self.keep_from && (published < floor || bytes > self.bytes_max)
     }

@@ -1,4 +1,4 @@
-//! Bans in force, by what they keep out and by which authority.
+//! Active bans, by subject and authority.
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +8,11 @@ use crate::types::bounds::BANS_MAX;
 use crate::types::{Address, PeerId, WallTime};
 use crate::view::Size;
 
-/// One for each subject and authority.
+/// At most one ban for each subject and authority.
 #[derive(Debug, Default)]
 pub(crate) struct Bans {
     bans: BTreeMap<(Subject, BannedBy), Ban>,
-    /// Bans of networks among them.
+    /// Number of network bans.
     networks: usize,
 }
 
@@ -29,7 +29,7 @@ impl Bans {
         self.bans.values().cloned().collect()
     }
 
-    /// Peers that are kept out.
+    /// The banned peers.
     pub(crate) fn peers(&self) -> BTreeSet<PeerId> {
         let peer = |(subject, _): &(Subject, BannedBy)| match subject {
             Subject::Peer(peer) => Some(*peer),
@@ -45,7 +45,7 @@ impl Bans {
         own.map(|(_, ban)| ban).max_by_key(|ban| ban.until.map_or(u64::MAX, WallTime::as_unix_ms))
     }
 
-    /// A ban of the network that an address is of.
+    /// A ban of a network that contains this address.
     pub(crate) fn of_address(&self, address: &Address) -> Option<&Ban> {
         if self.networks == 0 {
             return None;
@@ -56,8 +56,8 @@ impl Bans {
             .find(|ban| matches!(&ban.subject, Subject::Network(network) if network.contains(address)))
     }
 
-    /// Takes the place of an earlier one of the same subject by the same word. Where there are too many, one by evidence gives way, the
-    /// first to end; without any it is not taken.
+    /// Adds a ban, replacing one with the same subject and authority. If the table is full, evicts the evidence ban that ends
+    /// first; if there is none, returns `false`.
     pub(crate) fn add(&mut self, ban: Ban) -> bool {
         let key = (ban.subject, ban.by);
         if self.bans.len() >= BANS_MAX && !self.bans.contains_key(&key) {
@@ -73,12 +73,12 @@ impl Bans {
         true
     }
 
-    /// Takes back what is not configured. Answers what is gone.
+    /// Lifts all bans of a subject except a configured one. Returns the lifted bans.
     pub(crate) fn lift(&mut self, subject: Subject) -> Vec<Ban> {
         [BannedBy::Evidence, BannedBy::Person].iter().filter_map(|by| self.remove(&(subject, *by))).collect()
     }
 
-    /// These are the configured ones from now on. Answers which are new, and which are gone.
+    /// Replaces the configured bans. Returns the added and the removed ones.
     pub(crate) fn configure(&mut self, bans: Vec<Ban>) -> (Vec<Ban>, Vec<Ban>) {
         let configured = self.bans.iter().filter(|((_, by), _)| *by == BannedBy::Configuration);
         let gone: Vec<_> = configured
@@ -96,14 +96,14 @@ impl Bans {
         (new, gone)
     }
 
-    /// Takes out those that have ended.
+    /// Removes and returns the expired bans.
     pub(crate) fn ended(&mut self, now: WallTime) -> Vec<Ban> {
         let over = |ban: &Ban| ban.until.is_some_and(|until| until <= now);
         let ended: Vec<_> = self.bans.iter().filter(|(_, ban)| over(ban)).map(|(key, _)| *key).collect();
         ended.iter().filter_map(|key| self.remove(key)).collect()
     }
 
-    /// When the next one ends.
+    /// When the next ban expires.
     pub(crate) fn next_end(&self) -> Option<WallTime> {
         self.bans.values().filter_map(|ban| ban.until).min()
     }

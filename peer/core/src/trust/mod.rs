@@ -1,6 +1,6 @@
-//! Which peers and signers are not trusted: bans, evidence that leads to them, and transactions kept aside for their signer.
+//! Untrusted peers and signers: bans, the evidence that leads to them, and quarantined transactions.
 //!
-//! Knows no links: its caller ends those of banned peers.
+//! Does not manage links: the caller closes those of banned peers.
 
 mod bans;
 mod quarantine;
@@ -16,10 +16,10 @@ use crate::message::Push;
 use crate::timers::Timer;
 use crate::types::{Address, PeerId, WallTime};
 
-/// The end of a ban is looked for at least this often: the wall clock may have been set.
+/// Ban expiry is checked at least this often, because the wall clock may have been changed.
 const BANS_LOOKED_AT: Duration = Duration::from_secs(3600);
 
-/// The subsystem.
+/// The trust subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     pub(crate) bans: Bans,
@@ -27,7 +27,7 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    /// Takes the bans that are configured, and those kept from earlier runs.
+    /// Loads the configured bans and those stored by earlier runs.
     pub(crate) fn start(&mut self, bans: Vec<Ban>, ctx: &mut Context) {
         for ban in bans.into_iter().filter(|ban| ban.until.is_none_or(|until| until > ctx.now.wall)) {
             self.bans.add(ban);
@@ -35,7 +35,7 @@ impl Trust {
         self.plan_end_of_bans(ctx);
     }
 
-    /// Answers whether there is a new ban to enforce.
+    /// Adds a ban. Returns whether there is a new ban to enforce.
     pub(crate) fn ban(&mut self, ban: Ban, ctx: &mut Context) -> bool {
         let is_new = ban.subject != Subject::Peer(ctx.me) && self.bans.add(ban.clone());
         if is_new {
@@ -44,7 +44,7 @@ impl Trust {
         is_new
     }
 
-    /// Takes back what is not configured. Answers the bans that are gone.
+    /// Lifts all bans of a subject except a configured one. Returns the lifted bans.
     pub(crate) fn unban(&mut self, subject: Subject, ctx: &mut Context) -> Vec<Ban> {
         if let Subject::Peer(peer) = &subject {
             ctx.reputation.forgive(peer);
@@ -52,13 +52,13 @@ impl Trust {
         self.bans.lift(subject)
     }
 
-    /// Has the bans kept over restarts.
+    /// Asks the driver to persist the bans.
     pub(crate) fn save_bans(&self, ctx: &mut Context) {
         ctx.output(Output::SaveBans(self.bans.all()));
         self.plan_end_of_bans(ctx);
     }
 
-    /// Sets when to look for bans that have ended.
+    /// Schedules the next check for expired bans.
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
             let left = Duration::from_millis(end.as_unix_ms().saturating_sub(ctx.now.wall.as_unix_ms()));
@@ -66,13 +66,13 @@ impl Trust {
         }
     }
 
-    /// Why a peer that comes from, or is at, this address is kept out.
+    /// The refusal message if this peer or its address is banned.
     pub(crate) fn refusal(&self, peer: &PeerId, address: &Address, now: WallTime) -> Option<String> {
         let ban = self.bans.of(peer).or_else(|| self.bans.of_address(address))?;
         Some(ban.sentence(now))
     }
 
-    /// Keeps a transaction aside whose signer is not trusted here. `from` brought it and is not at fault.
+    /// Quarantines a transaction whose signer is not trusted. `from` sent it and is not at fault.
     pub(crate) fn quarantine(&mut self, push: Push, from: PeerId, reason: String, ctx: &mut Context) {
         let (id, origin) = (push.envelope.id(), push.envelope.header().origin);
         ctx.report(origin, EvidenceKind::UntrustedSigner, reason.clone());
@@ -81,7 +81,7 @@ impl Trust {
         }
     }
 
-    /// Trust may have changed: answers all that was kept aside, with the peers that brought it.
+    /// Empties the quarantine because trust may have changed. Returns the transactions with their senders.
     pub(crate) fn release_quarantine(&mut self, ctx: &mut Context) -> Vec<(Push, PeerId)> {
         let released = self.quarantine.take();
         if !released.is_empty() {
@@ -91,7 +91,7 @@ impl Trust {
     }
 }
 
-/// Counts evidence against a peer. Answers the ban that it leads to.
+/// Counts evidence against a peer. Returns the resulting ban, if any.
 pub(crate) fn judge(evidence: Evidence, ctx: &mut Context) -> Option<Ban> {
     let Evidence { peer, kind, detail } = evidence;
     if peer == ctx.me {

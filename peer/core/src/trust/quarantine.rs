@@ -1,5 +1,5 @@
-//! Transactions whose signer is not trusted here: unknown, expired or revoked. They are kept aside, not held: neither
-//! acknowledged nor passed on. When trust changes, or from time to time, they are looked at again.
+//! Transactions whose signer is unknown, expired or revoked. They are set aside: not stored, acknowledged or forwarded. They are
+//! verified again when trust changes, and periodically.
 //!
 //! Does not decide what is trusted.
 
@@ -10,16 +10,16 @@ use crate::payload::Payload;
 use crate::types::{PeerId, TxId, WallTime};
 use crate::view::QuarantineView;
 
-/// Transactions kept aside; beyond it the oldest goes, reconciliation brings it again.
+/// Maximum number of quarantined transactions. Beyond it the oldest is dropped; reconciliation delivers it again.
 const KEPT_MAX: usize = 1024;
-/// Bytes of them: bodies that travel in a push at most.
+/// Maximum total bytes. Only bodies that came inside a push are kept.
 const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// One of them.
+/// One quarantined transaction.
 #[derive(Debug)]
 struct QuarantinedTransaction {
     push: Push,
-    /// The peer that brought it; not at fault.
+    /// The peer that sent it; not at fault.
     from: PeerId,
     reason: String,
     since: WallTime,
@@ -33,7 +33,7 @@ impl QuarantinedTransaction {
     }
 }
 
-/// All of them.
+/// All quarantined transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantine {
     kept: BTreeMap<TxId, QuarantinedTransaction>,
@@ -46,7 +46,7 @@ impl Quarantine {
         self.kept.len()
     }
 
-    /// Keeps a transaction aside. Answers whether it was not kept before.
+    /// Quarantines a transaction. Returns `false` if it is already quarantined.
     pub(crate) fn keep(&mut self, push: Push, from: PeerId, reason: String, since: WallTime) -> bool {
         let id = push.envelope.id();
         if self.kept.contains_key(&id) {
@@ -69,7 +69,7 @@ impl Quarantine {
         }
     }
 
-    /// All of them, with the peers that brought them, to be looked at again; none is kept any more.
+    /// Removes and returns all transactions, with their senders, to be verified again.
     pub(crate) fn take(&mut self) -> Vec<(Push, PeerId)> {
         self.bytes = 0;
         let mut kept = std::mem::take(&mut self.kept);
@@ -77,7 +77,7 @@ impl Quarantine {
         kept.map(|kept| (kept.push, kept.from)).collect()
     }
 
-    /// For people, the oldest first.
+    /// The transactions for display, oldest first.
     pub(crate) fn views(&self) -> Vec<QuarantineView> {
         let view = |kept: &QuarantinedTransaction| QuarantineView {
             envelope: kept.push.envelope.clone(),
