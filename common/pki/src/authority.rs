@@ -43,10 +43,10 @@ pub struct Authority {
 pub struct IssueRequest {
     /// Its only URI.
     pub uri: SpiffeId,
-    /// At most [`NAMES_MAX`]; for clients that check names, such as browsers. Peers look at the URI alone.
+    /// At most [`NAMES_MAX`]; for clients that check names, such as browsers. Peers check only the URI.
     pub dns_names: Vec<String>,
-    /// More DNS names. Each is left out if the name constraints of the root forbid it, and all if another authority signed the root, since
-    /// its constraints are not known here.
+    /// Additional DNS names. A name is left out if the root's name constraints forbid it. All are left out if another authority signed the
+    /// root, because that authority's constraints are unknown here.
     pub optional_dns_names: Vec<String>,
     /// At most [`NAMES_MAX`].
     pub ip_addresses: Vec<IpAddr>,
@@ -57,7 +57,7 @@ pub struct IssueRequest {
 }
 
 impl IssueRequest {
-    /// With the usual times: from five minutes ago, for 30 days.
+    /// A request with the default validity: from five minutes before `now` until 30 days after it.
     pub fn new(uri: SpiffeId, now: Timestamp) -> Self {
         Self {
             uri,
@@ -88,25 +88,25 @@ impl std::fmt::Debug for IssuedCertificate {
 /// Why an authority could not be loaded, or a certificate not issued.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
-    /// A part of a URI.
+    /// A part of a SPIFFE URI is invalid.
     #[error(transparent)]
     Name(#[from] SpiffeError),
-    /// The CA's certificate file.
+    /// The CA's certificate file cannot be parsed.
     #[error("the CA certificate is not readable: {0}")]
     Certificate(#[from] PemError),
     /// The CA's certificate is not a root of this project's kind.
     #[error(transparent)]
     Root(#[from] TrustError),
-    /// The CA's key file.
+    /// The CA's key file cannot be parsed.
     #[error("the CA key is not readable: {0}")]
     Key(#[from] KeyError),
-    /// Certificate and key are of different CAs.
+    /// The key does not belong to the certificate.
     #[error("the CA key does not belong to the CA certificate: both must come from the same create-ca")]
     KeyMismatch,
     /// The file has to contain exactly the root.
     #[error("the CA certificate file holds {0} certificates; exactly one is wanted")]
     SeveralRoots(usize),
-    /// This CA cannot issue what was asked for. A sentence.
+    /// This CA cannot issue the requested certificate. Holds the complete message.
     #[error("{0}")]
     Unsuitable(String),
     /// The root's name constraints forbid the certificate.
@@ -151,7 +151,7 @@ impl Authority {
         Self::from_pem(certificate.pem().as_bytes(), key.serialize_pem().as_bytes())
     }
 
-    /// From the PEM texts of root and key, checked to belong together.
+    /// Loads a root and its key from PEM, and checks that they belong together.
     pub fn from_pem(certificate_pem: &[u8], key: &[u8]) -> Result<Self, AuthorityError> {
         let roots = certificates_from_pem(certificate_pem)?;
         let [root] = roots.as_slice() else { return Err(AuthorityError::SeveralRoots(roots.len())) };
@@ -201,7 +201,7 @@ impl Authority {
         &self.key_pem
     }
 
-    /// End of the root.
+    /// When the root expires.
     pub fn not_after(&self) -> Timestamp {
         self.not_after
     }
@@ -224,7 +224,7 @@ impl Authority {
         let subject = subject.ok_or_else(|| AuthorityError::Failed("the next root has no name".into()))?;
         let params = new_params(next.not_before, next.not_after.min(self.not_after))?;
         let mut params = root_params(params, &next.trust_domain, next.issuer.key())?;
-        // A root of another program has its own name.
+        // A root created by another tool may have any name, so copy it.
         params.distinguished_name = name(subject);
         params.use_authority_key_identifier_extension = true;
         Ok(params.signed_by(next.issuer.key(), &self.issuer)?.pem())
@@ -301,7 +301,7 @@ pub struct UnsignedAuthority {
 }
 
 impl UnsignedAuthority {
-    /// With a new key, for a trust domain.
+    /// Generates a key and a signing request for a trust domain.
     pub fn generate(trust_domain: &str) -> Result<Self, AuthorityError> {
         check_trust_domain(trust_domain)?;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
@@ -329,7 +329,7 @@ fn root_params(
     trust_domain: &str,
     key: &KeyPair,
 ) -> Result<CertificateParams, AuthorityError> {
-    // The end of the name tells roots of one domain apart, in messages and in chains (RFC 5280 § 4.1.2.4).
+    // The suffix distinguishes roots of one domain, in messages and in chains (RFC 5280 § 4.1.2.4).
     let tail = hex::encode(&params.key_identifier(key)[..4]);
     params.distinguished_name = name(&format!("{} {tail}", cut(&format!("Sorcha CA {trust_domain}"), 55)));
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -354,7 +354,7 @@ fn uri_name(uri: &str) -> Result<SanType, AuthorityError> {
     Ok(SanType::URI(uri.try_into()?))
 }
 
-/// The parameters of a certificate for this time, with a random serial number.
+/// The parameters of a certificate with this validity and a random serial number.
 fn new_params(not_before: Timestamp, not_after: Timestamp) -> Result<CertificateParams, AuthorityError> {
     let mut params = CertificateParams::default();
     let calendar = |at: Timestamp| {

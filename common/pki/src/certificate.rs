@@ -35,7 +35,7 @@ pub enum CheckError {
     Expired(String),
     /// RFC 5280 § 4.1.2.5.
     NotYetValid(String),
-    /// None of the roots here signed it.
+    /// None of the trusted roots signed it.
     UnknownCa(String),
     /// RFC 5280 § 4.2.1.10.
     NameConstraint(String),
@@ -54,7 +54,7 @@ impl CheckError {
     }
 
     /// Whether a peer with other roots or another clock may accept the certificate. All other errors are the same at every peer, so a peer
-    /// that passes such a certificate on is at fault.
+    /// that relays such a certificate is at fault.
     pub fn depends_on_verifier(&self) -> bool {
         // Another peer may trust the same authority by a certificate without name constraints.
         !matches!(self, Self::Invalid(_) | Self::Unreadable(_))
@@ -78,7 +78,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CheckError> {
     if !rest.is_empty() {
         return Err(CheckError::unreadable(format!("{} bytes follow it", rest.len())));
     }
-    // Keys and signatures are whole bytes; other lengths would make several encodings of one certificate.
+    // Keys and signatures are whole bytes; allowing unused bits would give one certificate several encodings.
     let bits = [&certificate.signature_value, &certificate.tbs_certificate.subject_pki.subject_public_key];
     if bits.iter().any(|bits| bits.unused_bits != 0) {
         return Err(CheckError::unreadable("a bit string is not of whole bytes"));
@@ -184,8 +184,8 @@ pub(crate) fn check_extensions(
     Ok(())
 }
 
-/// Whether the part that no signature covers is exactly ecdsa-with-SHA256 without parameters (RFC 5758 § 3.2)
-/// and a bit string: the parser is lenient there, and a certificate shall have one encoding only.
+/// Whether the unsigned part is exactly ecdsa-with-SHA256 without parameters (RFC 5758 § 3.2), followed by a bit string. The parser is
+/// lenient there, but a certificate must have only one encoding.
 fn has_exact_algorithm(certificate: &X509Certificate<'_>) -> bool {
     const ALGORITHM: [u8; 13] =
         [0x30, 0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, 0x02, 0x03];
@@ -231,7 +231,7 @@ pub(crate) fn check_may_sign(ca: &X509Certificate<'_>) -> Result<(), CheckError>
     Err(refused_usage(ca.subject(), "keyCertSign"))
 }
 
-/// RFC 5280 § 4.2.1.9: `below` non-self-issued intermediates stand between this CA and the leaf.
+/// Checks the path length (RFC 5280 § 4.2.1.9). `below` counts the non-self-issued intermediates between this CA and the leaf.
 pub(crate) fn check_path_length(ca: &X509Certificate<'_>, below: usize) -> Result<(), CheckError> {
     let constraints = ca.basic_constraints().map_err(CheckError::unreadable)?;
     match constraints.and_then(|found| found.value.path_len_constraint) {
@@ -267,7 +267,7 @@ pub(crate) fn validity(certificate: &X509Certificate<'_>) -> Result<Validity, Ch
     Ok((time(certificate.validity().not_before)?, time(certificate.validity().not_after)?))
 }
 
-/// Returns the validity if it includes this time. Both ends belong to it (RFC 5280 § 4.1.2.5), in whole seconds.
+/// Returns the validity period if it includes `at`. Both ends are inclusive (RFC 5280 § 4.1.2.5), in whole seconds.
 pub(crate) fn check_time(
     certificate: &X509Certificate<'_>,
     subject: impl Display,

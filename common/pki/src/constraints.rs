@@ -1,4 +1,4 @@
-//! Name constraints of an authority (RFC 5280 § 4.2.1.10): which names may stand in the certificates below it.
+//! Name constraints of an authority (RFC 5280 § 4.2.1.10): which names may appear in the certificates below it.
 //!
 //! Supports URIs, DNS names, IP addresses, e-mail addresses and directory names. An authority that constrains another kind of name is
 //! refused, because its certificates could not be checked.
@@ -138,7 +138,7 @@ fn covers(base: &GeneralName<'_>, name: &GeneralName<'_>, in_doubt: bool) -> Opt
     })
 }
 
-/// The host of a URI, if that is a name.
+/// The host of a URI; `None` if it is missing or an IP address.
 fn host(uri: &str) -> Option<&str> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;
@@ -173,7 +173,7 @@ fn begins_with(name: &X509Name<'_>, base: &X509Name<'_>) -> bool {
     })
 }
 
-/// RFC 5280 § 7.1: text regardless of its encoding, of case and of repeated spaces.
+/// Compares text ignoring encoding, case and repeated spaces (RFC 5280 § 7.1).
 fn is_equal(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<'_>) -> bool {
     let folded = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase();
     one.attr_type() == other.attr_type()
@@ -183,7 +183,7 @@ fn is_equal(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<'_>) 
         }
 }
 
-/// The address in a name of a certificate.
+/// Parses the bytes of an IP address in a subject alternative name.
 pub(crate) fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
     let four = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     four.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()

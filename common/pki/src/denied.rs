@@ -21,11 +21,11 @@ use sorcha_text::{excerpt, looks_like_address, parse_network, parse_time, plain_
 
 use crate::spiffe::{SpiffeError, SpiffeId};
 
-/// Peers whose certificates may be revoked at a time. Certificates end by themselves after 30 days.
+/// Maximum number of peers with revoked certificates. Certificates expire after 30 days anyway.
 const REVOKED_MAX: usize = 4096;
-/// The accepted lines.
+/// The syntax of a line, for error messages.
 const USAGE: &str = "write `ban WHO` or `revoke PEER [ISSUED-BEFORE]`";
-/// Faults listed in a message; the rest is counted.
+/// Maximum number of faults listed in a message; the rest are only counted.
 const LISTED_MAX: usize = 5;
 
 /// By peer: certificates issued before this are refused; `None`: all of them.
@@ -138,7 +138,7 @@ impl Denied {
         if self.revoked.len() == REVOKED_MAX && !self.revoked.contains_key(&peer) {
             return Err(format!("there are {REVOKED_MAX} revoked peers before it, which is the most"));
         }
-        // Of two lines the one that refuses more.
+        // If two lines name the same peer, the stricter one applies.
         let known = self.revoked.entry(peer).or_insert(issued_before);
         *known = known.and_then(|known| issued_before.map(|before| known.max(before)));
         Ok(())

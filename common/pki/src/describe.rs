@@ -36,7 +36,7 @@ pub struct CertificateInfo {
     pub not_after: Timestamp,
     /// SHA-256 of the certificate, hexadecimal.
     pub sha256: String,
-    /// SHA-256 of the public key (the point), hexadecimal; empty where it is not ECDSA P-256.
+    /// SHA-256 of the public key (the point), hexadecimal; empty if the key is not ECDSA P-256.
     pub key_sha256: String,
 }
 

@@ -18,11 +18,11 @@ pub const AUDIENCE: &str = "sorcha-enrol";
 pub const RENEWAL_GRACE: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// The operator's name in its SPIFFE URI; no peer gets it.
 pub const OPERATOR: &str = "operator";
-/// End of the server's names. The domain `internal` is reserved for private use.
+/// Suffix of the server names. The domain `internal` is reserved for private use.
 const SUFFIX: &str = ".enrol.sorcha.internal";
 /// Start of a join token, with the version of its format.
 const PREFIX: &str = "sorcha-join-1.";
-/// Longest join token, in bytes; the longest names make about 1,000.
+/// Maximum length of a join token in bytes; with the longest names a token has about 1,000.
 const TOKEN_BYTES_MAX: usize = 2048;
 
 /// When a certificate is renewed: after a third of its validity, so after 10 of 30 days.
@@ -82,9 +82,9 @@ impl FromStr for NetworkRef {
     }
 }
 
-/// The file that names the server which issues a peer's certificates: beside them, or in the directory `tls.enrolment`.
+/// The file that names the servers that issue a peer's certificates. It is next to the certificates, or in the directory `tls.enrolment`.
 pub const SOURCE_FILE: &str = "enrolment";
-/// An optional file beside that one: the token that identifies the pod.
+/// An optional file in the same directory: the token that identifies the pod.
 pub const TOKEN_FILE: &str = "token";
 /// The most servers that are tried.
 const SERVERS_MAX: usize = 8;
@@ -109,7 +109,7 @@ pub enum SourceError {
     /// A line is missing.
     #[error("the {0} is missing: the file needs the lines `server HOST:PORT` and `network NAMESPACE/NAME`")]
     Missing(&'static str),
-    /// The network.
+    /// The `network` line is invalid.
     #[error(transparent)]
     NetworkRef(#[from] NetworkRefError),
 }
@@ -166,7 +166,7 @@ impl fmt::Debug for JoinToken {
 /// Why a text is not a join token. Messages never repeat the text, which may contain a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Another text, or an incomplete token.
+    /// Not a join token, or an incomplete one.
     #[error(
         "it is not a complete join token: copy the whole text from '{PREFIX}' on, as `sorcha-operator join-token` prints it"
     )]

@@ -19,7 +19,7 @@ pub const CERTIFICATE_FILE: &str = "tls.crt";
 pub const KEY_FILE: &str = "tls.key";
 /// The roots that a peer trusts; in a CA's directory its own root.
 pub const TRUST_FILE: &str = "ca.crt";
-/// Roots that a peer trusted before: old signatures stay valid by them, but no new links. May be missing.
+/// Roots that a peer used to trust: valid for old signatures, but not for new links. May be missing.
 pub const RETIRED_FILE: &str = "retired.crt";
 /// The members of a network without an operator (`sorcha-roster`). May be missing.
 pub const ROSTER_FILE: &str = "roster";
@@ -27,7 +27,7 @@ pub const ROSTER_FILE: &str = "roster";
 pub const AUTHORITY_KEY_FILE: &str = "ca.key";
 /// The link through which Kubernetes swaps all files of a mounted Secret or ConfigMap at once.
 const SWAP_LINK: &str = "..data";
-/// How often the files are read again when they change meanwhile; the kubelet changes them about once a minute (guess).
+/// Maximum number of rereads if the files change during a read. Guess: the kubelet changes them about once a minute.
 const SWAPS_MAX: usize = 3;
 /// Longest file that is read.
 pub const FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -35,17 +35,17 @@ pub const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// Why a file was not read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The system refused.
+    /// An I/O error.
     #[error("{} cannot be {verb}: {source}", path.display())]
     Io {
-        /// Which file.
+        /// The file or directory.
         path: PathBuf,
         /// `read` or `written`.
         verb: &'static str,
-        /// Why.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// The files are not those that are wanted. A sentence.
+    /// Files are missing, unusable or already exist. Holds the complete message.
     #[error("{0}")]
     Unsuitable(String),
 }
@@ -66,13 +66,13 @@ pub struct IdentityFiles {
     pub key: PathBuf,
     /// The roots that it trusts.
     pub trust: PathBuf,
-    /// Those that it trusted before.
+    /// The roots that it used to trust.
     pub retired: PathBuf,
 }
 
 impl IdentityFiles {
-    /// The files of this peer in a directory: `tls.crt` and `tls.key` if one of them exists, else `<name>.crt` and `<name>.key`. The other
-    /// one of a pair may be missing.
+    /// The files of this peer in a directory: `tls.crt` and `tls.key` if one of them exists, else `<name>.crt` and `<name>.key`. Does not
+    /// check that both files of the pair exist.
     pub fn of(directory: &Path, name: &str) -> Result<Self, FileError> {
         // A dangling link counts: it is being replaced, or broken.
         let there = |path: &PathBuf| fs::symlink_metadata(path).is_ok();
@@ -97,7 +97,7 @@ impl IdentityFiles {
 /// A peer's certificate, key and roots as they are on disk.
 #[derive(Debug, Clone)]
 pub struct IdentityContent {
-    /// Where they were read.
+    /// The paths that were read.
     pub files: IdentityFiles,
     /// PEM.
     pub certificate: Vec<u8>,
@@ -105,9 +105,9 @@ pub struct IdentityContent {
     pub key: Zeroizing<Vec<u8>>,
     /// PEM.
     pub trust: Vec<u8>,
-    /// PEM; empty where there is no such file.
+    /// PEM; empty if the file is missing.
     pub retired: Vec<u8>,
-    /// Empty where there is no such file.
+    /// Empty if the file is missing.
     pub roster: Vec<u8>,
 }
 
@@ -216,8 +216,8 @@ fn replace(path: &Path, create: impl FnOnce(&Path) -> std::io::Result<()>) -> st
     replaced.inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-/// Replaces all files of a peer at once, as Kubernetes does: writes them to a new directory, and then points the link `..data` there. So
-/// neither [`read_identity`] nor a crash combines an old and a new file. Each: name, content, mode. Other files are removed.
+/// Replaces all files of a peer atomically, as Kubernetes does: writes them to a new directory, then points the link `..data` there. So
+/// neither [`read_identity`] nor a crash mixes old and new files. Each entry is (name, content, mode). Other files are removed.
 pub fn swap_identity(directory: &Path, files: &[(&str, &[u8], u32)]) -> Result<(), FileError> {
     make_directory(directory)?;
     let before = swap_target(directory);
@@ -226,7 +226,7 @@ pub fn swap_identity(directory: &Path, files: &[(&str, &[u8], u32)]) -> Result<(
     let version = format!("..{}", number.unwrap_or(0) + 1);
     let into = directory.join(&version);
     let refused = FileError::io(&into, "written");
-    // It may be incomplete after a crash.
+    // A crash may have left an incomplete directory of this name.
     match fs::remove_dir_all(&into) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(refused(error)),
         _ => {}
@@ -246,7 +246,7 @@ pub fn swap_identity(directory: &Path, files: &[(&str, &[u8], u32)]) -> Result<(
     }
     link_files(directory)?;
     if let Some(before) = before.filter(|before| before.to_string_lossy().starts_with("..")) {
-        // Not in use any more. An error leaves files that do no harm.
+        // The old directory is no longer used. If removing it fails, the leftover files do no harm.
         let _ = fs::remove_dir_all(directory.join(before));
     }
     sync(directory).map_err(refused)
@@ -266,12 +266,12 @@ pub fn link_files(directory: &Path) -> Result<(), FileError> {
     Ok(())
 }
 
-/// Creates a link, in place of a file of that name.
+/// Creates a symbolic link, replacing any file of that name.
 fn link(to: &Path, at: &Path) -> std::io::Result<()> {
     replace(at, |temporary| std::os::unix::fs::symlink(to, temporary))
 }
 
-/// Makes new names in a directory survive a loss of power.
+/// Syncs a directory, so that new entries survive a power loss.
 fn sync(directory: &Path) -> std::io::Result<()> {
     fs::File::open(directory)?.sync_all()
 }

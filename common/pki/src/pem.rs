@@ -16,8 +16,8 @@ use crate::{CERTIFICATES_PER_FILE_MAX, container};
 const DASHES: &str = "-----";
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
-/// Labels of sections with certificates. `X509` was written by old programs and means the same (RFC 7468 § 5.1); `TRUSTED` is
-/// that of `openssl x509 -trustout`; the others hold several (RFC 7468 §§ 8 and 9), as `.p7b` files of Windows do.
+/// Labels of sections with certificates. Old programs write `X509`, which means the same (RFC 7468 § 5.1); `openssl x509 -trustout` writes
+/// `TRUSTED`. The last two hold several certificates (RFC 7468 §§ 8 and 9), as in Windows `.p7b` files.
 const LABELS: [&str; 5] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE", "PKCS7", "CMS"];
 const MIXED: &str = "it begins as DER and goes on as something else: convert each certificate to PEM with `openssl x509 -inform DER`, and join these";
 /// How the base64 of a PEM text begins: `-----BEGIN`.
@@ -29,7 +29,7 @@ pub enum PemError {
     /// No section with the label CERTIFICATE.
     #[error("it holds no certificate: a PEM text with '-----BEGIN CERTIFICATE-----' is wanted")]
     None,
-    /// Some of it cannot be read, or it holds too many. A sentence.
+    /// Part of the text cannot be read, or it holds too many certificates. Holds the complete message.
     #[error("{0}")]
     Invalid(String),
 }
@@ -73,7 +73,7 @@ pub fn private_key_from_pem(pem: &[u8]) -> Result<PrivateKeyDer<'static>, KeyErr
     Ok(PrivateKeyDer::Pkcs8(pkcs8_from_pem(pem)?.to_vec().into()))
 }
 
-/// In plain words, because the library's own texts show bytes as numbers.
+/// Describes the error in plain words, because the library's messages show bytes as numbers.
 fn explain(error: &rustls_pki_types::pem::Error) -> String {
     use rustls_pki_types::pem::Error;
     match error {
@@ -92,17 +92,16 @@ fn explain(error: &rustls_pki_types::pem::Error) -> String {
 pub(crate) struct Sections {
     /// Every boundary on a line of its own.
     pub(crate) text: Zeroizing<String>,
-    /// Certificates that begin in it, whole or not.
+    /// Number of certificate sections that begin in the text, including incomplete ones.
     begun: usize,
 }
 
-/// Puts every boundary on a line of its own and leaves out what stands outside of sections, so that a section within a remark
-/// (`# -----BEGIN ...`) stays one.
+/// Puts every boundary on its own line and drops the text outside sections, so a commented-out section (`# -----BEGIN ...`) is ignored.
 pub(crate) fn sections(pem: &[u8]) -> Sections {
     let decoded = unwrapped(Zeroizing::new(decode_text_leniently(pem)));
     let mut text = Zeroizing::new(String::with_capacity(decoded.len() + 64));
     let (mut begun, mut is_inside) = (0, false);
-    // Quotes are those of the JSON or the variable that the text was copied from.
+    // Quotes are left over from the JSON or the variable that the text was copied from.
     let is_blank = |letter: char| letter.is_whitespace() || is_invisible(letter) || "\"'".contains(letter);
     for line in decoded.lines() {
         let mut rest = line.trim_matches(is_blank);
@@ -127,7 +126,7 @@ pub(crate) fn sections(pem: &[u8]) -> Sections {
                 }
                 rest = &rest[end..];
             } else {
-                // A boundary with too few dashes, or those of a word processor, which would otherwise hide its certificate.
+                // Count a boundary with too few dashes, or with typographic dashes, so that its certificate is not silently skipped.
                 let begins = plain_letters(rest).starts_with('-') && rest.contains("BEGIN CERTIFICATE");
                 begun += usize::from(begins);
                 break;
@@ -137,7 +136,7 @@ pub(crate) fn sections(pem: &[u8]) -> Sections {
     Sections { text, begun }
 }
 
-/// The PEM text within what a person copied: the value of a Secret, which is base64, or a text of JSON with `\\n` for line ends.
+/// Extracts the PEM text from a pasted value: a Secret's value in base64, or a JSON string with `\\n` for line ends.
 fn unwrapped(text: Zeroizing<String>) -> Zeroizing<String> {
     if text.trim_start().starts_with(CODED) {
         let coded: Zeroizing<String> = Zeroizing::new(text.split_whitespace().collect());
@@ -150,7 +149,7 @@ fn unwrapped(text: Zeroizing<String>) -> Zeroizing<String> {
     text
 }
 
-/// A whole boundary at the beginning of a text, and what follows it.
+/// Splits a complete boundary off the start of `text`; returns it and the rest.
 fn boundary(text: &str) -> Option<(&str, &str)> {
     let label = text.strip_prefix(BEGIN).or_else(|| text.strip_prefix(END))?;
     let end = text.len() - label.len() + label.find(DASHES)? + DASHES.len();
@@ -161,7 +160,7 @@ fn boundary(text: &str) -> Option<(&str, &str)> {
 mod tests {
     use super::*;
 
-    /// Nobody looks into the certificates here.
+    /// A PEM section. These tests do not parse its content.
     fn section(content: &str) -> String {
         format!("-----BEGIN CERTIFICATE-----\n{content}\n-----END CERTIFICATE-----")
     }

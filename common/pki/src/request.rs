@@ -31,7 +31,7 @@ pub enum RequestError {
 /// A request with a valid signature, which proves that its sender has the key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SigningRequest {
-    /// Uncompressed (SEC 1 § 2.3.3).
+    /// The public key as an uncompressed point (SEC 1 § 2.3.3).
     point: Vec<u8>,
 }
 
@@ -44,10 +44,10 @@ pub struct KeyWithRequest {
 }
 
 impl KeyWithRequest {
-    /// Fails only where the system has no entropy.
+    /// Generates a key and its signing request. Fails only if the system provides no entropy.
     pub fn generate() -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        // What the certificate says is the authority's matter.
+        // The authority decides the content of the certificate, so the request names no subject.
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         let request = params.serialize_request(&key)?.der().to_vec();
@@ -56,7 +56,7 @@ impl KeyWithRequest {
 }
 
 impl SigningRequest {
-    /// Reads it and checks that its key has signed it.
+    /// Parses a request and checks that it is signed by its own key.
     pub fn from_der(der: &[u8]) -> Result<Self, RequestError> {
         let short = Some(der).filter(|der| der.len() <= REQUEST_BYTES_MAX);
         let read = short.and_then(|der| X509CertificationRequest::from_der(der).ok());

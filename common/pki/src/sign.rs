@@ -44,7 +44,7 @@ impl SigningKey {
         Ok(Self { pair, random })
     }
 
-    /// Signs the message; fails only where the system has no entropy.
+    /// Signs the message. Fails only if the system provides no entropy.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, KeyError> {
         let signature = self.pair.sign(&self.random, message).map_err(|_| KeyError::Unusable)?;
         Ok(signature.as_ref().to_vec())
@@ -69,7 +69,7 @@ pub struct PublicKey {
 }
 
 impl PublicKey {
-    /// Of a certificate in DER.
+    /// The public key of a certificate in DER.
     pub fn of_certificate(certificate: &[u8]) -> Result<Self, CheckError> {
         Self::of(&parse(certificate)?)
     }
@@ -97,7 +97,7 @@ impl PublicKey {
     }
 }
 
-/// An authority can issue a certificate for it.
+/// Lets an authority issue a certificate for this key.
 impl PublicKeyData for PublicKey {
     fn der_bytes(&self) -> &[u8] {
         &self.point
@@ -110,7 +110,7 @@ impl PublicKeyData for PublicKey {
 
 /// Reads a key in either form, and returns it as PKCS #8.
 pub(crate) fn pkcs8_from_pem(pem: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyError> {
-    // As it usually is, it is copied once only.
+    // Try the text as it is first: a well-formed key is then copied only once.
     let read = PrivateKeyDer::from_pem_slice(pem);
     match read.or_else(|_| PrivateKeyDer::from_pem_slice(sections(pem).text.as_bytes())) {
         Ok(PrivateKeyDer::Pkcs8(key)) => Ok(Zeroizing::new(key.secret_pkcs8_der().to_vec())),

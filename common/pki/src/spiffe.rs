@@ -1,6 +1,6 @@
 //! SPIFFE ids as this project uses them: `spiffe://<trust domain>/<network id>/<peer>`.
 //!
-//! Stricter than the SPIFFE standard (SPIFFE-ID § 2), so that two ids are equal exactly where their texts are:
+//! Stricter than the SPIFFE standard (SPIFFE-ID § 2), so that two ids are equal if and only if their texts are:
 //! lower case only, exactly two path segments, no percent-encoding, no query, no port.
 
 use std::fmt;
@@ -20,7 +20,7 @@ const FIRM_ENDS: &str = "beginning and ending with a letter or digit";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpiffeId(String);
 
-/// Why a text is no SPIFFE id of this project, as a sentence.
+/// Why a text is not a valid SPIFFE id for this project, as a sentence.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SpiffeError(String);
@@ -43,7 +43,7 @@ impl SpiffeId {
         self.0[SCHEME.len()..].split('/').nth(index).expect("it has three parts")
     }
 
-    /// The domain whose roots its certificate is checked by.
+    /// The trust domain, whose roots are used to check the peer's certificate.
     pub fn trust_domain(&self) -> &str {
         self.part(0)
     }
@@ -113,12 +113,12 @@ pub(crate) fn root_uri(trust_domain: &str) -> String {
     format!("{SCHEME}{trust_domain}")
 }
 
-/// The trust domain that a root's URI names; `None` where it is not a bare trust domain.
+/// The trust domain in a root's URI; `None` if the URI is not a bare trust domain.
 pub(crate) fn trust_domain_of_root(uri: &str) -> Option<&str> {
     uri.strip_prefix(SCHEME).filter(|domain| check_trust_domain(domain).is_ok())
 }
 
-/// Whether a text has only lower-case letters, digits and these marks, and at least one of them.
+/// Whether a text has 1 to `bytes_max` bytes, and only lower-case letters, digits and the characters in `marks`.
 fn has_only(given: &str, bytes_max: usize, marks: &str) -> bool {
     let is_allowed = |letter: char| matches!(letter, 'a'..='z' | '0'..='9') || marks.contains(letter);
     (1..=bytes_max).contains(&given.len()) && given.chars().all(is_allowed)

@@ -19,9 +19,9 @@ use crate::spiffe::{SpiffeId, trust_domain_of_root};
 use crate::{PemError, certificates_from_pem};
 use crate::{certificate, constraints};
 
-/// Certificates between leaf and root at most.
+/// Maximum number of certificates between leaf and root.
 const INTERMEDIATES_MAX: usize = 3;
-/// Roots in a bundle at most.
+/// Maximum number of roots in a bundle.
 const ROOTS_MAX: usize = 64;
 
 /// The roots that a peer trusts, each for one trust domain.
@@ -46,7 +46,7 @@ impl Root {
         &self.trust_domain
     }
 
-    /// Its subject, for people.
+    /// Its subject, for display.
     pub fn subject(&self) -> &str {
         &self.subject
     }
@@ -69,9 +69,9 @@ pub struct VerifiedChain {
     pub uri: SpiffeId,
     /// Its key.
     pub key: PublicKey,
-    /// From when all its certificates are valid.
+    /// Start of the period in which all certificates of the chain are valid.
     pub not_before: Timestamp,
-    /// Until when all of them are.
+    /// End of that period.
     pub not_after: Timestamp,
     /// SHA-256 of the root (DER) that it ends at.
     pub root_sha256: [u8; 32],
@@ -80,10 +80,10 @@ pub struct VerifiedChain {
 /// Why a bundle is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
-    /// The PEM text.
+    /// The PEM text cannot be parsed.
     #[error("the trust bundle is not readable: {0}")]
     Unreadable(#[from] PemError),
-    /// One of its certificates is no root, or it has too many. A sentence.
+    /// One of its certificates is not a root, or it has too many. Holds the complete message.
     #[error("{0}")]
     Invalid(String),
 }
@@ -115,7 +115,7 @@ impl TrustBundle {
         Ok(Self { roots, revoked: Revoked::default() })
     }
 
-    /// Refuses these certificates, whoever signed them.
+    /// Makes the bundle refuse these certificates, regardless of their issuer.
     #[must_use]
     pub fn with_revocations(self, revoked: Revoked) -> Self {
         Self { revoked, ..self }
@@ -126,7 +126,7 @@ impl TrustBundle {
         self.revoked.get(uri).is_some_and(|before| before.is_none_or(|before| issued < before))
     }
 
-    /// All roots, in the order given, repetitions left out.
+    /// All roots, in the order given, without duplicates.
     pub fn roots(&self) -> impl Iterator<Item = &Root> {
         self.roots.iter()
     }
@@ -147,7 +147,7 @@ impl TrustBundle {
         Ok(self.check_chain(leaf, intermediates, at)?.uri)
     }
 
-    /// As [`TrustBundle::check_leaf`]; returns also when the whole chain is valid.
+    /// Like [`TrustBundle::check_leaf`], but also returns the period in which the whole chain is valid.
     pub fn check_chain(
         &self,
         leaf: &[u8],
@@ -179,12 +179,12 @@ impl TrustBundle {
         }
         let mut validity = check_time(&leaf, &uri, at)?;
 
-        // From the leaf upwards: each step takes an intermediate that names and signs the last one.
+        // Walk up from the leaf: each step adds the intermediate that issued the previous certificate.
         let key = PublicKey::of(&leaf)?;
         let mut path = vec![leaf];
         loop {
             let current = path.last().expect("it begins with the leaf");
-            // A root may be there twice, once renewed with the same key: one that fits is enough.
+            // A root may be present twice if it was renewed with the same key; one valid copy is enough.
             let mut unfit = None;
             for trusted in &known {
                 let root = parse(&trusted.der)?;
@@ -218,7 +218,7 @@ impl TrustBundle {
     }
 }
 
-/// Checks an authority for the certificates below it, the leaf first, and returns when it is valid together with them.
+/// Checks an authority against the certificates below it (leaf first), and returns the period in which all of them are valid.
 fn check_authority(
     authority: &X509Certificate<'_>,
     below: &[X509Certificate<'_>],
@@ -227,13 +227,13 @@ fn check_authority(
 ) -> Result<Validity, CheckError> {
     let (not_before, not_after) = check_time(authority, authority.subject(), at)?;
     check_path_length(authority, below.len() - 1)?;
-    // Its name constraints hold for all of them.
+    // Its name constraints apply to every certificate below it.
     below.iter().try_for_each(|certificate| constraints::check(authority, certificate))?;
     Ok((not_before.max(valid_below.0), not_after.min(valid_below.1)))
 }
 
-/// What is trusted is the name and the key of a root (RFC 5280 § 6.1.1 d), not who has signed it: it may be its own key, or an authority
-/// that peers do not know.
+/// A root is trusted by its name and key (RFC 5280 § 6.1.1 d), not by its signer: it may be self-signed, or signed by an authority that
+/// peers do not know.
 fn root_from(der: &[u8]) -> Result<Root, CheckError> {
     let root = parse(der)?;
     public_key(&root)?;

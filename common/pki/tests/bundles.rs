@@ -10,7 +10,7 @@ const PKCS7: &str = include_str!("bundles/roots.p7b");
 /// `openssl x509 -trustout -addtrust clientAuth` of each.
 const TRUSTED: &str = include_str!("bundles/trusted.pem");
 
-/// What stands between the boundaries of each section.
+/// The decoded content of all sections, concatenated.
 fn der(pem: &str) -> Vec<u8> {
     let sections = pem.split("-----BEGIN").skip(1).map(|section| {
         let content = section.split("-----").nth(1).expect("it is whole");
@@ -53,7 +53,7 @@ fn what_holds_certificates_and_cannot_be_read_is_named_with_the_way_out() {
         // The version of a PKCS #12 file, and the beginning of its content.
         (vec![0x30, 0x82, 0, 4, 2, 1, 3, 0x30], "openssl pkcs12 -nokeys"),
         ([&pkcs7[..30], &[0; 2000]].concat(), "openssl pkcs7 -print_certs"),
-        // Of a length that is not told, as BER allows.
+        // Indefinite length, which BER allows.
         ([&[0x30, 0x80], &pkcs7[4..]].concat(), "openssl pkcs7 -print_certs"),
         (roots[..200].to_vec(), "certificate 1 of the trust bundle"),
     ] {

@@ -228,7 +228,7 @@ fn a_ca_of_the_same_name_but_another_key_is_unknown() {
         bundle(&[&ours]).check_leaf(&leaf(&theirs, |_| {}), NONE, now()),
         "signed by an unknown CA: 'CN=root'",
     );
-    // After a change of root under the same name both are good.
+    // After a root is replaced by one of the same name, both are accepted.
     bundle(&[&ours, &theirs]).check_leaf(&leaf(&theirs, |_| {}), NONE, now()).unwrap();
 }
 

@@ -1,4 +1,4 @@
-//! Authorities that may vouch for some names alone, as companies constrain those that they sign.
+//! Authorities with name constraints, which companies put on the authorities that they sign.
 
 use jiff::{SignedDuration, Timestamp};
 use rcgen::{
@@ -25,7 +25,7 @@ fn tlv(tag: u8, content: &[u8]) -> Vec<u8> {
     [&[tag, u8::try_from(content.len()).unwrap()], content].concat()
 }
 
-/// What the library cannot write: lists of subtrees by tag and content, permitted and excluded, with bytes behind each.
+/// Encodes name constraints that rcgen cannot: permitted and excluded subtrees as (tag, content), each followed by the bytes `behind`.
 fn written(permitted: &[(u8, &str)], excluded: &[(u8, &str)], behind: &[u8]) -> CustomExtension {
     let list = |tag: u8, names: &[(u8, &str)]| {
         let subtrees = names
@@ -40,7 +40,7 @@ fn written(permitted: &[(u8, &str)], excluded: &[(u8, &str)], behind: &[u8]) -> 
     )
 }
 
-/// What the certificate of an authority for `example.org` says.
+/// The certificate parameters of an authority for `example.org`.
 fn of_authority() -> CertificateParams {
     let mut params = CertificateParams::default();
     let day = |year| rcgen::date_time_ymd(year, 1, 1);
@@ -54,7 +54,7 @@ fn of_authority() -> CertificateParams {
     params
 }
 
-/// An authority for `example.org` whose certificate says what `change` adds.
+/// An authority for `example.org` whose certificate parameters are modified by `change`.
 fn authority(change: impl FnOnce(&mut CertificateParams)) -> Result<Authority, AuthorityError> {
     let mut params = of_authority();
     change(&mut params);
@@ -75,7 +75,7 @@ fn request() -> IssueRequest {
     IssueRequest { not_after: now() + SignedDuration::from_hours(1), ..IssueRequest::new(alice, now()) }
 }
 
-/// Issues and checks.
+/// Issues a leaf and checks it against the authority.
 fn alice(authority: &Authority, request: &IssueRequest) -> Result<SpiffeId, String> {
     let issued = authority.issue(request).map_err(|error| error.to_string())?;
     let leaf = certificates_from_pem(issued.cert_pem.as_bytes()).unwrap().remove(0);
@@ -161,7 +161,7 @@ fn constraints_hold_for_every_certificate_below() {
         params.subject_alt_names = uris.iter().map(|uri| SanType::URI((*uri).try_into().unwrap())).collect();
         params
     };
-    // The leaf is right, and the authority that signs it bears a name that the one above it may not vouch for.
+    // A chain of root, intermediate and leaf, in which the intermediate or the leaf may have a name that the root's constraints forbid.
     let check = |between_uris: &[&str], dns: Option<&str>| {
         let mut root = params("root", &["spiffe://example.org"]);
         root.custom_extensions = vec![written(&[(URI, "example.org"), (0x82, "example.org")], &[], &[])];
@@ -202,7 +202,7 @@ fn an_optional_dns_name_is_left_out_where_the_authority_may_not_vouch_for_it() {
     assert_eq!(names(&authority(|_| {}).unwrap()), [host]);
     let servers = authority(permits(GeneralSubtree::DnsName("servers.example".into()))).unwrap();
     assert!(names(&servers).is_empty());
-    // An empty name stands for all.
+    // An empty name matches all names.
     let without = written(&[], &[(DNS, "")], &[]);
     let no_hosts = authority(|params| params.custom_extensions = vec![without]).unwrap();
     assert!(names(&no_hosts).is_empty());

@@ -98,7 +98,7 @@ fn a_signature_holds_for_its_message_and_certificate_alone() {
 fn a_key_in_the_older_form_signs_too() {
     use base64::Engine;
     let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
-    // The ECPrivateKey stands in the last OCTET STRING of the PKCS #8 form, 29 bytes in.
+    // The ECPrivateKey is the last OCTET STRING of the PKCS #8 form, at offset 29.
     let sec1 = base64::engine::general_purpose::STANDARD.encode(&pair.serialized_der()[29..]);
     let pem = format!("-----BEGIN EC PRIVATE KEY-----\n{sec1}\n-----END EC PRIVATE KEY-----\n");
     let key = SigningKey::from_pem(pem.as_bytes()).unwrap();
@@ -182,7 +182,7 @@ fn who_knows_the_root_before_alone_finds_the_way_to_the_next() {
 
 #[test]
 fn a_certificate_does_not_begin_before_its_root() {
-    // As somebody else's root may be: made a minute ago, and not dated back.
+    // Like a root from another tool: created a minute ago and not backdated.
     let root = Authority::generate(
         "example.org",
         now() + SignedDuration::from_mins(4),
@@ -227,7 +227,7 @@ fn certificate_and_key_change_at_once() {
         ];
         files::swap_identity(&at, &files).unwrap();
     };
-    // Also over files that lay there plainly.
+    // The swap must also replace plain files.
     files::write_identity(&at, &issue("paul"), authority.certificate_pem()).unwrap();
     for _ in 0..3 {
         let issued = issue("paul");

@@ -1,7 +1,7 @@
-//! The test vectors of `proto/vectors` about who signs: certificates, identities, signatures, and what each check says.
+//! The signature vectors in `proto/vectors`: certificates, identities, signatures, and the expected result of each check.
 //!
-//! Keys and signatures differ each time they are made (ECDSA takes a random number), so what is in the file stays as long
-//! as it holds; `SORCHA_WRITE_VECTORS=1` makes anew only what does not.
+//! Keys and signatures differ each time they are generated (ECDSA uses a random number), so stored values are kept while they are valid;
+//! `SORCHA_WRITE_VECTORS=1` regenerates only the invalid ones.
 
 #[path = "../../../proto/vectors/support.rs"]
 mod support;
@@ -30,7 +30,7 @@ fn of(file: &str, pointer: &str) -> Value {
     file.pointer(pointer).expect("the vectors are whole").clone()
 }
 
-/// The bytes that are signed: a domain, then what the other crate's vectors hold.
+/// The bytes that are signed: a domain prefix, then a value from another crate's vectors.
 fn message(domain: &[u8], file: &str, pointer: &str) -> Vec<u8> {
     [domain, &bytes(&of(file, pointer))].concat()
 }
@@ -43,7 +43,7 @@ fn der(pem: &str) -> Vec<u8> {
     certificates_from_pem(pem.as_bytes()).expect("it was just made").remove(0)
 }
 
-/// A peer with its certificate and key, kept in the file as long as it is there.
+/// A peer with its certificate and key. Reuses the stored one if it has this URI.
 fn identity(kept: &Value, authority: &Authority, uri: &str) -> Value {
     if kept["uri"] == uri {
         return kept.clone();
@@ -78,7 +78,7 @@ fn authority(kept: &Value) -> (Value, Authority) {
     (value, made)
 }
 
-/// A signature of this peer over these bytes: the one that is there, where it holds.
+/// This peer's signature over the message. Reuses the stored signature if it is still valid.
 fn signature(kept: &Value, who: &Value, message: &[u8]) -> String {
     if let Some(kept) = kept.as_str()
         && PublicKey::of_certificate(&bytes(&who["certificate"]))
@@ -92,7 +92,7 @@ fn signature(kept: &Value, who: &Value, message: &[u8]) -> String {
     hex::encode(key.sign(message).expect("it signs"))
 }
 
-/// RFC 9162 § 2.1, and § 2.1.3.1 for the leaf at `index`, leaf side first.
+/// The Merkle root (RFC 9162 § 2.1) and the inclusion proof of the leaf at `index` (§ 2.1.3.1), leaf side first.
 fn root_and_proof(leaves: &[[u8; 32]], index: usize) -> ([u8; 32], Vec<[u8; 32]>) {
     if leaves.len() == 1 {
         return (leaves[0], Vec::new());
@@ -106,7 +106,7 @@ fn root_and_proof(leaves: &[[u8; 32]], index: usize) -> ([u8; 32], Vec<[u8; 32]>
     (root, [inside.1, vec![beside]].concat())
 }
 
-/// One signature over the vectors' transaction and four others, of which the ids alone are told.
+/// One signature over the vectors' transaction and four others, which are given only by their ids.
 fn several(kept: &Value, who: &Value) -> Value {
     let ids: Vec<[u8; 32]> = [bytes(&of("transaction", "/id")).try_into().expect("32 bytes")]
         .into_iter()
@@ -131,7 +131,7 @@ fn several(kept: &Value, who: &Value) -> Value {
     })
 }
 
-/// The transaction as its origin published it again ten days later.
+/// The transaction as republished by its origin ten days later.
 fn again(kept: &Value, who: &Value) -> Value {
     let at = published() + 10 * DAY_MS;
     let message = [AGAIN_DOMAIN, &at.to_be_bytes(), &bytes(&of("transaction", "/header"))].concat();
@@ -221,7 +221,7 @@ fn certificates_and_signatures_of_the_vectors_hold() {
     support::check("signatures", &made());
 }
 
-/// The check as docs/reference/protocol.md has it, of public parts alone.
+/// Runs the check that docs/reference/protocol.md describes, using only public data.
 #[test]
 fn each_check_of_the_vectors_ends_as_it_says() {
     let root = bytes(&of("signatures", "/authority/certificate"));
