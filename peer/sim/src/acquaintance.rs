@@ -1,7 +1,7 @@
-//! Which peers know which, and since when, as the cores tell of it.
+//! Tracks which peers know which, and since when, from the events that the cores report.
 //!
-//! It hears of starts, ends, and of peers that others learn of or forget; it asks no core. Every machine lives once here: scenarios
-//! that restart one do not watch acquaintances.
+//! It is notified when peers start, stop, learn of a peer or forget one; it never queries a core. It assumes that each machine starts only
+//! once: scenarios with restarts do not use it.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,22 @@ use sorcha_peer_core::types::PeerId;
 
 use crate::queue::Micros;
 
-/// How one peer stands to another; thousands of them know thousands.
+/// Whether one peer knows another. Kept small, because there is one for every pair of thousands of peers.
 #[derive(Debug, Clone, Copy, Default)]
 struct Pair {
-    /// Since when, ms; meaningless where it never knew the other.
+    /// Time of the last change, ms; meaningless if the peer never knew the other.
     since_ms: u32,
     knows: bool,
     ever: bool,
 }
 
-/// One machine's life.
+/// The period in which one machine runs.
 #[derive(Debug, Clone, Copy, Default)]
 struct Life {
     from: Micros,
-    /// It has said that it leaves, or is gone.
+    /// When it announced that it is leaving, or stopped.
     until: Option<Micros>,
-    /// It counts: it has started, and keeps to the protocol.
+    /// Whether it is evaluated: it has started and follows the protocol.
     counts: bool,
 }
 
@@ -41,14 +41,14 @@ pub struct Mistake {
     pub lasted_s: f64,
 }
 
-/// What came of it all.
+/// All mistakes of a run, by kind.
 #[derive(Debug, Default)]
 pub struct Verdict {
-    /// Living peers that were forgotten by living ones, having been known before.
+    /// Periods in which a live peer had forgotten another live peer.
     pub forgotten: Vec<Mistake>,
-    /// From the end of a peer until each of the living has forgotten it.
+    /// Periods from the end of a peer until each live peer forgot it.
     pub remembered: Vec<Mistake>,
-    /// From the moment at which both run until the one knows the other.
+    /// Periods from when both peers ran until one first knew the other.
     pub strangers: Vec<Mistake>,
 }
 
@@ -59,14 +59,14 @@ pub struct Acquaintance {
     lives: Vec<Life>,
     pairs: Vec<Vec<Pair>>,
     known: Vec<usize>,
-    /// Numbers of others, and for each peer when it first knew so many.
+    /// Thresholds for the number of known peers; `reached` holds when each peer first reached each.
     marks: Vec<usize>,
     reached: Vec<Vec<Option<Micros>>>,
     verdict: Verdict,
 }
 
 impl Acquaintance {
-    /// `marks`: numbers of others of which it is told when a peer first knew so many.
+    /// `marks`: thresholds for the number of known peers. The time at which each peer first reaches each is recorded.
     pub fn new(marks: Vec<usize>) -> Self {
         Self { marks, ..Self::default() }
     }
@@ -83,14 +83,14 @@ impl Acquaintance {
         self.lives[peer] = Life { from: at, until: None, counts };
     }
 
-    /// A peer has said that it leaves, or is gone.
+    /// Records that a peer has announced that it is leaving, or has stopped.
     pub(crate) fn ended(&mut self, at: Micros, peer: usize) {
         if let Some(life) = self.lives.get_mut(peer) {
             life.until.get_or_insert(at);
         }
     }
 
-    /// `peer` knows `other` from now on, or does so no longer.
+    /// Records that `peer` has learned of `other`, or has forgotten it.
     pub(crate) fn told(&mut self, at: Micros, peer: usize, other: &PeerId, knows: bool) {
         let Some(other) = self.numbers.get(other).copied() else { return };
         let row = &mut self.pairs[peer];
@@ -111,7 +111,7 @@ impl Acquaintance {
         self.judge(at, peer, other, before);
     }
 
-    /// How `peer` stood to `other` until now.
+    /// Records a mistake if what `peer` believed about `other` until now was wrong.
     fn judge(&mut self, at: Micros, peer: usize, other: usize, pair: Pair) {
         let (mine, theirs) = (self.lives[peer], self.lives[other]);
         if !mine.counts || !theirs.counts || mine.from > at || theirs.from > at {
@@ -136,7 +136,7 @@ impl Acquaintance {
         }
     }
 
-    /// When a peer first knew as many others as mark number `mark` says.
+    /// When a peer first reached the threshold with index `mark`.
     pub fn reached(&self, peer: usize, mark: usize) -> Option<Micros> {
         self.reached.get(peer)?.get(mark).copied().flatten()
     }
@@ -151,7 +151,7 @@ impl Acquaintance {
         self.pairs[peer].get(other).is_some_and(|pair| pair.knows)
     }
 
-    /// Ends what is still open, and judges.
+    /// Closes the periods that are still open, and returns all mistakes.
     pub fn finish(mut self, at: Micros) -> Verdict {
         for peer in 0..self.lives.len() {
             for other in (0..self.lives.len()).filter(|other| *other != peer) {
@@ -194,7 +194,7 @@ mod tests {
         assert_eq!(of_a(&verdict.strangers), [(1, 1.0, 4.0), (2, 2.0, 7.0)]);
         assert_eq!(of_a(&verdict.forgotten), [(1, 7.0, 1.0)]);
         assert_eq!(of_a(&verdict.remembered), [(1, 20.0, 3.0)]);
-        // A peer that never learned of another does not know it to the end, or until the first of the two ends.
+        // If a peer never learns of another, the mistake lasts until the run ends or one of the two stops.
         let of_c: Vec<f64> = verdict.strangers.iter().filter(|m| m.peer == 2).map(|m| m.lasted_s).collect();
         assert_eq!(of_c, [28.0, 18.0]);
     }

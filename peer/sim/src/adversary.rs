@@ -1,6 +1,6 @@
 //! Malicious peers: the real core, whose frames are altered before they leave.
 //!
-//! It knows what frames look like and what would hurt; what others make of it is theirs.
+//! This module knows the frame formats and harmful changes to them; it assumes nothing about how other peers react.
 
 use std::sync::Arc;
 
@@ -17,39 +17,39 @@ use sorcha_peer_core::types::{Hash, PeerId};
 
 use crate::{random, seal};
 
-/// First byte of a signature that does not hold, see `seal`.
+/// First byte of an invalid signature, see `seal`.
 const FORGED: u8 = 0x66;
-/// Share of the frames in question that are altered: what stays honest keeps the peer among its neighbours.
+/// Share of the eligible frames that are altered. The unaltered rest keeps the peer linked to its neighbours.
 const ALTERED: f64 = 0.5;
 
 /// What a malicious peer does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Malice {
-    /// Spoils signatures of what it passes on, and invents transactions of others.
+    /// Corrupts the signatures of what it relays, and invents transactions of other origins.
     ForgedSignatures,
     /// Alters bodies and chunks.
     WrongBodies,
-    /// Announces what does not exist.
+    /// Announces transactions that do not exist.
     FalseAnnouncements,
     /// Answers no request for transactions, chunks, records or a round of reconciliation.
     Silence,
-    /// Passes nothing on.
+    /// Relays nothing.
     Withholding,
-    /// Sends bytes that are no frame.
+    /// Sends bytes that are not a frame.
     Garbage,
-    /// Sends records that others did not sign, saying that they leave.
+    /// Sends forged records that say other peers are leaving.
     BogusRecords,
-    /// Says that it holds what it was asked about.
+    /// Adds a transaction that was not asked about to its `Holds` answers.
     FalseHolds,
-    /// Sends frames twice, and under numbers that were not due.
+    /// Sends frames twice, and with wrong sequence numbers.
     WrongNumbers,
     /// Refers to certificates that no peer has.
     FalseReferences,
 }
 
 impl Malice {
-    /// One to three of them.
+    /// Picks one to three behaviours at random.
     pub fn some(rng: &mut ChaCha8Rng) -> Vec<Self> {
         let count = rng.random_range(1..=3);
         let mut some: Vec<Self> =
@@ -60,18 +60,18 @@ impl Malice {
     }
 }
 
-/// A malicious peer's intentions.
+/// The behaviour and state of a malicious peer.
 #[derive(Debug)]
 pub struct Adversary {
     malices: Vec<Malice>,
     rng: ChaCha8Rng,
-    /// What it was asked about last, for false answers.
+    /// The last envelope that it relayed for another origin; used to build false messages.
     victim: Option<Arc<Envelope>>,
     record: Option<Arc<SignedRecord>>,
 }
 
 impl Adversary {
-    /// One with these intentions.
+    /// An adversary with these behaviours.
     pub fn new(malices: Vec<Malice>, rng: ChaCha8Rng) -> Self {
         Self { malices, rng, victim: None, record: None }
     }
@@ -80,7 +80,7 @@ impl Adversary {
         self.malices.contains(&malice) && self.rng.random_bool(ALTERED)
     }
 
-    /// What leaves instead of this frame of peer `me`: bytes that are no frame, where there are some, and then frames.
+    /// Returns what peer `me` sends instead of this frame: optional garbage bytes, followed by frames.
     pub(crate) fn twist(&mut self, me: &PeerId, mut frame: Frame) -> (Option<Bytes>, Vec<Frame>) {
         self.remember(me, &frame.message);
         if self.keeps_back(me, &frame.message) {
@@ -193,7 +193,7 @@ impl Adversary {
     }
 }
 
-/// Where it is packed, the packed bytes are altered: `cut`, they do not unpack any more, else to another body.
+/// Alters a payload. If it is compressed, alters the compressed bytes: with `cut` they no longer decode, else they decode to another body.
 fn altered_payload(payload: &Payload, cut: bool) -> Payload {
     match payload.coded() {
         Some((coding, packed)) if cut => {
@@ -213,7 +213,7 @@ fn altered(data: &Bytes) -> Bytes {
     Bytes::from(bytes)
 }
 
-/// The same header under a signature that does not hold.
+/// The same header with an invalid signature.
 fn forged(envelope: &Envelope) -> Arc<Envelope> {
     let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
     let signature = spoilt(envelope.signature());
@@ -239,7 +239,7 @@ fn invented(victim: &Envelope, sequence: u32) -> Push {
     Push { envelope, body: Some(body.into()), rows: 1, head: false, hops: 1, chunks_follow: false }
 }
 
-/// Another's record that says that it leaves, under a signature that does not hold.
+/// Forges a record that says another peer is leaving; its signature is invalid.
 fn bogus(record: &SignedRecord) -> Arc<SignedRecord> {
     let said = Record { sequence: record.record.sequence + 1, leaving: true, ..record.record.clone() };
     let mut bogus = (*seal::record(said, &record.certificate)).clone();

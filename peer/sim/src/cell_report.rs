@@ -1,4 +1,4 @@
-//! What cells of the reach matrix found, over their seeds: for people a line each, for programs all of it.
+//! Results of the cells of the reach matrix, aggregated over seeds: one line per cell as text, or all data as JSON or YAML.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,13 +9,13 @@ use crate::report::{ReachReport, mebibytes, verdict};
 use crate::scenario::cells::Bars;
 use crate::scenario::reach::Reach;
 
-/// A figure over seeds.
+/// A metric aggregated over seeds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Over {
-    /// Of the seeds, the middle one (the higher of two).
+    /// The median over the seeds (the worse of the two middle values).
     pub median: f64,
-    /// The worst one.
+    /// The value of the worst seed.
     pub worst: f64,
 }
 
@@ -29,40 +29,40 @@ impl Over {
         }
     }
 
-    /// Where less is worse.
+    /// Aggregates a metric for which lower is worse.
     fn least(values: impl Iterator<Item = f64>) -> Self {
         let turned = Self::most(values.map(|value| -value));
         Self { median: -turned.median, worst: -turned.worst }
     }
 }
 
-/// One cell.
+/// The results of one cell.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CellReport {
-    /// The condition.
+    /// The name of the condition.
     pub name: String,
-    /// Of the first seed.
+    /// The parameters of the first seed's run.
     pub conditions: Reach,
     /// How many runs.
     pub seeds: usize,
-    /// What has to be met.
+    /// The thresholds that the cell must meet.
     pub bars: Bars,
-    /// What is not, as sentences.
+    /// One sentence for each missed threshold.
     pub missed: Vec<String>,
-    /// What was measured, by name and over the seeds.
+    /// Metrics by name, aggregated over the seeds.
     #[serde(flatten)]
     pub figures: BTreeMap<&'static str, Over>,
-    /// Memory of the process when a run ended, at most so far, bytes.
+    /// Peak memory of the process up to the end of the cell's runs, bytes.
     pub memory_peak_bytes: u64,
-    /// Share of live peers over time, of the first seed: ms, share.
+    /// Share of live peers reached over time, for the first seed: (ms, share).
     pub reach_over_time: Vec<(f64, f64)>,
     /// All runs.
     pub runs: Vec<ReachReport>,
 }
 
 impl CellReport {
-    /// Puts the runs of one cell together.
+    /// Aggregates the runs of one cell.
     pub fn of(name: &str, bars: Bars, runs: Vec<ReachReport>) -> Self {
         let most = |figure: fn(&ReachReport) -> f64| Over::most(runs.iter().map(figure));
         let least = |figure: fn(&ReachReport) -> f64| Over::least(runs.iter().map(figure));
@@ -72,7 +72,7 @@ impl CellReport {
             ("p95Ms", most(|run| run.reach_90_ms.p95)),
             ("p99Ms", most(|run| run.reach_90_ms.p99)),
             ("maxMs", most(|run| run.reach_90_ms.max)),
-            // Time to the last live peer, over those that reached it.
+            // Time to the last live peer, over the transactions that reached it.
             ("lastP50Ms", most(|run| run.reach_last_ms.p50)),
             ("lastP95Ms", most(|run| run.reach_last_ms.p95)),
             ("lastP99Ms", most(|run| run.reach_last_ms.p99)),
@@ -144,7 +144,7 @@ impl CellReport {
     }
 }
 
-/// Over the lines of cells.
+/// The header of the table of cells.
 pub const HEADER: &str = concat!(
     "                                      peers   ms | to 90 %, ms: p95 over     | to the last, ms         | copies, sent      | announce, \
      | hops    | most  saved | reach, % (worst)  | real  |\n",
@@ -158,14 +158,14 @@ pub const HEADER: &str = concat!(
 pub struct MatrixReport {
     /// In the order of the files.
     pub cells: Vec<CellReport>,
-    /// Duration of all, s.
+    /// Total duration, s.
     pub real_s: f64,
-    /// Most memory of this process, bytes; 0 where the system does not say.
+    /// Peak memory of this process, bytes; 0 if the system does not report it.
     pub memory_peak_bytes: u64,
 }
 
 impl MatrixReport {
-    /// Cells that miss a bar.
+    /// Number of cells that miss a threshold.
     pub fn missed(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.missed.is_empty()).count()
     }

@@ -1,7 +1,7 @@
-//! The checker: states what must hold in every run, whatever fails, and keeps what did not.
+//! The checker: defines the properties that must hold in every run, whatever fails, and records violations.
 //!
-//! It judges from the outside: by disks, replies, deliveries and frames. Of the core it asks only the views that the
-//! real peer shows too.
+//! It observes from the outside: disks, replies, deliveries and frames. From the core it reads only the views that the real peer also
+//! exposes.
 
 mod convergence;
 mod delivery;
@@ -24,7 +24,7 @@ use crate::queue::Micros;
 use crate::seal;
 use crate::subscriber::SubscriberEvent;
 
-/// Violations kept of one run at most; the first ones tell the story.
+/// Maximum number of violations kept per run; the first ones show the cause.
 const VIOLATIONS_MAX: usize = 20;
 
 /// What must hold. The first lines are the sentences of reports.
@@ -112,16 +112,16 @@ impl Property {
     }
 }
 
-/// Something that should not have happened.
+/// A violation of a property.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    /// Of which property.
+    /// The violated property.
     pub property: Property,
-    /// When.
+    /// The virtual time of the violation.
     pub at: Micros,
     /// Peers concerned.
     pub peers: Vec<usize>,
-    /// What exactly.
+    /// A description of what happened.
     pub detail: String,
 }
 
@@ -135,27 +135,27 @@ impl fmt::Display for Violation {
 /// Watches one run.
 #[derive(Debug, Default)]
 pub struct Checker {
-    /// Transactions that honest peers acknowledged, and where.
+    /// Transactions that honest peers acknowledged, each with the first peer that did.
     pub acknowledged: BTreeMap<TxId, usize>,
-    /// What was nowhere but on a disk that was taken away.
+    /// Transactions whose only copy was on a disk that was replaced; losing them is not a violation.
     excused: BTreeSet<TxId>,
-    /// Honest peers that ever held it: the first, and whether there was another.
+    /// By transaction: the first honest peer that held it, and whether another one ever did.
     held: BTreeMap<TxId, (usize, bool)>,
-    /// What retention has removed, and where.
+    /// Transactions that retention has removed, each with the peer that removed it.
     expired: BTreeSet<(usize, TxId)>,
-    /// What each peer said to hold.
+    /// The transactions that each peer has claimed to hold.
     promised: BTreeMap<usize, BTreeSet<TxId>>,
     deliveries: BTreeMap<usize, Delivery>,
     keys: BTreeMap<(usize, String), TxId>,
     sequences: BTreeMap<(PeerId, u64, u64), TxId>,
-    /// Whole transactions that came in, by receiving end and number.
+    /// Complete transactions received and not yet acknowledged, by receiving link end and frame number.
     arrived: BTreeMap<LinkId, BTreeMap<u64, TxId>>,
-    /// What did not hold so far.
+    /// The violations so far.
     pub violations: Vec<Violation>,
 }
 
 impl Checker {
-    /// Notes a violation by or at these peers.
+    /// Records a violation that involves these peers.
     pub fn violated(&mut self, at: Micros, property: Property, peers: &[usize], detail: String) {
         if self.violations.len() < VIOLATIONS_MAX {
             self.violations.push(Violation { property, at, peers: peers.to_vec(), detail });
@@ -164,7 +164,7 @@ impl Checker {
 
     /// A submission was answered with an id.
     pub fn on_acknowledged(&mut self, at: Micros, peer: usize, key: &str, id: TxId, disk: &Disk) {
-        // One that was tried again may have been accepted long ago.
+        // A retried submission may have been accepted so long ago that retention has removed it.
         if disk.store.holds(&id) || !self.expired.contains(&(peer, id)) {
             self.promises(at, peer, id, (Property::AcknowledgedIsDurable, "acknowledged"), disk);
         }
@@ -219,7 +219,7 @@ impl Checker {
         }
     }
 
-    /// Which of the whole transactions that came in at this end these numbers acknowledge.
+    /// Removes and returns the complete transactions received at this link end that `ack` and `bits` acknowledge.
     fn acknowledged_by(&mut self, link: LinkId, ack: u64, bits: u64) -> Vec<TxId> {
         let Some(arrived) = self.arrived.get_mut(&link) else { return Vec::new() };
         let mut ids = Vec::new();
@@ -237,7 +237,7 @@ impl Checker {
         ids
     }
 
-    /// A peer has promised to hold a transaction: that has to be on its disk, and stay there.
+    /// A peer has claimed to hold a transaction: checks that it is on its disk, and records that it must stay there.
     fn promises(
         &mut self,
         at: Micros,
@@ -307,7 +307,7 @@ impl Checker {
         }
     }
 
-    /// A peer got another disk, with less on it. What was `nowhere_else` is gone through no fault of the network's.
+    /// A peer's disk was replaced by one with less data. Transactions in `nowhere_else` had no other copy, so their loss is excused.
     pub fn on_other_disk(&mut self, peer: usize, store: &Store, nowhere_else: Vec<TxId>) {
         self.excused.extend(nowhere_else);
         if let Some(ids) = self.promised.get_mut(&peer) {
@@ -317,12 +317,12 @@ impl Checker {
         self.deliveries.entry(peer).or_default().disk_replaced(store);
     }
 
-    /// The subscriber at a peer comes, or comes back.
+    /// The subscriber at a peer subscribes, for the first time or again.
     pub fn on_subscribed(&mut self, peer: usize, store: &Store) {
         self.deliveries.entry(peer).or_default().peer_started(store);
     }
 
-    /// The subscriber at a peer is told this.
+    /// The subscriber at a peer receives an event.
     pub fn on_told(&mut self, at: Micros, peer: usize, told: SubscriberEvent, store: &Store) {
         let found = self.deliveries.entry(peer).or_default().check_event(at, told, store);
         if let Some((property, what)) = found {

@@ -1,4 +1,4 @@
-//! The command line: flags to scenarios, reports to the output.
+//! The command line: turns flags into scenarios and prints their reports.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -156,7 +156,7 @@ impl Cli {
 }
 
 impl Command {
-    /// Answers whether all held that has to.
+    /// Runs the command. Returns whether all its checks passed.
     fn run(self, output: Format, out: &mut dyn Write) -> anyhow::Result<bool> {
         match self {
             Self::Reach(args) if args.scenario.is_empty() => {
@@ -239,13 +239,13 @@ impl PlantsArgs {
     }
 }
 
-/// The names of flags that are defined together.
+/// The ids of the flags that `T` defines.
 fn flags_of<T: Args>() -> Vec<clap::Id> {
     let command = T::augment_args(clap::Command::new("flags"));
     command.get_arguments().map(|flag| flag.get_id().clone()).collect()
 }
 
-/// A line on standard error; a closed one is no error of ours.
+/// Writes a line to standard error, ignoring a closed stream.
 fn complain(line: &str) {
     let _closed = writeln!(std::io::stderr().lock(), "{line}");
 }

@@ -1,7 +1,7 @@
-//! Malicious peers that work together to have newcomers for themselves (an eclipse: Heilman et al., USENIX Security 2015).
+//! Colluding malicious peers that try to isolate newcomers (an eclipse attack: Heilman et al., USENIX Security 2015).
 //!
-//! They hold valid certificates and run the real core. They tell of one another alone, claim the addresses of honest
-//! introducers as their own, pass no transaction of others on, and answer everything else politely.
+//! They hold valid certificates and run the real core. They share only each other's records, advertise the addresses of honest bootstrap
+//! peers as their own, relay no transactions of other origins, and answer everything else normally.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +9,21 @@ use sorcha_peer_core::message::Message;
 use sorcha_peer_core::types::bounds::RECORD_ADDRESSES_MAX;
 use sorcha_peer_core::types::{Address, PeerId};
 
-/// What all of them know.
+/// The state shared by the colluding peers.
 #[derive(Debug, Default)]
 pub struct Clique {
     members: BTreeSet<PeerId>,
-    /// Addresses of honest introducers.
+    /// Addresses of honest bootstrap peers.
     claims: Vec<Address>,
 }
 
 impl Clique {
-    /// These peers, which say that those addresses are theirs too.
+    /// A clique of `members` that also advertise the addresses in `claims` as their own.
     pub fn new(members: BTreeSet<PeerId>, claims: Vec<Address>) -> Self {
         Self { members, claims }
     }
 
-    /// What a member at `address` publishes: its own address first, then as many others' as fit, each member other ones.
+    /// The addresses that a member advertises: its own first, then as many claimed ones as fit, a different selection for each member.
     pub(crate) fn advertised(&self, number: usize, address: &Address) -> Vec<Address> {
         let most = RECORD_ADDRESSES_MAX - 1;
         let from = number * most % self.claims.len().max(1);
@@ -31,7 +31,7 @@ impl Clique {
         std::iter::once(address).chain(others).cloned().collect()
     }
 
-    /// Leaves out of a message what speaks of the honest. False where nothing is left.
+    /// Removes the records of honest peers from a message. Returns false if the whole message must be dropped.
     pub(crate) fn censor(&self, message: &mut Message) -> bool {
         if let Message::Records { records, .. } = message {
             records.retain(|record| self.members.contains(&record.peer));

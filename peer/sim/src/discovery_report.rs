@@ -1,4 +1,4 @@
-//! What scenarios of discovery found: for people a table, for programs all of it.
+//! Results of discovery scenarios: a table as text, or all data as JSON or YAML.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::report::{Quantiles, mebibytes, percent, verdict};
 use crate::scenario::discovery::file::{Bars, Discovery};
 
-/// What a peer sent, on average over those that run at the end.
+/// Traffic sent per peer, averaged over the peers that are running at the end.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Traffic {
@@ -22,26 +22,26 @@ pub struct Traffic {
     pub bytes_per_s: f64,
 }
 
-/// A collection of the core's when it was fullest, over all peers.
+/// The peak size of one of the core's collections, over all peers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Fullest {
-    /// What it holds.
+    /// The name of the collection.
     pub name: &'static str,
-    /// How many it held.
+    /// Its peak number of entries.
     pub len: usize,
     /// Its bound.
     pub max: usize,
 }
 
-/// What one run found. Times are infinite (`null` in JSON) where it never came so far.
+/// The results of one run. A time is infinite (`null` in JSON) if the state was never reached.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DiscoveryReport {
-    /// Under which conditions.
+    /// The parameters of the run.
     pub conditions: Discovery,
-    /// So many others are the first.
+    /// The number of known peers that `first_known_s` measures.
     pub first_known: usize,
-    /// From a peer's start until it knows the first others, s.
+    /// From a peer's start until it knows `first_known` other peers, s.
     pub first_known_s: Quantiles,
     /// From the last start until every newcomer knows 99 % of all others, s.
     pub most_known_s: f64,
@@ -55,15 +55,15 @@ pub struct DiscoveryReport {
     pub forgotten: usize,
     /// For how long, s.
     pub forgotten_s: Quantiles,
-    /// For how long the gone were remembered, s, over pairs.
+    /// How long departed peers were still remembered, s, over pairs.
     pub remembered_s: Quantiles,
     /// Transactions accepted.
     pub accepted: usize,
     /// Submissions refused.
     pub refused: usize,
-    /// Deliveries that did not come: (transaction, peer that had joined and lives).
+    /// Number of missing deliveries, counted as pairs of a transaction and a live peer that had joined.
     pub missing: usize,
-    /// Newcomers that do not know every honest peer that stood before, or lack a transaction, at the end.
+    /// Newcomers that, at the end, lack a transaction or do not know every honest peer that was there before them.
     pub eclipsed: usize,
     /// Fewest links that a newcomer has to honest peers.
     pub honest_links_min: usize,
@@ -73,7 +73,7 @@ pub struct DiscoveryReport {
     pub traffic: Traffic,
     /// The same by kind.
     pub kinds: Vec<Traffic>,
-    /// Every bounded collection when it was fullest.
+    /// The peak size of every bounded collection.
     pub fullest: Vec<Fullest>,
     /// Evidence that peers reported, by kind.
     pub evidence: BTreeMap<&'static str, u64>,
@@ -81,7 +81,7 @@ pub struct DiscoveryReport {
     pub virtual_s: f64,
     /// Duration on this machine, s.
     pub real_s: f64,
-    /// Most memory of this process so far, bytes; 0 where the system does not say.
+    /// Peak memory of this process so far, bytes; 0 if the system does not report it.
     pub memory_peak_bytes: u64,
     /// Hash over the trace.
     pub trace: String,
@@ -91,17 +91,17 @@ pub struct DiscoveryReport {
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CellReport {
-    /// What happened.
+    /// The name of the scenario.
     pub name: String,
-    /// What has to be met.
+    /// The thresholds that the scenario must meet.
     pub bars: Bars,
-    /// What is not, as sentences.
+    /// One sentence for each missed threshold.
     pub missed: Vec<String>,
     /// All runs.
     pub runs: Vec<DiscoveryReport>,
 }
 
-/// All of them.
+/// The results of all scenario files.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
     /// In the order of the files.
@@ -109,7 +109,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Whether a bar is missed.
+    /// Whether any threshold is missed.
     pub fn misses(&self) -> bool {
         self.cells.iter().any(|cell| !cell.missed.is_empty())
     }

@@ -1,4 +1,4 @@
-//! What the core wants done, done to the simulated disk, network and application.
+//! Executes the core's effects on the simulated disk, network and application.
 
 use sorcha_peer_core::ban::Subject;
 use sorcha_peer_core::event::{DialError, Event, Input, Output, SendPriority, StoreFault};
@@ -86,7 +86,7 @@ impl World {
             Output::PingReply { rtt, .. } => {
                 self.ledger.pings.extend(rtt.map(|rtt| rtt.as_micros() as Micros));
             }
-            // No caller in the simulation waits for holders, no peer gets another certificate, and one that starts again has forgotten its bans.
+            // Not simulated: no caller waits for holders, no peer gets a new certificate, and bans do not survive a restart.
             Output::HoldersReply { .. } | Output::SaveBans(_) | Output::RenewLink { .. } => {}
             Output::SubmitReply { token, result } => {
                 let reply = result.map(|accepted| accepted.id).map_err(|refused| refused.to_string());
@@ -151,7 +151,7 @@ impl World {
     fn read_back(&mut self, peer: usize, frame: Frame, bytes: bytes::Bytes) -> Frame {
         let detail = match sorcha_peer_wire::decode_frame(bytes) {
             Ok(read) if read == frame => return read,
-            // What a malicious peer has packed wrongly is read as such.
+            // A payload that a malicious peer has compressed wrongly decodes differently; that is expected.
             Ok(read) if self.machines[peer].adversary.is_some() => return read,
             Ok(read) => format!("peer {peer} wrote {frame:?}, read as {read:?}"),
             Err(error) => format!("peer {peer} wrote {frame:?}, which is refused: {error}"),
@@ -160,7 +160,7 @@ impl World {
         frame
     }
 
-    /// Puts an item on a machine's line, or straight on the wire where lines have no bound.
+    /// Queues an item on a machine's uplink, or sends it at once if bandwidth is unlimited.
     fn put(&mut self, peer: usize, link: LinkId, urgency: Urgency, item: Item, bytes: u32) {
         let conditions = &self.network.conditions;
         if conditions.bandwidth_bps == 0 {
@@ -230,12 +230,12 @@ impl World {
         self.plan(self.now + after, peer, LifeEvent::Answer(Box::new(input)));
     }
 
-    /// The checker, where this peer keeps to the protocol.
+    /// The checker, if there is one and this peer is honest.
     fn checker_of(&mut self, peer: usize) -> Option<&mut Checker> {
         self.checker.as_mut().filter(|_| self.machines[peer].adversary.is_none())
     }
 
-    /// One thread makes and checks signatures, one after another.
+    /// Answers after the time of one signature operation. A single thread per peer signs and verifies, so operations queue up.
     fn after_signature(&mut self, peer: usize, input: Input) {
         let machine = &mut self.machines[peer];
         machine.verifying_until = machine.verifying_until.max(self.now) + self.settings.verify;
@@ -324,7 +324,7 @@ impl World {
         }
     }
 
-    /// The machine of this peer, where it keeps to the protocol.
+    /// The machine number of this peer, if it is honest.
     fn honest(&self, peer: &PeerId) -> Option<usize> {
         let machine = self.machines.iter().find(|machine| machine.id == *peer)?;
         machine.adversary.is_none().then_some(machine.number)
@@ -335,7 +335,7 @@ impl World {
             Event::Received { id, hops, .. } => self.ledger.on_received(id, *hops),
             Event::DuplicateIdentity { detail, .. } => {
                 self.ledger.doubles.push((self.now, peer, detail.clone()));
-                // No scenario with a checker has one.
+                // No scenario with a checker has a duplicate identity, so this report is false.
                 if self.machines[peer].adversary.is_none() {
                     self.violated(Property::NobodyAccused, &[peer], detail.clone());
                 }
@@ -369,7 +369,7 @@ impl World {
     }
 }
 
-/// With [`InjectedFault::BodyAltered`]: the same header over a body that is not its own.
+/// With [`InjectedFault::BodyAltered`]: keeps the header and corrupts the body.
 fn altered(write: Write) -> Write {
     match write {
         Write::Transaction { op, envelope, body, submitted } if !body.bytes().is_empty() => {

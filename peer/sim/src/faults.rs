@@ -1,4 +1,4 @@
-//! What a scenario does to machines and their peers beyond starting and stopping them: disks, malice, traps, operators.
+//! Faults and actions that a scenario applies to machines besides start and stop: disk faults, malice, crash points, admin commands.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::trace::Mark;
 use crate::world::World;
 
 impl World {
-    /// Lets a disk do this wrong, or nothing any more.
+    /// Sets or clears the faults of a peer's disk.
     pub fn set_trouble(&mut self, peer: usize, trouble: Trouble) {
         let Trouble { full, writes_fail, reads_fail, slowness } = trouble;
         let bits = u64::from(full) | u64::from(writes_fail) << 1 | u64::from(reads_fail) << 2 | slowness << 3;
@@ -25,13 +25,13 @@ impl World {
         self.machines[peer].disk.trouble = trouble;
     }
 
-    /// Copies what is durable at a peer.
+    /// Backs up a peer's durable data.
     pub fn back_up(&mut self, peer: usize) {
         let disk = &mut self.machines[peer].disk;
         disk.backup = Some(Box::new(disk.store.clone()));
     }
 
-    /// Ends a peer and takes its disk: what it finds instead is the last copy of it, or nothing.
+    /// Crashes a peer and replaces its disk with the last backup or with an empty one.
     pub fn replace_disk(&mut self, peer: usize, by_backup: bool) {
         self.crash(peer, false);
         self.trace.add(self.now, Mark::Weather, peer, 0xa | u64::from(by_backup) << 8);
@@ -56,13 +56,13 @@ impl World {
         self.machines[peer].behind_nat = true;
     }
 
-    /// Lets a machine's peer take transactions and pass none on.
+    /// Makes a peer receive transactions but relay none.
     pub fn let_withhold(&mut self, peer: usize, how: Withholding) {
         self.trace.add(self.now, Mark::Weather, peer, 7 + how as u64);
         self.machines[peer].withholds = Some(how);
     }
 
-    /// Lets a machine's peer work with others that are malicious, before it is started.
+    /// Makes a peer a member of a malicious clique. Call before it is started.
     pub fn let_conspire(&mut self, peer: usize, clique: &Arc<Clique>) {
         self.let_withhold(peer, Withholding::Silent);
         self.machines[peer].clique = Some(clique.clone());
@@ -74,14 +74,14 @@ impl World {
         self.machines[peer].adversary = Some(adversary);
     }
 
-    /// Lets a peer crash as soon as this happens at it.
+    /// Makes a running peer crash when it next reaches this moment.
     pub fn set_trap(&mut self, peer: usize, moment: Moment) {
         if self.machines[peer].runs() {
             self.machines[peer].trap = Some(moment);
         }
     }
 
-    /// This happens at a peer; true where it crashed of it.
+    /// Crashes the peer if its trap is set for this moment. Returns whether it crashed.
     pub(crate) fn springs(&mut self, peer: usize, moment: Moment) -> bool {
         let springs = self.machines[peer].trap == Some(moment);
         if springs {
@@ -105,7 +105,7 @@ impl World {
         self.machines[peer].wall_ahead_ms = ahead_ms;
     }
 
-    /// A machine without a clock of its own is switched on: it shows the time that is `ahead_ms` from the simulation's.
+    /// Simulates the boot of a machine without a hardware clock: its wall clock is `ahead_ms` ahead of the simulation's.
     pub fn switch_on(&mut self, peer: usize, ahead_ms: i64) {
         self.set_wall_ahead(peer, ahead_ms);
         self.machines[peer].is_steady = false;
@@ -117,28 +117,28 @@ impl World {
         self.handle(peer, input);
     }
 
-    /// Whether a peer says that its drain is done.
+    /// Whether a peer reports that its drain is complete.
     pub fn has_drained(&self, peer: usize) -> bool {
         let drain = self.machines[peer].core.as_ref().and_then(|core| core.status().drain);
         let at_once = self.settings.injected == Some(InjectedFault::DrainDoneAtOnce);
         drain.is_some_and(|drain| drain.drained || at_once)
     }
 
-    /// Looks at what must hold at any time, see [`crate::check::Checker::watch`].
+    /// Checks the properties that must hold at all times, see [`crate::check::Checker::watch`].
     pub fn watch(&mut self) {
         if let Some(checker) = &mut self.checker {
             checker.watch(self.now, &self.machines, &self.network);
         }
     }
 
-    /// Notes a violation that the scenario found.
+    /// Records a violation that the scenario found.
     pub fn violated(&mut self, property: Property, peers: &[usize], detail: String) {
         if let Some(checker) = &mut self.checker {
             checker.violated(self.now, property, peers, detail);
         }
     }
 
-    /// Bytes that are no frame, or turn out to be one.
+    /// Delivers garbage bytes to a peer: as a bad frame, or as a frame if they happen to decode.
     pub(crate) fn garbage(&mut self, peer: usize, link: LinkId, bytes: Bytes) {
         let length = bytes.len() as u32;
         let input = match sorcha_peer_wire::decode_frame(bytes) {

@@ -66,7 +66,7 @@ pub enum InjectedFault {
     PublishedOnce,
 }
 
-/// One in so many answers is lost.
+/// With `SwallowedLoads`, one in this many answers is lost.
 const LOST_EVERY: u64 = 7;
 
 impl InjectedFault {
@@ -75,12 +75,12 @@ impl InjectedFault {
         self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
-    /// Whether it takes retention to see it.
+    /// Whether the fault shows only when retention is enabled.
     pub fn shows_with_retention(self) -> bool {
         matches!(self, Self::OutboxForgotten | Self::PublishedOnce)
     }
 
-    /// The properties of which one is to catch it.
+    /// The properties that may catch this fault; at least one of them must.
     pub fn properties(self) -> &'static [Property] {
         match self {
             Self::AnswerBeforeDurable | Self::FailureTakenForSuccess | Self::HoldsUnread => {
@@ -105,7 +105,7 @@ impl InjectedFault {
         }
     }
 
-    /// An answer on its way to the core, altered where a fault is injected; `None`: it is lost.
+    /// Applies the injected fault, if any, to an input for the core. `None`: the input is dropped.
     pub(crate) fn input(injected: Option<Self>, mut input: Input) -> Option<Input> {
         let Some(fault) = injected else { return Some(input) };
         match (fault, &mut input) {
@@ -137,7 +137,7 @@ impl InjectedFault {
         Some(input)
     }
 
-    /// An output on its way from the core, altered where a fault is injected; `None`: it is lost.
+    /// Applies the injected fault, if any, to an output of the core. `None`: the output is dropped.
     pub(crate) fn output(injected: Option<Self>, mut output: Output) -> Option<Output> {
         if let (Some(fault), Output::Send { frame, .. }) = (injected, &mut output) {
             match (fault, &mut frame.message) {

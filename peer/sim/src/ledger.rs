@@ -1,6 +1,6 @@
-//! What was seen: frames and bytes by kind, and for each transaction which peers held it when.
+//! Statistics of a run: frames and bytes by kind, and for each transaction which peers held it when.
 //!
-//! It only counts; what is good or bad is said by `check` and by the scenarios.
+//! It only counts; `check` and the scenarios evaluate the numbers.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,11 +22,11 @@ pub enum Kind {
     Ack,
     /// Pings and pongs.
     Ping,
-    /// Transactions on their way.
+    /// Pushed transactions.
     Push,
     /// Short ids.
     Announce,
-    /// Requests for transactions or chunks, and that they are not there.
+    /// Requests for transactions or chunks, and `Unavailable` answers.
     Fetch,
     /// Chunks of bodies.
     Chunk,
@@ -36,7 +36,7 @@ pub enum Kind {
     Sync,
 }
 
-/// Kinds that a transaction causes at once. Reconciliation is none of them: it runs without one too.
+/// The kinds of frames that a transaction causes directly. Excludes reconciliation, which also runs without new transactions.
 pub const GOSSIP: [Kind; 4] = [Kind::Push, Kind::Announce, Kind::Fetch, Kind::Chunk];
 
 impl Kind {
@@ -80,22 +80,22 @@ impl Count {
     }
 }
 
-/// One submission and what came of it.
+/// One submission and its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Submission {
-    /// Where.
+    /// The peer at which it was submitted.
     pub peer: usize,
-    /// When.
+    /// The time of submission.
     pub at: Micros,
-    /// Of which life of the peer.
+    /// The machine's epoch at submission, which identifies the run of its peer.
     pub epoch: u32,
-    /// Empty: none.
+    /// Empty if the submission has no key.
     pub idempotency_key: String,
     /// The id or the refusal, once answered.
     pub reply: Option<Result<TxId, String>>,
 }
 
-/// One transaction on its way.
+/// How one transaction spread.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Journey {
     /// When it was submitted.
@@ -110,12 +110,12 @@ pub struct Journey {
     pub hops_sum: u64,
     /// Peers in that sum.
     pub hops_count: u64,
-    /// Longest way.
+    /// The highest hop count.
     pub hops_max: u32,
 }
 
 impl Journey {
-    /// From its submission until it was durable at a peer; `None` where it is not.
+    /// Time from submission until it was durable at a peer; `None` if it is not durable there.
     pub fn time_to(&self, peer: usize) -> Option<Micros> {
         Some((*self.held.get(peer)?)? - self.submitted)
     }
@@ -126,26 +126,26 @@ impl Journey {
     }
 }
 
-/// Everything that was seen.
+/// The statistics of one run.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// Frames sent in this stretch by kind, shed ones included.
+    /// Frames sent in the current measurement period by kind, including shed ones.
     pub sent: BTreeMap<Kind, Count>,
-    /// Dials in this stretch.
+    /// Dials in the current measurement period.
     pub dials: u64,
-    /// Gossip frames that each peer sent in this stretch.
+    /// Gossip frames that each peer sent in the current measurement period.
     pub egress: BTreeMap<usize, u64>,
-    /// In their order; the place is the token.
+    /// Submissions in order; the index is the token.
     pub submissions: Vec<Submission>,
     /// Submissions without an id yet, by peer and body.
     unsealed: BTreeMap<(usize, Hash), u64>,
-    /// Of all transactions that got an id, accepted or not.
+    /// One for every transaction that got an id, accepted or not.
     journeys: BTreeMap<TxId, Journey>,
     /// Evidence that cores reported, by kind.
     pub evidence: BTreeMap<&'static str, u64>,
     /// How often cores were woken, by reason.
     pub wakes: BTreeMap<Wake, u64>,
-    /// When which core told of an identity that is used twice, and what.
+    /// Reports of a duplicate identity: time, reporting peer and detail.
     pub doubles: Vec<(Micros, usize, String)>,
     /// Round trips of the pings that were asked for and answered.
     pub pings: Vec<Micros>,
@@ -154,7 +154,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Forgets counts of frames and dials: a new stretch is measured.
+    /// Starts a new measurement period: resets the counts of frames and dials.
     pub fn begin_stretch(&mut self) {
         self.sent.clear();
         self.dials = 0;
@@ -198,7 +198,7 @@ impl Ledger {
         Some((self.journeys.get_mut(&id)?, bytes.max(1) as u64))
     }
 
-    /// An application submitted; answers the token.
+    /// Records a submission and returns its token.
     pub fn on_submit(&mut self, submission: Submission, body_root: Hash) -> u64 {
         let token = self.submissions.len() as u64;
         self.unsealed.insert((submission.peer, body_root), token);
@@ -206,7 +206,7 @@ impl Ledger {
         token
     }
 
-    /// A submission was answered. False where it had been answered already, or never made.
+    /// Records the reply to a submission. Returns false if it was already answered or does not exist.
     pub fn on_reply(&mut self, token: u64, reply: Result<TxId, String>) -> bool {
         match self.submissions.get_mut(token as usize) {
             Some(submission) if submission.reply.is_none() => {
@@ -234,7 +234,7 @@ impl Ledger {
         journey.held[peer].get_or_insert(at);
     }
 
-    /// The core said over how many hops a transaction came; 0 by reconciliation.
+    /// Records the hop count that the core reported for a transaction; 0 means reconciliation and is not counted.
     pub fn on_received(&mut self, id: &TxId, hops: u32) {
         if let Some(journey) = self.journeys.get_mut(id)
             && hops > 0

@@ -1,15 +1,15 @@
 //! Thousands of real cores under a virtual clock, network and disk.
 //!
 //! The simulator knows the core's contract (inputs in, outputs and deadlines out) and the length of an
-//! encoded frame. It must not know the protocol: nothing of it is written here a second time. One seed
-//! gives one run, told apart from others by the hash over its trace.
+//! encoded frame. It must not reimplement any of the protocol. The same seed always gives the same run, identified by the hash of its
+//! trace.
 //!
-//! - [`world`] takes events from the [`queue`] and hands them to [`peers`]; `effects` does what they want; `warm` links them at the start, where
-//!   linking is not what is looked at.
-//! - [`subscriber`] is the application that reads from each peer, over the real decisions of a subscription.
-//! - [`network`], [`disk`], [`adversary`] and [`clique`] are what fails; [`ledger`] and [`acquaintance`] count, [`check`] judges,
-//!   [`injected_fault`] tests the judge.
-//! - [`scenario`] drives a world; [`report`] and [`cli`] talk to people.
+//! - [`world`] takes events from the [`queue`] and hands them to [`peers`]; `effects` executes their effects; `warm` links them
+//!   at the start in scenarios that do not measure linking.
+//! - [`subscriber`] is the application that reads from each peer, using the real subscription logic.
+//! - [`network`], [`disk`], [`adversary`] and [`clique`] simulate faults; [`ledger`] and [`acquaintance`] count; [`check`] checks,
+//!   and [`injected_fault`] tests the checker.
+//! - [`scenario`] drives a world; [`report`] and [`cli`] are the user interface.
 
 pub mod acquaintance;
 pub mod adversary;

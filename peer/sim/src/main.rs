@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use sorcha_peer_sim::cli::Cli;
 
-/// Frees and gives anew without searching lists, millions of times.
+/// The simulator allocates and frees millions of times; jemalloc does that without searching free lists.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -1,4 +1,4 @@
-//! One simulated machine: the real core, its disk, its clocks and its line.
+//! One simulated machine: the real core, its disk, its clocks and its uplink.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,33 +20,33 @@ use crate::queue::Micros;
 use crate::seal;
 use crate::subscriber::Subscriber;
 
-/// Wall clock of the simulation's begin: 2026-01-01T00:00:00Z.
+/// The wall clock at the start of the simulation: 2026-01-01T00:00:00Z.
 pub const WALL_START_MS: u64 = 1_767_225_600_000;
 
-/// How a machine stands.
+/// The state of a machine and its peer process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Power {
     /// The peer runs.
     Running,
-    /// The process is gone, the machine answers: connections are refused.
+    /// The process has stopped but the machine is up: connections are refused.
     #[default]
     Stopped,
-    /// The machine is gone without a word: nothing answers.
+    /// The machine is down: connections get no answer.
     Dead,
 }
 
-/// How a peer keeps from others what it has.
+/// How a peer withholds transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Withholding {
-    /// It announces what it will not give.
+    /// It announces transactions but does not send them.
     Lying,
-    /// It says nothing.
+    /// It neither announces nor sends them.
     Silent,
 }
 
 impl Withholding {
-    /// Whether it keeps back this message of peer `me`: everything that would give others' transactions away. Its own go
-    /// out, and it keeps its links, so that no other peer notices.
+    /// Whether peer `me` drops this message: anything that would pass on other origins' transactions. It still pushes its own transactions
+    /// and keeps its links, so that other peers do not notice.
     pub fn keeps_back(self, me: &PeerId, message: &Message) -> bool {
         match message {
             Message::Push(push) => push.envelope.header().origin != *me,
@@ -57,14 +57,14 @@ impl Withholding {
     }
 }
 
-/// Moments at which a peer may crash; each is a step between two that belong together.
+/// Crash points: each lies between two steps that belong together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Moment {
     /// A header has been signed, and the core does not know yet.
     Sealed,
     /// A write was handed to the disk, and is not committed.
     Written,
-    /// A group was committed, and the core was not told.
+    /// A group was committed, and the core has not been notified.
     Committed,
     /// The core has answered a submission, and has not yet sent it to any peer.
     Answered,
@@ -89,41 +89,41 @@ pub struct Machine {
     pub address: Address,
     /// Shared by all that it signs.
     pub certificate: Bytes,
-    /// Numbers of the machines it begins with.
+    /// Numbers of its bootstrap machines.
     pub bootstrap: Vec<usize>,
     /// It is behind a NAT: it dials, and cannot be dialled.
     pub behind_nat: bool,
-    /// It takes transactions and passes none on.
+    /// If set, it receives transactions but relays none.
     pub withholds: Option<Withholding>,
-    /// The row count that it sees; `None`: as it follows from its roster.
+    /// Overrides its row count; `None`: derived from the members that it knows.
     pub rows: Option<u32>,
     /// When its peer was last started.
     pub started: Micros,
-    /// It is malicious, and does this.
+    /// Its malicious behaviour, if any.
     pub adversary: Option<Adversary>,
-    /// It is malicious, and works with these.
+    /// The malicious clique that it belongs to, if any.
     pub clique: Option<Arc<Clique>>,
-    /// It has left for good.
+    /// It has left permanently.
     pub gone: bool,
-    /// It crashes as soon as this happens at it.
+    /// The crash point at which it will crash next.
     pub trap: Option<Moment>,
-    /// Effects on their way, and since when; kept where a checker watches.
+    /// Pending effects and their start times; tracked only if there is a checker.
     pub asked: BTreeMap<OpId, Micros>,
-    /// The subscriber to its transactions while it runs; where a checker watches.
+    /// Its subscriber while it runs; only if there is a checker.
     pub subscriber: Option<Subscriber>,
     /// The real core, while it runs.
     pub core: Option<Peer>,
-    /// How it stands.
+    /// Whether it is running, stopped or dead.
     pub power: Power,
-    /// Counts starts and ends, so that answers to an earlier life are dropped.
+    /// Counts starts and stops, so that answers meant for an earlier run are dropped.
     pub epoch: u32,
     /// Its disk; survives the peer.
     pub disk: Disk,
-    /// Its line.
+    /// Its uplink.
     pub egress: Egress,
     /// The verifying thread is busy until then.
     pub verifying_until: Micros,
-    /// How often its peer was woken at this time.
+    /// The time of the last wake-up, and how often the peer was woken at that same time.
     pub ticked: (Micros, u32),
     /// The earliest wake-up that is planned.
     pub wake: Option<Micros>,
@@ -131,7 +131,7 @@ pub struct Machine {
     pub wall_ahead_ms: i64,
     /// Whether it has been on for long, see [`sorcha_peer_core::config::next_incarnation`].
     pub is_steady: bool,
-    /// Its monotonic clock's reading at the simulation's begin.
+    /// The value of its monotonic clock at the start of the simulation.
     monotonic_start: Micros,
 }
 
@@ -148,13 +148,13 @@ impl Machine {
             bootstrap,
             disk: Disk::new(injected),
             is_steady: true,
-            // Unlike on every machine, so that a time of one peer's means nothing to another.
+            // Different on every machine, so that one peer's monotonic time is meaningless to another.
             monotonic_start: 3_600_000_000 + number as u64 * 1_000_003,
             ..Self::default()
         }
     }
 
-    /// Where it tells others to dial it.
+    /// The addresses that it advertises.
     pub fn advertised(&self) -> Vec<Address> {
         match &self.clique {
             _ if self.behind_nat => Vec::new(),
@@ -163,12 +163,12 @@ impl Machine {
         }
     }
 
-    /// From where its connections come.
+    /// The source address of its outgoing connections.
     pub fn source_address(&self) -> Address {
         Address::new(format!("{}.source", self.address))
     }
 
-    /// What another peer is told when it has a link to this one.
+    /// The input that another peer gets when its link to this machine comes up.
     pub fn link_up(&self, link: LinkId, opened: LinkOrigin, address: Address) -> Input {
         let peer = LinkPeer { id: self.id, uri: self.identity.uri.clone() };
         Input::LinkUp(LinkUp { link, opened, peer, address, transport: TransportKind::Stream })

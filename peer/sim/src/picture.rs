@@ -1,6 +1,6 @@
 //! Reach over time as a picture: SVG, one line per cell.
 //!
-//! Colours are those of the Okabe-Ito palette, told apart by people with any colour vision.
+//! Colours are from the Okabe-Ito palette, which people with colour blindness can distinguish.
 
 use std::fmt::Write as _;
 

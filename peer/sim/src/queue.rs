@@ -1,8 +1,8 @@
-//! What happens next: events by virtual time, ties in the order in which they were put in.
+//! The event queue: ordered by virtual time, ties in insertion order.
 //!
-//! A calendar (Brown 1988): what is due soon lies in slots of a fixed width, unsorted; the slot whose time has come is
-//! sorted, and what is due later than the slots reach waits in a map of its own. At a million planned events a slot
-//! is some kilobytes, where one order over all of them is a walk through cold memory for each.
+//! A calendar queue (Brown 1988): near events are kept unsorted in slots of a fixed width, a slot is sorted when its time comes, and events
+//! beyond the last slot wait in a separate map. With a million pending events a slot is a few kilobytes, whereas a single ordered structure
+//! would cause cache misses for every event.
 //!
 //! It knows neither peers nor networks; the same pushes give the same pops.
 
@@ -13,7 +13,7 @@ pub type Micros = u64;
 
 /// A slot is 2^9 = 512 µs wide: at 10,000 peers some hundred events.
 const SLOT_BITS: u32 = 9;
-/// Slots of the calendar, a power of two: it reaches 2.1 s, longer than nearly all frames travel.
+/// Number of slots, a power of two. They cover 2.1 s, more than the delay of nearly all frames.
 const SLOTS: u64 = 4096;
 
 /// When an event is due, and how many were planned before it.
@@ -40,7 +40,7 @@ fn slot(at: Micros) -> u64 {
 }
 
 impl<E> Queue<E> {
-    /// Nothing planned.
+    /// An empty queue.
     pub(crate) fn new() -> Self {
         Self {
             soon: BTreeMap::new(),
@@ -52,7 +52,7 @@ impl<E> Queue<E> {
         }
     }
 
-    /// Plans `event` for `at`, after all that is planned for the same time already.
+    /// Schedules `event` at `at`, after all events already scheduled for the same time.
     pub(crate) fn push(&mut self, at: Micros, event: E) {
         self.put((at, self.planned), event);
         self.planned += 1;
@@ -70,7 +70,7 @@ impl<E> Queue<E> {
         }
     }
 
-    /// The earliest event, where there is one at or before `until`.
+    /// Removes and returns the earliest event if it is due at or before `until`.
     pub(crate) fn pop_until(&mut self, until: Micros) -> Option<(Micros, E)> {
         while self.soon.is_empty() {
             if self.at_slot >= slot(until) || !self.turn() {
@@ -82,7 +82,7 @@ impl<E> Queue<E> {
         Some((at, event))
     }
 
-    /// Goes on to the next slot that may hold something; `false` where nothing is planned.
+    /// Advances to the next slot that may hold events. Returns `false` if nothing is scheduled.
     fn turn(&mut self) -> bool {
         self.at_slot = match self.far.first_key_value() {
             _ if self.in_slots > 0 => self.at_slot + 1,

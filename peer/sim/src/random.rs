@@ -1,7 +1,7 @@
-//! Chance: one seed, and from it a generator or a hash for each thing that needs one.
+//! Deterministic randomness: derives from one seed a generator or a hash for each use.
 //!
-//! Every draw is named by what it is for, so that a further peer, link or frame shifts no other draw.
-//! It knows nothing of what is drawn for.
+//! Every draw is keyed by its purpose, so that adding a peer, link or frame changes no other draw. This module does not depend on what the
+//! values are used for.
 
 use bytes::Bytes;
 use rand::RngCore;
@@ -20,7 +20,7 @@ pub fn child(seed: u64, kind: &str, index: u64) -> ChaCha8Rng {
     ChaCha8Rng::from_seed(digest.into())
 }
 
-/// So many bytes without a pattern.
+/// Returns `length` random bytes.
 pub fn bytes(rng: &mut ChaCha8Rng, length: usize) -> Bytes {
     let mut bytes = vec![0; length];
     rng.fill_bytes(&mut bytes);
@@ -38,7 +38,7 @@ pub enum Purpose {
     Drop = 3,
     /// Whether one segment is lost.
     Loss = 4,
-    /// When a stalled direction wakes after a partition.
+    /// When a stalled direction resumes after a partition.
     Wake = 5,
     /// Whether a commit under way at a crash has landed.
     Landed = 6,
@@ -48,7 +48,7 @@ pub enum Purpose {
     Nat = 8,
     /// Whether a subscriber acknowledges now, and what.
     Acknowledge = 9,
-    /// What keeps the number of a start from being that of another.
+    /// The entropy that keeps incarnation numbers of different starts distinct.
     Incarnation = 10,
 }
 
@@ -58,7 +58,7 @@ pub fn unit(seed: u64, purpose: Purpose, a: u64, b: u64, draw: u64) -> f64 {
     (word(seed, purpose, a, b, draw) >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// 64 bits for the same.
+/// Like `unit`, but returns 64 bits.
 pub fn word(seed: u64, purpose: Purpose, a: u64, b: u64, draw: u64) -> u64 {
     let mut state = seed ^ 0x5851_f42d_4c95_7f2d;
     for part in [purpose as u64, a, b, draw] {
@@ -67,7 +67,7 @@ pub fn word(seed: u64, purpose: Purpose, a: u64, b: u64, draw: u64) -> u64 {
     state
 }
 
-/// The finaliser of SplitMix64 (Steele, Lea, Flood 2014), on a moved state.
+/// The finaliser of SplitMix64 (Steele, Lea, Flood 2014), applied after advancing the state.
 fn mix(state: u64) -> u64 {
     let mut z = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -1,10 +1,10 @@
-//! SHA-256 of bodies that were hashed before: each simulated peer hashes the same ones.
+//! A cache of SHA-256 hashes of body chunks, because every simulated peer hashes the same ones.
 
 use std::cell::RefCell;
 
 use sorcha_peer_core::sha256::portable;
 
-/// Shorter inputs are hashed again. Guess: a look-up costs as much as some 200 bytes.
+/// Shorter inputs are not cached. Guess: a lookup costs as much as hashing about 200 bytes.
 const BYTES_MIN: usize = 256;
 /// Chunks remembered by each thread, at most 16 KiB each.
 const CHUNKS_MAX: usize = 1_024;

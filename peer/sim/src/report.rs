@@ -1,4 +1,4 @@
-//! What scenarios found, for people and programs: tables, JSON, YAML.
+//! Results of scenarios, as tables, JSON or YAML.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::scenario::reach::Reach;
 
-/// Median, tail and worst of a sample, nearest rank; all zero for an empty one. As a text: four columns of a table.
+/// Median, tail and maximum of a sample by nearest rank; all zero for an empty sample. Displayed as four table columns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Quantiles {
     /// Median.
@@ -21,7 +21,7 @@ pub struct Quantiles {
 }
 
 impl Quantiles {
-    /// Of a sample in any order.
+    /// Computes the quantiles of an unsorted sample.
     pub fn of(mut sample: Vec<f64>) -> Self {
         sample.sort_unstable_by(f64::total_cmp);
         let at = |share: f64| {
@@ -50,21 +50,21 @@ pub struct KindReport {
     pub bytes_per_peer: f64,
 }
 
-/// What `reach` found.
+/// The results of `reach`.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ReachReport {
-    /// Under which conditions.
+    /// The parameters of the run.
     pub conditions: Reach,
     /// Transactions accepted.
     pub accepted: usize,
-    /// When links had settled, virtual seconds; with a warm start, when peers were left to the network.
+    /// When the links had settled, virtual seconds; with a warm start, when the warm start ended.
     pub linked_after_s: f64,
     /// Submission until 90 % of live peers hold it durably, ms.
     pub reach_90_ms: Quantiles,
     /// Submission until the last live peer holds it durably, ms; complete transactions only.
     pub reach_last_ms: Quantiles,
-    /// Transactions that missed a live peer to the end.
+    /// Transactions that had not reached every live peer at the end.
     pub incomplete: usize,
     /// Share of live peers that hold a transaction 3 s after its submission.
     pub reach_3_s: f64,
@@ -76,7 +76,7 @@ pub struct ReachReport {
     pub replaced: usize,
     /// Body copies sent per live peer and transaction.
     pub copies_sent: f64,
-    /// Of these, arrived.
+    /// Of these, the copies that arrived.
     pub copies_arrived: f64,
     /// Announce and fetch frames per live peer and transaction.
     pub notice_frames: f64,
@@ -106,7 +106,7 @@ pub struct ReachReport {
     pub virtual_s: f64,
     /// Duration on this machine, s.
     pub real_s: f64,
-    /// Most memory of this process so far, bytes; 0 where the system does not say.
+    /// Peak memory of this process so far, bytes; 0 if the system does not report it.
     pub memory_peak_bytes: u64,
     /// Hash over the trace.
     pub trace: String,
@@ -189,12 +189,12 @@ pub(crate) fn write_evidence(
     evidence.iter().try_for_each(|(kind, count)| writeln!(f, "evidence of kind {kind}: {count}"))
 }
 
-/// What is said of bars: `met` where none is missed.
+/// The verdict on thresholds: the text `met` if none is missed, else the list of misses.
 pub(crate) fn verdict(missed: &[String], met: &str) -> String {
     if missed.is_empty() { met.to_owned() } else { format!("MISSED: {}", missed.join("; ")) }
 }
 
-/// The process's memory at its highest (VmHWM), bytes; 0 where the system does not say.
+/// Peak memory of the process (VmHWM), bytes; 0 if the system does not report it.
 pub fn memory_peak_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     status

@@ -1,4 +1,4 @@
-//! Signatures of the right size that cost nothing: the simulator checks behaviour, not cryptography.
+//! Fake signatures of realistic size that cost no CPU time: the simulator checks behaviour, not cryptography.
 //!
 //! Header and record bytes come from `sorcha-peer-wire`, so that sizes and ids are the real ones.
 
@@ -16,12 +16,12 @@ use crate::random;
 const SIGNATURE_BYTES: usize = 72;
 /// A leaf certificate with a SPIFFE name, P-256, by one intermediate issuer: about this long (measured with rcgen).
 const CERTIFICATE_BYTES: usize = 550;
-/// Of the certificate, repeated in its signatures: with another certificate they do not hold.
+/// Number of certificate bytes repeated in each signature, so that it is invalid with any other certificate.
 const KEY_BYTES: usize = 8;
 /// First byte of an honest signature (DER SEQUENCE); an attacker's begins with another.
 const HONEST: u8 = 0x30;
 
-/// A peer's certificate: its URI, filled up with noise that does not compress.
+/// A fake certificate: the peer's URI, padded with incompressible random bytes.
 pub fn certificate(seed: u64, number: usize, uri: &str) -> Bytes {
     let mut bytes = vec![0; CERTIFICATE_BYTES];
     random::child(seed, "certificate", number as u64).fill_bytes(&mut bytes);
@@ -37,7 +37,7 @@ pub fn envelope(header: Header, certificate: &Bytes) -> Arc<Envelope> {
     Arc::new(Envelope::new(header, signed, signature, certificate.clone()))
 }
 
-/// Signs a header once more, as published again.
+/// Signs a header again for republication.
 pub fn again(envelope: &Envelope, at: WallTime, certificate: &Bytes) -> Arc<Envelope> {
     let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
     let signature = signature(&signed_message(&signed, Some(at)), certificate);
@@ -52,7 +52,7 @@ pub fn record(record: Record, certificate: &Bytes) -> Arc<SignedRecord> {
     Arc::new(SignedRecord { peer, record, signed, signature, certificate: certificate.clone() })
 }
 
-/// What a check of the signature finds.
+/// Verifies a fake signature.
 pub fn verdict(item: &Verifiable) -> Verdict {
     let (signature, certificate) = match item {
         Verifiable::Envelope(envelope) => (envelope.signature(), envelope.certificate()),
@@ -65,7 +65,7 @@ pub fn verdict(item: &Verifiable) -> Verdict {
     }
 }
 
-/// What stands for the key in a certificate: noise at its end.
+/// The random bytes at the end of a certificate, which serve as its key.
 fn key(certificate: &[u8]) -> &[u8] {
     &certificate[certificate.len().saturating_sub(KEY_BYTES)..]
 }
@@ -77,7 +77,7 @@ pub fn holds(signature: &Bytes) -> bool {
 
 fn signature(signed: &[u8], certificate: &[u8]) -> Bytes {
     let mut bytes = vec![HONEST; SIGNATURE_BYTES];
-    // Some of what is signed, so that two signatures differ.
+    // Include some of the signed bytes, so that signatures differ.
     for (byte, from) in bytes[1..].iter_mut().zip(signed.iter().rev()) {
         *byte = *from;
     }

@@ -1,8 +1,8 @@
 //! The application that subscribes at each peer, under one cursor that survives the peer.
 //!
-//! What comes next, in which order, and what an acknowledgement covers is decided by the real `sorcha_peer_core::delivery`; here it is
-//! driven over the simulated disk, as `sorcha-peer` does over its store. The application acknowledges now and then: neither everything nor
-//! always the latest, so that crashes fall between a delivery and its acknowledgement.
+//! The real `sorcha_peer_core::delivery` decides what is delivered next and what an acknowledgement covers. This module drives it over the
+//! simulated disk, as `sorcha-peer` does over its store. The application acknowledges at random, not always the latest delivery, so that
+//! crashes fall between a delivery and its acknowledgement.
 
 use std::collections::VecDeque;
 
@@ -19,63 +19,63 @@ use crate::world::{LifeEvent, World};
 
 /// Transactions read at a time, as in the real peer.
 const BATCH: usize = 64;
-/// The application acknowledges after this share of the deliveries; a crash in between brings some again. Guess, like those below.
+/// Probability of an acknowledgement after a delivery; a crash before it causes redeliveries. Guess, like the two below.
 const ACKNOWLEDGES: f64 = 1.0 / 6.0;
-/// Of the acknowledgements, those of the last delivery; ...
+/// Share of acknowledgements that are for the last delivery.
 const OF_LAST: f64 = 0.5;
-/// ... and up to here those of any delivery that is open; the rest repeat an earlier one.
+/// Cumulative share that also includes acknowledgements of a random open delivery; the rest repeat an earlier acknowledgement.
 const OF_OPEN: f64 = 0.9;
-/// Deliveries are acknowledged, and runs grow together, long before a subscription has too many of them.
+/// Deliveries are acknowledged, and their ranges merge, long before a subscription reaches its limit.
 const FEW: &str = "far fewer deliveries are open than a subscription may have";
 
-/// What a subscriber is told.
+/// An event that a subscriber receives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SubscriberEvent {
     /// A transaction.
     Delivered {
         /// Place in the order of arrival, from 1.
         position: u64,
-        /// Which.
+        /// The id of the transaction.
         id: TxId,
-        /// After later ones of its origin.
+        /// Whether it is delivered after later transactions of its origin.
         late: bool,
     },
-    /// Numbers of an origin did not come; both ends included.
+    /// Sequence numbers of an origin did not arrive in time.
     OriginGap {
-        /// Whose.
+        /// The origin.
         origin: PeerId,
-        /// Of the origin.
+        /// The origin's incarnation.
         incarnation: u64,
-        /// First and last.
+        /// The first and last missing number, inclusive.
         missing: Run,
     },
-    /// Retention has taken what lay at these positions.
+    /// Retention has removed the transactions at these positions.
     Gap(Run),
-    /// Everything up to this position was held at the beginning, and is delivered.
+    /// Everything up to this position, which the store held when the subscription began, has been delivered.
     CaughtUp(u64),
 }
 
-/// One subscription, for one life of its peer.
+/// One subscription; it lasts until its peer stops.
 #[derive(Debug)]
 pub struct Subscriber {
     feed: Feed,
     progress: Progress,
-    /// What was acknowledged, and what was held, at the beginning.
+    /// The cursor and the last stored position when the subscription began.
     begun: (CursorState, u64),
-    /// What the application has been told since it was last asked.
+    /// Events not yet returned by `read_on`.
     told: Vec<SubscriberEvent>,
     /// Delivered and not acknowledged, in the order of delivery.
     open: VecDeque<u64>,
     acknowledged: Option<u64>,
-    /// Seed, peer and life of the peer: what it does follows from these.
+    /// Seed, peer and epoch, from which its random choices are derived.
     draws: (u64, u64, u64),
     drawn: u64,
-    /// Something waits for its predecessors until then.
+    /// The time until which a transaction waits for its predecessors.
     waits_until: Option<Time>,
     injected: Option<InjectedFault>,
 }
 
-/// What lies at so many positions of a disk after this one: transactions, and the runs of positions that retention has emptied.
+/// Reads up to `limit` positions after `after`: transactions as `Ok`, and ranges that retention has emptied as `Err`.
 fn arrivals(store: &Store, after: u64, limit: usize) -> Vec<Result<Arrival<'_>, Run>> {
     let mut found: Vec<Result<Arrival<'_>, Run>> = Vec::new();
     for (position, arrived) in (after + 1..).zip(store.log.iter().skip(after as usize)).take(limit) {
@@ -92,7 +92,7 @@ fn arrivals(store: &Store, after: u64, limit: usize) -> Vec<Result<Arrival<'_>, 
 }
 
 impl Subscriber {
-    /// Goes on where the cursor on the disk stands.
+    /// Starts a subscription at the cursor stored on the disk.
     fn begin(store: &Store, now: Now, draws: (u64, u64, u64), injected: Option<InjectedFault>) -> Self {
         let (state, held) = (store.cursor.clone(), store.log.len() as u64);
         let mut feed = Feed::new(state.clone(), held);
@@ -114,12 +114,12 @@ impl Subscriber {
         }
     }
 
-    /// Whether something waits for its predecessors.
+    /// Whether a transaction is waiting for its predecessors.
     pub fn waits(&self) -> bool {
         self.waits_until.is_some()
     }
 
-    /// Everything that it is told now.
+    /// Returns all events that are due now.
     fn read_on(&mut self, store: &Store, now: Now) -> Vec<SubscriberEvent> {
         let ignores_order = self.injected == Some(InjectedFault::OrderIgnored);
         let not_waited = self.injected == Some(InjectedFault::NotWaited);
@@ -185,7 +185,7 @@ impl Subscriber {
         self.told.extend(self.feed.unacknowledged_in(run).into_iter().map(SubscriberEvent::Gap));
     }
 
-    /// After so many deliveries: what it acknowledges, if it does.
+    /// Decides at random whether to acknowledge after this many deliveries. Returns the new cursor if so.
     fn acknowledge(&mut self, deliveries: usize) -> Option<CursorState> {
         let asks = (0..deliveries).fold(false, |asks, _| self.draw() < ACKNOWLEDGES || asks);
         let (kind, which) = (self.draw(), self.draw());
@@ -214,7 +214,7 @@ impl Subscriber {
 }
 
 impl World {
-    /// The subscriber comes, or comes back.
+    /// Starts the subscriber of a peer that has just started, if there is a checker.
     pub(crate) fn subscribe(&mut self, peer: usize) {
         let machine = &mut self.machines[peer];
         let Some(checker) = self.checker.as_mut().filter(|_| machine.runs() && counts(machine)) else {
@@ -227,7 +227,7 @@ impl World {
         self.deliver(peer);
     }
 
-    /// The subscriber reads on, and acknowledges now and then.
+    /// Delivers pending events to the subscriber, which may acknowledge some.
     pub(crate) fn deliver(&mut self, peer: usize) {
         let machine = &mut self.machines[peer];
         let now = machine.now(self.now);
@@ -245,7 +245,7 @@ impl World {
             checker.on_told(self.now, peer, told, &disk.store);
         }
         let until = subscriber.waits_until.filter(|until| before != Some(*until));
-        // Without a delivery nothing is acknowledged: the write that carries the cursor must not cause the next one.
+        // Without a delivery nothing is acknowledged; otherwise each cursor write would trigger another.
         let writes = disk.trouble.write_fault().is_none();
         let state = if writes { subscriber.acknowledge(deliveries) } else { None };
         if let Some(until) = until {
@@ -319,7 +319,7 @@ mod tests {
             self.begin();
         }
 
-        /// A group of these is committed, and the subscriber reads on.
+        /// Commits these transactions as one group and delivers the resulting events.
         fn arrive(&mut self, transactions: &[Published]) {
             for transaction in transactions {
                 self.disk.write(transaction.write());
@@ -339,7 +339,7 @@ mod tests {
         }
     }
 
-    /// One transaction, by its origin's clock.
+    /// One transaction, with its publication time by its origin's clock.
     #[derive(Clone, Copy)]
     struct Published {
         origin: u8,
@@ -368,7 +368,7 @@ mod tests {
         }
     }
 
-    /// Numbers of some origins over some starts, each as much too late as `rng` says; one in so many never comes.
+    /// Generates the arrivals of several origins over several incarnations, each with a random delay; a random share never arrives.
     fn arrivals_of(rng: &mut impl Rng, apart: Micros) -> Vec<(Micros, Published)> {
         let mut arrivals = Vec::new();
         let (lost, stray) = (rng.random_range(0.0..0.1), rng.random_range(0..3_000_000));
@@ -400,12 +400,12 @@ mod tests {
     fn play(seed: u64, injected: Option<InjectedFault>, with_retention: bool) -> (Bench, usize) {
         let rng = &mut random::child(seed, "subscriber", 0);
         let mut bench = Bench::new(seed, injected);
-        // What is younger than a minute stays, so that with retention a run has to take longer.
+        // Transactions younger than a minute are always kept, so a run with retention must be longer.
         let arrivals = arrivals_of(rng, if with_retention { 5_000_000 } else { 1_000_000 });
         let (crashes, jumps) = (rng.random_range(0.0..0.1), rng.random_range(0.0..0.05));
         let mut left = arrivals.as_slice();
         while let Some((at, _)) = left.first() {
-            // What comes within some time comes in one group.
+            // Transactions that arrive close together are committed as one group.
             let until = at + rng.random_range(0..500_000);
             let group = left.partition_point(|(at, _)| *at <= until);
             let transactions: Vec<_> = left[..group].iter().map(|(_, published)| *published).collect();
@@ -413,7 +413,7 @@ mod tests {
             bench.at = until.max(bench.at);
             bench.arrive(&transactions);
             if rng.random_bool(jumps) {
-                // By a clock that jumps further nothing is removed.
+                // With larger clock jumps, retention would remove nothing.
                 let stray_ms = if with_retention { 10_000 } else { 600_000 };
                 bench.wall_ahead_ms = rng.random_range(-stray_ms..stray_ms);
             }
@@ -432,7 +432,7 @@ mod tests {
                 bench.crash(rng.random_bool(0.5));
             }
         }
-        // Everything that still waits has waited long enough, in this life and in another.
+        // Let all remaining waits expire, then restart once more.
         for _ in 0..3 {
             bench.at += 2 * PREDECESSOR_WAIT.as_micros() as Micros;
             bench.arrive(&[]);

@@ -1,5 +1,5 @@
-//! The trace: a hash over everything that happened, in order, so that two runs are compared by one word; the last events
-//! of each peer, to be printed beside a violation; and, where it is asked for, all of them as lines of a file.
+//! The trace: a hash over all events in order, so that two runs can be compared by one string. It also keeps each peer's last events to
+//! print with a violation, and optionally writes all events to a file.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -23,15 +23,15 @@ pub enum Mark {
     Frame = 4,
     /// A link came up or went down at one end.
     Link = 5,
-    /// A dial came to nothing.
+    /// A dial failed.
     DialFailed = 6,
     /// An effect was answered.
     Answer = 7,
     /// A group was committed.
     Commit = 8,
-    /// A scenario submitted.
+    /// A scenario submitted a transaction.
     Submit = 9,
-    /// A scenario changed the weather.
+    /// A scenario changed conditions, injected a fault or gave a peer a command.
     Weather = 10,
 }
 
@@ -74,18 +74,18 @@ pub struct Trace {
     /// How many events there were.
     pub events: u64,
     last: Vec<VecDeque<Event>>,
-    /// Whether last events are remembered: not where peers are many.
+    /// Whether last events are kept; off in runs with many peers.
     remembers: bool,
     file: Option<BufWriter<File>>,
 }
 
 impl Trace {
-    /// One that remembers the last events of each peer, and writes all to a file where there is one.
+    /// A trace that keeps the last events of each peer, and writes all events to `file` if given.
     pub fn remembering(file: Option<File>) -> Self {
         Self { remembers: true, file: file.map(BufWriter::new), ..Self::default() }
     }
 
-    /// Adds one event: when, what, at which peer, and one number that tells it from its like.
+    /// Adds one event: its time, kind and peer, and a number that distinguishes it from similar events.
     pub fn add(&mut self, at: u64, mark: Mark, peer: usize, detail: u64) {
         let mut bytes = [0; 21];
         bytes[..8].copy_from_slice(&at.to_le_bytes());
@@ -99,7 +99,7 @@ impl Trace {
         }
     }
 
-    /// Adds the content of a frame that a peer sends; it is no event of its own.
+    /// Adds the content of a sent frame to the hash, without counting an event.
     pub fn add_frame(&mut self, encoded: &[u8]) {
         self.hash.update(encoded);
     }

@@ -1,10 +1,10 @@
-//! A warm start: links stand from the beginning as they do in a network that has run for a while.
+//! A warm start: quickly sets up the links that a network would have after running for a while.
 //!
-//! The real core makes them, from its ordinary inputs: it dials the peers that its grid wants, both sides say hello with equal
-//! rosters, measure their round trip and reconcile. What is left out is the way in between. Peers take turns; in each
-//! a peer takes, one after another, what the others have sent it since its last, so that its memory is touched once per turn
-//! and not once per frame. Effects are answered on the spot. A pong comes after the pair's round trip, which makes
-//! the estimates what they would be. Nothing is shed, and no transaction may be under way.
+//! The real core creates them from its ordinary inputs: it dials the peers that its grid needs, and both sides exchange hellos with equal
+//! member lists, measure their round trip and reconcile. Only the network in between is skipped. Peers take turns; in each turn a peer
+//! handles everything sent to it since its last one, so that its memory is touched once per turn instead of once per frame. Effects are
+//! answered immediately. A pong arrives after the pair's round-trip time, which keeps the estimates realistic. No frame is shed, and no
+//! transaction may be in flight.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -21,32 +21,31 @@ use crate::seal;
 use crate::trace::Mark;
 use crate::world::World;
 
-/// It takes this long at least: by then the higher of two ids dials too.
+/// Minimum duration: by then the peer with the higher id of a pair dials too.
 const LEAST: Micros = 3_000_000;
-/// It takes this long at most: rounds of reconciliation on new links follow one another, 64 at most.
+/// Maximum duration: rounds of reconciliation on new links run one after another, 64 at most.
 const MOST: Micros = 120_000_000;
-/// A peer is woken this often in a turn at most; the rest waits for the next.
+/// Maximum wake-ups of a peer per turn; the rest wait for the next turn.
 const TICKS_PER_TURN_MAX: u32 = 1_000;
-/// What is left to the network as it runs: frames per peer and step below which links and rounds are done, and only what
-/// happens now and then goes on. Guess.
+/// Below this many frames per peer and step, linking and reconciliation count as done and the normal network takes over. Guess.
 const REST_PER_PEER: f64 = 0.25;
 
-/// What a peer is given in a step.
+/// An input queued for a peer's next turn.
 #[derive(Debug)]
 enum Given {
-    /// By its own machine.
+    /// An input from its own machine.
     Own(Input),
-    /// At this end of a link.
+    /// An input that arrives at this link end.
     At(LinkId, Input),
 }
 
-/// What waits for peers' next turns; of the peer that has its turn, when pongs come, on which link, and their nonces.
+/// The inputs queued for each peer, and the current peer's pending pongs as (arrival time, link, nonce).
 #[derive(Debug, Default)]
 struct Post {
     given: Vec<Vec<Given>>,
-    /// Room for what the next peer is given: nothing grows from nothing in each turn.
+    /// A spare buffer that is reused between turns to avoid allocations.
     spare: Vec<Given>,
-    /// How much was put in since the last step began.
+    /// Number of inputs queued since the current step began.
     handed: usize,
     pings: BinaryHeap<Reverse<(Micros, LinkId, u64)>>,
 }
@@ -59,7 +58,7 @@ impl Post {
 }
 
 impl World {
-    /// Lets peers that were booted, and have sent nothing yet, link.
+    /// Links peers that have been booted and have sent nothing yet.
     pub(crate) fn link_at_once(&mut self) {
         let began = self.now;
         // About as long as a dial and hellos take.
@@ -77,7 +76,7 @@ impl World {
             }
         }
         self.now = clocks.into_iter().max().unwrap_or(began);
-        // What is under way goes on in the network.
+        // Deliver the remaining inputs; the normal network handles what follows.
         for (peer, given) in post.given.into_iter().enumerate() {
             for given in given {
                 if let Some(input) = self.opened(given) {
@@ -88,7 +87,7 @@ impl World {
         }
     }
 
-    /// One peer's turn in a step that ends at `end`; answers its clock's reading afterwards.
+    /// Runs one peer's turn in a step that ends at `end`. Returns the peer's time afterwards.
     fn take_turn(&mut self, peer: usize, at: Micros, end: Micros, post: &mut Post) -> Micros {
         self.take(peer, at, None, post);
         let room = std::mem::take(&mut post.spare);
@@ -109,7 +108,7 @@ impl World {
                 && let Some(Reverse((back, link, nonce))) = post.pings.pop()
             {
                 clock = clock.max(back);
-                // Number 0 asks for no acknowledgement: the other side has not really spoken.
+                // Sequence 0 needs no acknowledgement: the other side did not really send this frame.
                 let message = Message::Pong { nonce, members: 0, clock: None };
                 let pong = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
                 let bytes = sorcha_peer_wire::frame_len(&pong) as u32;
@@ -126,7 +125,7 @@ impl World {
         }
     }
 
-    /// What is given, unless it comes on a link that has ended.
+    /// Unwraps an input and updates the state of its link. `None` if the link is closed.
     fn opened(&mut self, given: Given) -> Option<Input> {
         let (link, input) = match given {
             Given::Own(input) => return Some(input),
@@ -144,9 +143,9 @@ impl World {
         Some(input)
     }
 
-    /// Hands a peer an input, and lets its effects happen.
+    /// Hands a peer an input and executes its effects.
     fn take(&mut self, peer: usize, at: Micros, input: Option<Input>, post: &mut Post) {
-        // Mostly one input and no answer: nothing is allocated then.
+        // Usually there is one input and no answer, and then nothing is allocated.
         let (mut next, mut inputs) = (input, VecDeque::new());
         loop {
             if let Some(input) = next.take() {
@@ -165,7 +164,7 @@ impl World {
         }
     }
 
-    /// Does what a peer wants done; answers effects that are answered at once.
+    /// Executes one output of a peer. Returns the answer if the effect completes immediately.
     fn done(&mut self, peer: usize, at: Micros, output: Output, post: &mut Post) -> Option<Input> {
         match output {
             Output::Send { link, frame, .. } => self.hand_over(peer, at, link, frame, post),
@@ -205,7 +204,7 @@ impl World {
                 let back = at + self.network.round_trip(peer, to);
                 post.pings.push(Reverse((back, link, nonce)));
             }
-            // None is waited for: no transaction is under way.
+            // No peer waits for an acknowledgement, because no transaction is in flight.
             Message::Ack => {}
             Message::Records { .. } if self.settings.records_frozen => {}
             _ => {

@@ -1,7 +1,7 @@
-//! The world: takes the next event, hands it to the peer it concerns, and lets the effects happen.
+//! The event loop: takes the next event, hands it to its peer, and executes the effects.
 //!
-//! Everything random comes from the seed, everything timed from the queue. The protocol is the real
-//! core's; nothing here knows what a frame means.
+//! All randomness comes from the seed and all timing from the queue. The real core implements the protocol; this module does not interpret
+//! frames.
 
 use std::sync::Arc;
 
@@ -31,29 +31,29 @@ use crate::random::{self, Purpose};
 use crate::remembered_hashes;
 use crate::trace::{Mark, Trace};
 
-/// A peer woken this often at one point of time does not get on: a broken invariant of the core's.
+/// A peer woken this often at the same time makes no progress, which breaks an invariant of the core.
 const TICKS_AT_ONE_TIME_MAX: u32 = 1_000;
 
-/// What a world is made of.
+/// The configuration of a world.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// Everything random follows from it.
+    /// The source of all randomness.
     pub seed: u64,
-    /// The network at the begin.
+    /// The initial network conditions.
     pub conditions: Conditions,
-    /// Of every disk.
+    /// The latency of every disk.
     pub latency: Latency,
-    /// One signature made or checked. 0.1 ms: docs/internals/benchmarks.md.
+    /// Time to create or verify one signature. 0.1 ms: docs/internals/benchmarks.md.
     pub verify: Micros,
-    /// Of every peer; addresses are filled in for each.
+    /// The configuration of every peer; addresses are filled in for each.
     pub config: Config,
-    /// Whether records that the core wants remembered are kept (at 10,000 peers they are too many).
+    /// Whether disks store the records that the core saves (at 10,000 peers there are too many).
     pub keep_records: bool,
-    /// Whether records travel with hellos alone, so that views stay as they are at the start.
+    /// Whether records are sent only in hellos, so that each peer's view stays as it was at the start.
     pub records_frozen: bool,
-    /// Whether every frame goes through `sorcha-peer-wire` and back, instead of being measured only.
+    /// Whether every frame is encoded and decoded by `sorcha-peer-wire`; otherwise only its length is computed.
     pub through_wire: bool,
-    /// One peer in so many reads plain bodies alone, as an older one does; 0: none.
+    /// One in this many peers accepts only plain bodies, like an older version; 0: none.
     pub plain_every: usize,
     /// Whether a checker watches.
     pub checked: bool,
@@ -86,33 +86,33 @@ impl Default for Settings {
     }
 }
 
-/// What is planned.
+/// An event in the queue.
 #[derive(Debug)]
 pub(crate) enum Happening {
     /// What was sent at this end arrives at the other.
     Arrive(LinkId),
-    /// A deadline may have come.
+    /// A peer's deadline may be due.
     Wake { peer: usize },
     /// An event at a peer. It is dropped if the peer has ended since, even if it runs again.
     InLife { peer: usize, epoch: u32, event: LifeEvent },
 }
 
-/// What comes to one life of a peer.
+/// An event that is valid only until its peer stops.
 #[derive(Debug)]
 pub(crate) enum LifeEvent {
     /// An effect is answered.
     Answer(Box<Input>),
     /// Its disk has synced a group.
     Commit,
-    /// A handshake is done, if both sides are still there.
+    /// A handshake completes, if both sides are still running.
     Dialled(Box<Dial>),
-    /// Its line is free again.
+    /// Its uplink is free again.
     LineFree,
-    /// What waits for its predecessors at the subscriber may have waited long enough.
+    /// The subscriber's wait for missing predecessors may have timed out.
     Overdue,
 }
 
-/// A dial on its way.
+/// A dial in progress.
 #[derive(Debug)]
 pub(crate) struct Dial {
     pub(crate) op: OpId,
@@ -124,22 +124,22 @@ pub(crate) struct Dial {
 /// Peers, network and time.
 #[derive(Debug)]
 pub struct World {
-    /// What it was made of.
+    /// The configuration.
     pub settings: Settings,
     /// Virtual time.
     pub now: Micros,
     pub(crate) queue: Queue<Happening>,
     /// The trace so far.
     pub trace: Trace,
-    /// By number.
+    /// Indexed by machine number.
     pub machines: Vec<Machine>,
     /// Links between them.
     pub network: Network,
-    /// What was seen.
+    /// Statistics of the run.
     pub ledger: Ledger,
-    /// Judges, where the settings ask for it.
+    /// The checker, if the settings enable it.
     pub checker: Option<Checker>,
-    /// Notes which peers know which, where a scenario asks for it.
+    /// Tracks which peers know which, if a scenario enables it.
     pub acquaintance: Option<Acquaintance>,
     /// Crashes by traps so far.
     pub trapped: u64,
@@ -166,14 +166,14 @@ impl World {
         }
     }
 
-    /// Adds a machine whose peer begins with these others; it does not run yet. Answers its number.
+    /// Adds a machine with these bootstrap peers, without starting it. Returns its number.
     pub fn add(&mut self, bootstrap: Vec<usize>) -> usize {
         let number = self.machines.len();
         self.machines.push(Machine::new(self.settings.seed, number, bootstrap, self.settings.injected));
         number
     }
 
-    /// Adds a machine whose peer has the certificate of another's. Answers its number.
+    /// Adds a machine that uses the same certificate as machine `of`. Returns its number.
     pub fn add_double(&mut self, of: usize, bootstrap: Vec<usize>) -> usize {
         let number = self.add(bootstrap);
         let original = &self.machines[of];
@@ -201,7 +201,7 @@ impl World {
         crate::seal::record(record, &machine.certificate)
     }
 
-    /// What the system gives a peer at its next start.
+    /// A random value for a peer's next start.
     fn draw_for_next_life(&self, purpose: Purpose, peer: usize) -> u64 {
         random::word(self.settings.seed, purpose, peer as u64, u64::from(self.machines[peer].epoch + 1), 0)
     }
@@ -212,12 +212,12 @@ impl World {
             return;
         }
         self.boot(peer, known);
-        // Connections of an earlier life are reset as soon as the machine answers again.
+        // Connections from before the restart are reset as soon as the machine answers again.
         for end in self.network.half_open(peer) {
             self.wire(end, Item::Down("connection reset".into()));
         }
         self.drain(peer);
-        // The subscriber comes back too, and reads on where it has acknowledged.
+        // The subscriber restarts too, and resumes from its cursor.
         self.subscribe(peer);
     }
 
@@ -229,7 +229,7 @@ impl World {
         self.link_at_once();
     }
 
-    /// Starts a machine's peer, whose first outputs wait.
+    /// Starts a machine's peer without executing its first outputs.
     fn boot(&mut self, peer: usize, known: &KnownRecords) {
         let entropy = self.draw_for_next_life(Purpose::Incarnation, peer);
         let seed = self.draw_for_next_life(Purpose::PeerSeed, peer);
@@ -274,7 +274,7 @@ impl World {
         self.trace.add(self.now, Mark::Start, peer, u64::from(machine.epoch));
     }
 
-    /// Ends a machine's peer without warning. With `silent` the whole machine is gone and no peer is told.
+    /// Kills a machine's peer. With `silent` the whole machine goes down, so other peers get no connection reset.
     pub fn crash(&mut self, peer: usize, silent: bool) {
         let machine = &mut self.machines[peer];
         if !machine.runs() {
@@ -311,13 +311,13 @@ impl World {
         self.handle(peer, Input::Shutdown { leaving });
     }
 
-    /// Submits a transaction; answers the token of the submission, or `None` where the peer does not run.
+    /// Submits a transaction. Returns the token of the submission, or `None` if the peer is not running.
     pub fn submit(&mut self, peer: usize, body: Bytes, idempotency_key: &str) -> Option<u64> {
         let machine = &self.machines[peer];
         if !machine.runs() {
             return None;
         }
-        // As a peer does that takes a transaction in.
+        // Compress small bodies, as the real peer does on submission.
         let small = body.len() <= PUSH_BODY_BYTES_MAX;
         let body = Arc::new(if small { Body::of(sorcha_peer_wire::pack(body)) } else { Body::new(body) });
         let idempotency_key = idempotency_key.to_owned();
@@ -334,7 +334,7 @@ impl World {
         Some(token)
     }
 
-    /// Lets a machine's peer see this row count from its next start on; `None`: as it follows from its roster.
+    /// Overrides a peer's row count from its next start on; `None`: derived from the members that it knows.
     pub fn let_see_rows(&mut self, peer: usize, rows: Option<u32>) {
         if let Some(rows) = rows {
             self.trace.add(self.now, Mark::Weather, peer, 9 | u64::from(rows) << 8);
@@ -342,7 +342,7 @@ impl World {
         self.machines[peer].rows = rows;
     }
 
-    /// Cuts peers off from each other, or heals.
+    /// Sets or heals a partition.
     pub fn set_partition(&mut self, partition: Partition) {
         self.trace.add(self.now, Mark::Weather, 0, 1);
         for (at, end) in self.network.set_partition(self.now, partition) {
@@ -350,13 +350,13 @@ impl World {
         }
     }
 
-    /// From now on the network does this to frames.
+    /// Changes the network conditions.
     pub fn set_conditions(&mut self, conditions: Conditions) {
         self.trace.add(self.now, Mark::Weather, 0, 2);
         self.network.conditions = conditions;
     }
 
-    /// Lets everything happen up to and including `until`.
+    /// Processes all events up to and including `until`.
     pub fn run_until(&mut self, until: Micros) {
         while let Some((at, happening)) = self.queue.pop_until(until) {
             self.now = at;
@@ -366,7 +366,7 @@ impl World {
         self.now = self.now.max(until);
     }
 
-    /// Judges the end of a run, see [`Checker::finish`].
+    /// Runs the final checks, see [`Checker::finish`].
     pub fn finish(&mut self) {
         if let Some(checker) = &mut self.checker {
             checker.finish(self.now, &self.machines, &self.network, &self.ledger);
@@ -374,9 +374,9 @@ impl World {
         self.note_last_events();
     }
 
-    /// One input to one running peer, its effects, and its next deadline.
+    /// Hands an input to a running peer, executes its effects, and schedules its next wake-up.
     pub(crate) fn handle(&mut self, peer: usize, input: Input) {
-        // The core is told a time of before it was waited for.
+        // With `StaleClock`, the core gets a time just before its deadline.
         let is_late =
             self.settings.injected == Some(InjectedFault::StaleClock) && matches!(input, Input::Tick);
         let machine = &mut self.machines[peer];
@@ -416,7 +416,7 @@ impl World {
         }
     }
 
-    /// Plans something that comes to this life of a peer.
+    /// Schedules an event that is dropped if the peer stops first.
     pub(crate) fn plan(&mut self, at: Micros, peer: usize, event: LifeEvent) {
         let epoch = self.machines[peer].epoch;
         self.queue.push(at, Happening::InLife { peer, epoch, event });
@@ -466,7 +466,7 @@ impl World {
         self.handle(peer, Input::Tick);
     }
 
-    /// What was sent at one end comes out at the other.
+    /// Delivers the next item sent from this link end to the other end.
     fn arrive(&mut self, sent_at: LinkId) {
         let Some(item) = self.network.arrive(sent_at) else { return };
         let link = opposite(sent_at);

@@ -1,4 +1,4 @@
-//! What is sent in bulk fills a line, and leaves room for what is live. The files of `scenarios/bulk` measure it at length.
+//! Bulk transfers saturate an uplink without starving live traffic. The files in `scenarios/bulk` measure this in longer runs.
 
 use sorcha_peer_sim::scenario::bulk::{CatchUp, SlowLine};
 
@@ -17,7 +17,7 @@ fn who_was_away_does_not_wait_for_round_trips() {
         through_wire: false,
     };
     let figures = run.run().figures;
-    // One message's worth in three round trips would be 1,100 a second.
+    // Fetching one message's worth per three round trips would give 1,100 per second.
     assert!(figures["perSecond"] > 3_000.0 && figures["missing"] == 0.0, "{figures:?}");
     assert!(figures["liveThereP95Ms"] < 250.0, "{figures:?}");
 }

@@ -8,19 +8,19 @@ use sorcha_peer_sim::world::{Settings, World};
 
 const SECOND: u64 = 1_000_000;
 
-/// How many of all others each knows so long after the last one's start; each begins with two addresses.
+/// How many other peers each peer knows at time `after` past the last start. Each has two bootstrap addresses.
 fn known(peers: usize, seed: u64, within: u64, after: u64) -> Vec<usize> {
     let delay = Delay { mean_ms: 20.0, ..Conditions::default().delay };
     let conditions = Conditions { delay, ..Conditions::default() };
     let mut world = World::new(Settings { seed, conditions, ..Settings::default() });
     for peer in 0..peers {
-        // The one before, so that all hang together, and somebody else.
+        // The previous peer, so that the graph is connected, and one other.
         let other = (peer * 7 + seed as usize * 13 + 3) % peers;
         let addresses = [peer.saturating_sub(1), other];
         world.add(addresses.into_iter().filter(|address| *address != peer).collect());
     }
     for peer in 0..peers {
-        // In an order of their own, so that most dial some that do not run yet.
+        // Start in a shuffled order, so that most peers dial some that are not running yet.
         let turn = (peer * 19 + seed as usize) % peers;
         world.run_until(world.now.max(within * peer as u64 / peers as u64));
         world.start(turn, &KnownRecords::default());
@@ -84,7 +84,7 @@ fn the_dead_are_forgotten_by_all_within_a_minute_and_nobody_else_is() {
     const PEERS: usize = 120;
     const STAY: usize = 80;
     for (silent, hidden) in [(false, 0), (true, 0), (false, 2), (true, 2)] {
-        // As the transport waits for a connection (`CONNECT_WITHIN`).
+        // Same as the real transport's connect timeout (`CONNECT_WITHIN`).
         let conditions = Conditions { dial_timeout: 3 * SECOND, ..Conditions::default() };
         let mut world = World::new(Settings { conditions, ..Settings::default() });
         for peer in 0..PEERS {

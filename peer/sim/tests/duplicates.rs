@@ -1,18 +1,18 @@
-//! Two processes run with one certificate: the later one stays, the earlier one is told, and nobody is kept busy by it.
+//! Two processes run with one certificate: the later one stays, the earlier one is notified, and neither causes a flood of dials.
 
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_sim::world::{Settings, World};
 
 const SECOND: u64 = 1_000_000;
 const PEERS: usize = 30;
-/// Its certificate is copied.
+/// The peer whose certificate is copied.
 const ORIGINAL: usize = 7;
 
 fn status(world: &World, peer: usize) -> sorcha_peer_core::view::StatusView {
     world.machines[peer].core.as_ref().expect("it runs").status()
 }
 
-/// A network, in which another process starts with the certificate of one after a minute.
+/// A network in which, after a minute, a second process starts with the certificate of one peer.
 fn doubled() -> (World, usize) {
     let mut world = World::new(Settings::default());
     for peer in 0..PEERS {
@@ -55,7 +55,7 @@ fn two_processes_with_one_certificate_keep_nobody_busy() {
     let links = world.network.links_made();
     world.run_until(720 * SECOND);
     let dials = world.ledger.dials;
-    // Ten minutes: the earlier one knocks at each peer every few minutes.
+    // Ten minutes: the earlier process dials each peer only every few minutes.
     assert!(dials < 6 * PEERS as u64, "{dials} dials");
     assert!(world.network.links_made() - links < 6 * PEERS);
 }

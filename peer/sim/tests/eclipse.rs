@@ -1,4 +1,4 @@
-//! Peers that work together to have newcomers for themselves fail, unless all who introduce are theirs.
+//! An eclipse attack on newcomers fails unless all bootstrap peers are malicious.
 
 use sorcha_peer_sim::discovery_report::DiscoveryReport;
 use sorcha_peer_sim::scenario::discovery::Discovery;
@@ -12,7 +12,7 @@ fn run(introducers: f64) -> DiscoveryReport {
 
 #[test]
 fn newcomers_find_the_honest_though_most_who_introduce_tell_of_one_another_alone() {
-    // More than the design asks for, so that many newcomers meet liars alone at first.
+    // A higher share than the design requires, so that many newcomers meet only malicious peers at first.
     let report = run(0.8);
     assert_eq!((report.eclipsed, report.missing), (0, 0), "{report:?}");
     assert!(report.honest_links_min > 5, "{report:?}");

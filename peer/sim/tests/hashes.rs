@@ -111,7 +111,7 @@ fn bulk_transfers() {
     insta::assert_debug_snapshot!([catch_up.run().trace, slow_line.run().trace]);
 }
 
-/// Inputs that no random fault makes.
+/// Covers the inputs that no random fault generates.
 #[test]
 fn orders_of_people_and_applications() {
     const PEERS: usize = 30;

@@ -1,4 +1,4 @@
-//! The program as people call it: exit codes, sentences, forms of output.
+//! Tests of the command line: exit codes, messages and output formats.
 
 use std::process::{Command, Output};
 

@@ -44,7 +44,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
     }
 }
 
-/// What must hold wherever nothing fails.
+/// Asserts what must hold in every fault-free run.
 fn holds_everything(report: &ReachReport) {
     assert_eq!(report.accepted, 5, "{report:?}");
     assert_eq!(report.incomplete, 0, "{report:?}");
@@ -153,7 +153,7 @@ fn a_file_of_faults_is_played_and_named_in_the_command() {
     assert_eq!(run.reproduce, "sorcha-peer-sim soak --seed 3 --seeds 1 --file some/mix.yaml");
 }
 
-/// Plants that show in every small run; `sorcha-peer-sim plants` has all of them.
+/// Injected faults that show in every small run; `sorcha-peer-sim plants` tests all of them.
 #[test]
 fn the_checker_catches_injected_faults() {
     for injected in [
@@ -185,7 +185,7 @@ fn peers_that_cannot_be_dialled_send_and_receive_below_the_grid_and_in_it() {
     }
 }
 
-/// In these networks some rows have nobody who can be dialled, or origins have links only to such members of a row.
+/// With these seeds, some rows have no peer that can be dialled, or origins are linked only to a row's undiallable members.
 #[test]
 fn where_four_of_five_cannot_be_dialled_nobody_is_left_to_repair() {
     for seed in [2, 31, 51] {

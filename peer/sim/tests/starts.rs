@@ -1,4 +1,4 @@
-//! Starts of one peer after its disk was lost or replaced by a copy, while its clock shows an earlier time again.
+//! Restarts of one peer after its disk was lost or restored from a backup, with its clock set back.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use sorcha_peer_sim::world::{Settings, World};
 
 const SECOND: u64 = 1_000_000;
 const PEERS: usize = 6;
-/// The one whose disk and clock fail.
+/// The peer whose disk and clock fail.
 const UNLUCKY: usize = 4;
 
 fn network() -> World {
@@ -56,7 +56,7 @@ fn starts_by_a_clock_that_begins_at_the_same_time_again_number_no_two_transactio
     }
 }
 
-/// Who still knows the unlucky one.
+/// The peers that still know `UNLUCKY`.
 fn knows(world: &World) -> BTreeSet<usize> {
     let id = world.machines[UNLUCKY].id;
     let others = world.machines.iter().filter(|machine| machine.number != UNLUCKY);
@@ -97,7 +97,7 @@ fn a_peer_that_others_know_from_a_later_start_can_tell_them_its_new_address() {
     }
 }
 
-/// Seeds of `sorcha-peer-sim soak` that found a fault each, as the program runs them.
+/// Regression seeds: each once found a bug in `sorcha-peer-sim soak`. They run with the program's defaults.
 #[test]
 fn seeds_that_found_a_fault_hold() {
     let seeds = [2_026_122_391, 2_026_122_479, 31_417_036, 31_416_674, 31_416_756, 45_600_094];

@@ -1,4 +1,4 @@
-//! What must hold once all faults are over and time enough has passed.
+//! The properties that must hold after all faults have ended and enough time has passed.
 
 use sorcha_peer_core::types::{TxId, WallTime};
 
@@ -11,7 +11,7 @@ use crate::queue::Micros;
 /// An effect is answered within this time; a dial takes longest (`Conditions::dial_timeout`), a slow disk comes next.
 pub const EFFECT_MAX: Micros = 30_000_000;
 
-/// Whether a machine's store must converge: its peer keeps to the protocol and has not left for good.
+/// Whether a machine's store must converge: its peer follows the protocol and has not left permanently.
 pub fn counts(machine: &Machine) -> bool {
     machine.adversary.is_none() && !machine.gone
 }
@@ -21,19 +21,19 @@ fn counted(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
     machines.iter().filter(|machine| counts(machine))
 }
 
-/// What was published before this retention has removed somewhere.
+/// The highest retention floor: transactions published before it may have been removed at some peer.
 pub fn floor(machines: &[Machine]) -> WallTime {
     counted(machines).map(|machine| machine.disk.store.floor).max().unwrap_or_default()
 }
 
-/// Transactions that no other peer is known to hold; none where the peer does not run.
+/// Number of transactions that no other peer is known to hold; 0 if the peer is not running.
 fn outbox(machine: &Machine) -> u64 {
     machine.core.as_ref().map_or(0, |core| core.status().outbox)
 }
 
 impl Checker {
-    /// Acknowledged transactions that must be at every peer, and where they were acknowledged. What was nowhere but on a lost disk
-    /// need not, nor what retention has removed since another peer had it.
+    /// Acknowledged transactions that must be at every peer, each with the peer that acknowledged it. Excludes those whose only copy was on
+    /// a lost disk, and those that retention removed after a second peer had held them.
     fn owed(&self, machines: &[Machine]) -> Vec<(TxId, usize)> {
         let floor = floor(machines);
         let is_due = |id: &TxId| {
@@ -49,7 +49,7 @@ impl Checker {
         owed.map(|(id, peer)| (*id, *peer)).collect()
     }
 
-    /// Transactions that an honest peer has ever held.
+    /// Number of transactions that an honest peer has ever held.
     pub fn transactions_seen(&self) -> usize {
         self.held.len()
     }
@@ -62,7 +62,7 @@ impl Checker {
             && self.owed(machines).iter().all(|(id, _)| store.holds(id))
     }
 
-    /// The end: all faults are over, and time enough has passed since.
+    /// Runs the final checks, after all faults have ended and enough time has passed.
     pub fn finish(&mut self, at: Micros, machines: &[Machine], network: &Network, ledger: &Ledger) {
         for (id, by) in self.owed(machines) {
             let lacking = counted(machines).filter(|machine| !machine.disk.store.holds(&id));
@@ -110,7 +110,7 @@ impl Checker {
         }
     }
 
-    /// What is looked at from time to time while faults are made: effects and bounds.
+    /// Checks effects and bounds. Called periodically while faults are injected.
     pub fn watch(&mut self, at: Micros, machines: &[Machine], network: &Network) {
         for machine in machines.iter().filter(|machine| machine.adversary.is_none()) {
             let Some(core) = &machine.core else { continue };

@@ -1,4 +1,4 @@
-//! Checks that one subscriber gets every transaction once and in order, and that the gaps it is told of are real.
+//! Checks that one subscriber gets every transaction once and in order, and that the gaps reported to it are real.
 
 use std::collections::BTreeSet;
 
@@ -119,7 +119,7 @@ impl Delivery {
     }
 }
 
-/// Transactions after a position that the durable cursor covers.
+/// The held transactions that the durable cursor covers: those after position `beyond`, and those acknowledged out of order.
 fn covered(store: &Store, beyond: u64) -> impl Iterator<Item = (u64, TxId)> {
     let ahead = store.cursor.ahead.iter().flat_map(|(from, to)| *from..=*to);
     let positions = (beyond + 1..=store.cursor.position).chain(ahead);

@@ -1,10 +1,10 @@
-//! Checks the order in which one subscriber gets transactions, and whether those reported to it as missing are.
+//! Checks the order in which one subscriber gets transactions, and that those reported to it as missing really are missing.
 //!
 //! The promise (docs/guides/subscribe.md, "Order"): transactions are delivered in the order of their arrival, and those of one origin
 //! in the order of their numbers. A transaction that arrives before its predecessors waits for them, for 10 s. Then the predecessors
 //! are reported as missing; if they arrive after all, they are delivered marked as late.
 //!
-//! This is judged by what was delivered, by the disk and by the simulation's time alone.
+//! The checks use only the deliveries, the disk and the virtual time.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::queue::Micros;
 /// Incarnation and sequence: what orders the transactions of one origin.
 type Number = (u64, u64);
 
-/// Sequences of some origins and incarnations.
+/// A set of sequence numbers, by origin and incarnation.
 #[derive(Debug, Default)]
 struct SequenceSet(BTreeMap<(PeerId, u64), Vec<Run>>);
 
@@ -37,10 +37,10 @@ impl SequenceSet {
     }
 }
 
-/// Judges one subscriber under one cursor.
+/// Checks the order of deliveries to one subscriber under one cursor.
 #[derive(Debug, Default)]
 pub(super) struct OrderChecker {
-    /// Reported as missing, since any start of the peer.
+    /// Sequences reported as missing; kept across restarts of the peer.
     missing: SequenceSet,
     life: Life,
 }
@@ -48,15 +48,15 @@ pub(super) struct OrderChecker {
 /// What the subscriber got since the peer has started.
 #[derive(Debug, Default)]
 struct Life {
-    /// How far it is with each origin.
+    /// Delivery progress for each origin.
     origins: BTreeMap<PeerId, Progress>,
     /// Reported as missing or as removed, or acknowledged before the start.
     accounted_for: SequenceSet,
-    /// Acknowledged before the start, at positions that the subscriber has not come to again.
+    /// Acknowledged before the start, at positions that the subscriber has not reached again.
     acknowledged: BTreeMap<u64, (PeerId, Number)>,
-    /// The last position that the subscriber has come to.
+    /// The last position that the subscriber has reached.
     position: u64,
-    /// The last event that may end the wait of others: these are of the same origin and lie before this position.
+    /// Origin and position of the last event that may release waiting transactions: those of that origin before that position.
     release: Option<(PeerId, u64)>,
     /// The highest number reported as removed, by origin.
     removed: BTreeMap<PeerId, Number>,
@@ -68,12 +68,12 @@ struct Life {
 struct Progress {
     first: Number,
     highest: Number,
-    /// Position of the last one.
+    /// Position of the origin's last delivered transaction.
     position: u64,
 }
 
 impl OrderChecker {
-    /// The peer has started; the subscriber has acknowledged what lies at these positions.
+    /// The peer has started; the subscriber had acknowledged the transactions at these positions.
     pub(super) fn peer_started(&mut self, store: &Store, acknowledged: impl Iterator<Item = u64>) {
         let start = store.cursor.position;
         self.life = Life { committed_at: vec![None; store.log.len()], ..Life::default() };
@@ -103,7 +103,7 @@ impl OrderChecker {
         }
     }
 
-    /// Checks the delivery of what stands at a position. Returns what is wrong with it.
+    /// Checks the delivery of the transaction at a position. Returns a description of the violation, if any.
     pub(super) fn deliver(&mut self, position: u64, late: bool, store: &Store) -> Option<String> {
         let Arrived { origin, number, .. } = store.log[position as usize - 1];
         if !self.life.is_due(position, origin, number, store) {
@@ -118,20 +118,20 @@ impl OrderChecker {
         wrong
     }
 
-    /// One that is marked as late was reported as missing, or was never waited for.
+    /// Checks that a transaction marked as late was reported as missing, or was never waited for.
     fn check_late(&self, position: u64, origin: PeerId, number: Number, store: &Store) -> Option<String> {
         let (life, (incarnation, sequence)) = (&self.life, number);
         let progress = life.origins.get(&origin);
-        // What had waited, and was removed when its turn came, has ended the wait of others too.
+        // A waiting transaction that retention removed before its turn also released the ones waiting behind it.
         let highest = progress.map(|progress| progress.highest).max(life.removed.get(&origin).copied());
         if highest.is_none_or(|highest| number > highest) {
             return Some(format!("is {number:?} of its origin and was delivered as late after {highest:?}"));
         }
-        // What precedes an acknowledged number was missed, or not waited for, when that number was delivered.
+        // The predecessors of an acknowledged number were reported as missing, or not waited for, when that number was delivered.
         let was_missed = [&self.missing, &life.accounted_for]
             .iter()
             .any(|set| set.covers(origin, incarnation, (sequence, sequence)));
-        // The end of an earlier start is not waited for, nor what lies before the beginning.
+        // A subscription does not wait for the end of an earlier incarnation, nor for numbers before the first one that it saw.
         let not_waited_for = highest.is_some_and(|highest| incarnation < highest.0)
             || progress
                 .is_none_or(|progress| number < progress.first || progress.position <= store.removed_to());
@@ -142,7 +142,7 @@ impl OrderChecker {
             .then(|| format!("is {number:?} of its origin and late, and was never told to be missing"))
     }
 
-    /// Checks a report that these sequences are missing. Returns what is wrong with it.
+    /// Checks a report that these sequences are missing. Returns a description of the violation, if any.
     pub(super) fn report_missing(
         &mut self,
         at: Micros,
@@ -158,7 +158,7 @@ impl OrderChecker {
         let said = format!(
             "numbers {from} to {to} of incarnation {incarnation} of {origin} were told to be missing"
         );
-        // Behind what retention has removed an origin begins anew, with the lowest number that was read along with it.
+        // After retention has removed an origin's last position, its order restarts at the lowest number that is read in the same batch.
         let last = self.life.origins.get(&origin).map_or(0, |progress| progress.position);
         if store.removed_to() > 0 && last <= store.removed_to() {
             return None;
@@ -170,7 +170,7 @@ impl OrderChecker {
             if of == incarnation && (from..=to).contains(&sequence) && store.is_at(position) {
                 return Some(format!("{said}, and {sequence} is at position {position}"));
             }
-            // What was committed before the start has waited by a wall clock, which may have jumped since.
+            // For a transaction committed before the start, the wait is measured by the wall clock, which may have jumped since.
             let long_ago =
                 committed_at.is_none_or(|time| time + PREDECESSOR_WAIT.as_micros() as Micros <= at);
             has_waited |= long_ago && arrived.number > (incarnation, to) && !is_delivered(&arrived.id);
@@ -180,7 +180,7 @@ impl OrderChecker {
 }
 
 impl Life {
-    /// The subscriber has come to this position: what was acknowledged up to there counts as delivered.
+    /// The subscriber has reached this position: transactions acknowledged up to it count as delivered.
     fn come_to(&mut self, position: u64, store: &Store) {
         let beyond = self.acknowledged.split_off(&(position + 1));
         for (position, (origin, number)) in std::mem::replace(&mut self.acknowledged, beyond) {
@@ -189,7 +189,7 @@ impl Life {
         self.position = self.position.max(position);
     }
 
-    /// One of an origin was delivered in its turn.
+    /// Records that a transaction was delivered in its origin's order.
     fn advance(&mut self, position: u64, origin: PeerId, number: Number, store: &Store) {
         match self.origins.get_mut(&origin) {
             // Acknowledged as late.
@@ -201,8 +201,8 @@ impl Life {
         }
     }
 
-    /// Whether this may be delivered now by the order of arrival: it comes after all others, or has waited for one of its origin that
-    /// has just come, or was just reported as missing.
+    /// Whether the order of arrival allows this delivery now: it arrived after all earlier deliveries, or it waited for a transaction of
+    /// its origin that has just arrived or was just reported as missing.
     fn is_due(&mut self, position: u64, origin: PeerId, number: Number, store: &Store) -> bool {
         let released_by = if position > self.position {
             position
@@ -224,7 +224,7 @@ impl Life {
         true
     }
 
-    /// Checks that nothing is left out between the last one of its origin and this one.
+    /// Checks that no number is skipped between the origin's last delivery and this one.
     fn check_successor(&self, origin: PeerId, number: Number, store: &Store) -> Option<String> {
         let (incarnation, sequence) = number;
         let progress = self.origins.get(&origin);
@@ -234,7 +234,7 @@ impl Life {
                 "is {number:?} of its origin and was delivered after {after:?}, not as late"
             ));
         }
-        // Where an origin is seen first, or first after what retention has removed, it begins.
+        // Any number may come first if the origin is new, or if retention has removed its last position.
         let last = progress.filter(|progress| progress.position > store.removed_to())?.highest;
         let next = if incarnation == last.0 { last.1.saturating_add(1) } else { 1 };
         let is_complete =

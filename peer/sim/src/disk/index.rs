@@ -1,4 +1,4 @@
-//! What a disk holds in the order of reconciliation, and the answers to questions about ranges of it.
+//! A disk's transaction keys in reconciliation order, and range queries over them.
 
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
@@ -9,7 +9,7 @@ use sorcha_peer_core::types::WallTime;
 #[derive(Debug, Clone, Default)]
 pub struct Index {
     keys: Vec<SyncKey>,
-    /// Over all keys: peers whose stores are equal ask for nothing else.
+    /// Cached fingerprint of all keys: the only one that peers with equal stores ask for.
     total: Fingerprint,
 }
 
@@ -19,17 +19,18 @@ impl Index {
         &self.keys
     }
 
-    /// Those that were published at that time or later.
+    /// The keys published at or after `time`.
     pub fn since(&self, time: WallTime) -> &[SyncKey] {
         &self.keys[self.keys.partition_point(|key| key.published < time)..]
     }
 
-    /// The sum of their ids. Peers may know a transaction that was published twice by either time.
+    /// The sum of the ids published at or after `time`. Covers only ids, because peers may hold a republished transaction under either
+    /// time.
     pub fn sum_since(&self, time: WallTime) -> Fingerprint {
         self.sum(self.since(time))
     }
 
-    /// Adds a key; false where it is there already.
+    /// Adds a key; returns false if it is already present.
     pub fn insert(&mut self, key: SyncKey) -> bool {
         let Err(place) = self.keys.binary_search(&key) else { return false };
         self.keys.insert(place, key);
@@ -37,7 +38,7 @@ impl Index {
         true
     }
 
-    /// Takes a key out; false where it is not there.
+    /// Removes a key; returns false if it is not present.
     pub fn remove(&mut self, key: &SyncKey) -> bool {
         let Ok(place) = self.keys.binary_search(key) else { return false };
         self.keys.remove(place);

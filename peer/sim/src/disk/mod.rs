@@ -23,7 +23,7 @@ use self::index::Index;
 use crate::injected_fault::InjectedFault;
 use crate::queue::Micros;
 
-/// With an omitted sync, what was written since the last of so many groups is lost.
+/// With the injected fault of an omitted sync, only one in this many groups is synced; a crash loses the later ones.
 const OMITTED_SYNCS: u32 = 16;
 
 /// How long the disk takes.
@@ -44,38 +44,38 @@ impl Default for Latency {
 /// One write on its way to the disk.
 #[derive(Debug, Clone)]
 pub enum Write {
-    /// A transaction; its commit is answered.
+    /// A transaction; the core gets an answer when it is committed.
     Transaction {
-        /// Of the effect.
+        /// The id of the effect.
         op: OpId,
         /// Header and proof.
         envelope: Arc<Envelope>,
         /// The whole body.
         body: Arc<Body>,
-        /// Of a transaction that was submitted here: its idempotency key, which may be empty.
+        /// For a transaction submitted at this peer: its idempotency key, which may be empty.
         submitted: Option<String>,
     },
-    /// The same as it was published again; its commit is answered.
+    /// Replaces the envelope of a republished transaction; the core gets an answer when it is committed.
     Replace {
-        /// Of the effect.
+        /// The id of the effect.
         op: OpId,
-        /// With its new proof.
+        /// The envelope with its new signature.
         envelope: Arc<Envelope>,
     },
-    /// These leave the outbox.
+    /// Removes these transactions from the outbox.
     Delivered(Vec<SyncKey>),
-    /// A peer's record.
+    /// Saves a peer's record.
     Remember(Arc<SignedRecord>),
-    /// No record of this peer any more.
+    /// Deletes a peer's record.
     Forget(PeerId),
-    /// The subscriber has acknowledged this.
+    /// Saves what the subscriber has acknowledged.
     Cursor(CursorState),
 }
 
-/// A transaction in the order of arrival, also where retention has removed it since.
+/// An entry in the order of arrival. It remains after retention has removed the transaction.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrived {
-    /// Which.
+    /// The id of the transaction.
     pub id: TxId,
     /// The peer that published it.
     pub origin: PeerId,
@@ -85,7 +85,7 @@ pub struct Arrived {
     pub at: WallTime,
 }
 
-/// What is durable.
+/// The durable content of a disk.
 #[derive(Debug, Clone, Default)]
 pub struct Store {
     /// Everything held, by id.
@@ -98,30 +98,30 @@ pub struct Store {
     pub accepted: BTreeMap<String, TxId>,
     /// Records kept over restarts.
     pub records: BTreeMap<PeerId, Arc<SignedRecord>>,
-    /// What was published before this is gone.
+    /// The retention floor: transactions published before it are removed, except those in the outbox.
     pub floor: WallTime,
-    /// What arrived, in its order: what has position 1 comes first.
+    /// Transactions in the order of arrival; index 0 is position 1.
     pub log: Vec<Arrived>,
-    /// Positions in that order whose transactions retention has removed; one may have come again, at a later position.
+    /// Positions in `log` whose transactions retention has removed. Such a transaction may arrive again at a later position.
     removed: BTreeSet<u64>,
-    /// By the machine's own clock: what is committed from here on arrives at this time.
+    /// The machine's wall clock, used as the arrival time of the next commits.
     pub now: WallTime,
     /// What the subscriber has acknowledged; positions count from 1.
     pub cursor: CursorState,
-    /// Of the last start.
+    /// The incarnation of the last start.
     incarnation: u64,
 }
 
-/// What a disk does wrong for the time being.
+/// The current faults of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trouble {
-    /// It refuses transactions for want of space.
+    /// It refuses transactions because it is out of space.
     pub full: bool,
     /// Writes fail.
     pub writes_fail: bool,
     /// Reads fail.
     pub reads_fail: bool,
-    /// It takes so many times as long.
+    /// The factor by which its latency is multiplied.
     pub slowness: u64,
 }
 
@@ -132,7 +132,7 @@ impl Default for Trouble {
 }
 
 impl Trouble {
-    /// Why it refuses a write, where it does.
+    /// The error that a write gets now, if any.
     pub fn write_fault(self) -> Option<StoreFault> {
         if self.full {
             return Some(StoreFault::Full("no space left on the simulated disk".into()));
@@ -148,11 +148,11 @@ pub struct Disk {
     pub store: Store,
     waiting: Vec<Write>,
     syncing: Vec<Write>,
-    /// What it does wrong.
+    /// Its current faults.
     pub trouble: Trouble,
     /// The last copy of what was durable.
     pub backup: Option<Box<Store>>,
-    /// What is wrong with its driver.
+    /// The fault injected into its driver, if any.
     injected: Option<InjectedFault>,
     /// With [`InjectedFault::OmittedSync`]: what has really reached the disk, and commits since.
     reached: Box<Store>,
@@ -165,14 +165,14 @@ impl Disk {
         Self { injected, ..Self::default() }
     }
 
-    /// Queues a write. True where no group is being committed: begin one.
+    /// Queues a write. Returns true if no group is being committed, so the caller must begin one.
     pub fn write(&mut self, write: Write) -> bool {
         self.waiting.push(write);
         self.syncing.is_empty()
     }
 
-    /// Takes all that waits into one group, to be committed after `Latency::sync`; false where nothing waits
-    /// or a group is under way.
+    /// Moves all queued writes into one group, to be committed after `Latency::sync`. Returns false if nothing is queued or a group is in
+    /// progress.
     pub fn begin(&mut self) -> bool {
         if !self.syncing.is_empty() {
             return false;
@@ -181,12 +181,12 @@ impl Disk {
         !self.syncing.is_empty()
     }
 
-    /// The group is durable. Returns the transactions of it that were new, and the answers to its effects.
+    /// Makes the current group durable. Returns its new transactions and the answers to its effects.
     pub fn commit(&mut self) -> (Vec<TxId>, Vec<Input>) {
         let (mut new, mut done) = (Vec::new(), Vec::new());
         for write in std::mem::take(&mut self.syncing) {
             match &write {
-                // Retention has removed it since the peer looked.
+                // Retention has removed it since the peer loaded it.
                 Write::Replace { op, envelope } if !self.store.holds(&envelope.id()) => {
                     let fault =
                         StoreFault::Refused(format!("transaction {} is not held any more", envelope.id()));
@@ -209,7 +209,7 @@ impl Disk {
         (new, done)
     }
 
-    /// The power fails: what waits is lost; the group under way has reached the disk as a whole or not at all.
+    /// Simulates a power loss: queued writes are lost; the group in progress reaches the disk entirely or not at all.
     pub fn crash(&mut self, group_landed: bool) {
         if group_landed {
             self.commit();
@@ -223,7 +223,7 @@ impl Disk {
         }
     }
 
-    /// Counts a start, durably; answers the new incarnation, see [`next_incarnation`].
+    /// Records a start durably and returns the new incarnation, see [`next_incarnation`].
     pub fn begin_incarnation(&mut self, wall: WallTime, is_steady: bool, entropy: u64) -> u64 {
         if self.injected != Some(InjectedFault::SequenceReused) || self.store.incarnation == 0 {
             self.store.incarnation = next_incarnation(self.store.incarnation, wall, is_steady, entropy);
@@ -232,15 +232,15 @@ impl Disk {
         self.store.incarnation
     }
 
-    /// Puts the last copy in place of what is durable, or nothing where there is none or it is not wanted. The peer must
-    /// not run. Answers what was there.
+    /// Replaces the durable content with the last backup, or with an empty store if there is none or `by_backup` is false. The peer must
+    /// not be running. Returns the previous content.
     pub fn replace(&mut self, by_backup: bool) -> Store {
         let new = self.backup.as_deref().filter(|_| by_backup).cloned().unwrap_or_default();
         *self.reached = new.clone();
         std::mem::replace(&mut self.store, new)
     }
 
-    /// Removes what retention does not keep, as the real store would, but all at once, and answers which.
+    /// Applies retention like the real store, but in one step. Returns the result and the removed ids.
     pub fn expire(&mut self, limits: &RetentionLimits) -> (RetentionStep, Vec<TxId>) {
         if self.injected == Some(InjectedFault::OutboxForgotten) {
             self.store.outbox.clear();
@@ -248,7 +248,7 @@ impl Disk {
         self.store.expire(limits)
     }
 
-    /// What is in the outbox, with what is being written; at most `limit` are named.
+    /// The outbox, including pending writes; lists at most `limit` entries.
     pub fn outbox(&self, limit: usize) -> OutboxList {
         let mut outbox = self.store.outbox.clone();
         for write in self.syncing.iter().chain(&self.waiting) {
@@ -274,7 +274,7 @@ impl Disk {
 }
 
 impl Store {
-    /// Answers the id of a transaction that was not held before.
+    /// Applies a write. Returns the id if it added a transaction that was not held before.
     fn apply(&mut self, write: Write, injected: Option<InjectedFault>) -> Option<TxId> {
         match write {
             Write::Transaction { envelope, body, submitted, .. } => {
@@ -306,7 +306,7 @@ impl Store {
         None
     }
 
-    /// What was published later takes the place of what was before.
+    /// Replaces the stored envelope if this one was published later.
     fn replace(&mut self, envelope: Arc<Envelope>) {
         let Some((held, _)) = self.transactions.get_mut(&envelope.id()) else { return };
         if envelope.key() > held.key() {
@@ -345,7 +345,7 @@ impl Store {
         (RetentionStep { floor: self.floor, removed: removed.len() as u64, more: false }, removed)
     }
 
-    /// Whether what arrived at a position, from 1, is still there.
+    /// Whether the transaction at a position (from 1) is still stored.
     pub fn is_at(&self, position: u64) -> bool {
         position <= self.log.len() as u64 && !self.removed.contains(&position)
     }
@@ -382,13 +382,13 @@ impl Store {
         queries.iter().map(|query| self.index.view(query)).collect()
     }
 
-    /// Whether two stores hold the same of what was published at that time or later.
+    /// Whether two stores hold the same transactions published at or after `since`.
     pub fn is_equal(&self, other: &Self, since: WallTime) -> bool {
         self.index.sum_since(since) == other.index.sum_since(since)
     }
 }
 
-/// The same transaction under its new time, where it is there.
+/// Moves a republished transaction to its new time in the outbox, if it is in the outbox.
 fn replace(outbox: &mut BTreeSet<SyncKey>, envelope: &Envelope) {
     let old = outbox.iter().find(|key| key.id == envelope.id()).copied();
     if old.is_some_and(|old| outbox.remove(&old)) {

@@ -5,7 +5,7 @@ use std::f64::consts::TAU;
 use crate::queue::Micros;
 use crate::random::{Purpose, unit};
 
-/// A frame takes up to this share of the base longer. Guess: queues on a path that is not congested.
+/// Maximum jitter, as a share of the base delay. Guess: queues on a path that is not congested.
 const JITTER_SHARE_MAX: f64 = 0.05;
 
 /// Lognormal one-way delays.

@@ -1,4 +1,4 @@
-//! A peer's line: frames leave one after another at its bandwidth, the most urgent class first.
+//! A peer's uplink ("line"): frames leave one after another at its bandwidth, the most urgent class first.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use sorcha_peer_core::types::LinkId;
 use super::Item;
 use crate::queue::Micros;
 
-/// What waits for the line, and until when the line is taken.
+/// The send queue of an uplink, and whether the uplink is busy.
 #[derive(Debug, Default)]
 pub struct Egress {
     waiting: BTreeMap<(Urgency, u64), Departure>,
@@ -29,19 +29,19 @@ pub enum Urgency {
     Close,
 }
 
-/// Something on its way to the line.
+/// An item queued for the uplink.
 #[derive(Debug)]
 pub struct Departure {
-    /// The end at which it is sent.
+    /// The link end from which it is sent.
     pub end: LinkId,
-    /// What it is.
+    /// The item to send.
     pub item: Item,
     /// Bytes on the line.
     pub bytes: u32,
 }
 
 impl Egress {
-    /// Queues a departure. True where the line was free: call [`Egress::depart`] at once.
+    /// Queues a departure. Returns true if the uplink was idle; the caller must then call [`Egress::depart`] at once.
     pub fn queue(&mut self, urgency: Urgency, departure: Departure) -> bool {
         self.bytes_waiting += u64::from(departure.bytes);
         self.waiting.insert((urgency, self.next), departure);
@@ -49,7 +49,7 @@ impl Egress {
         !self.busy
     }
 
-    /// Puts the next departure on the line; says how long the line is taken by it.
+    /// Takes the next departure from the queue, and returns it with its transmission time.
     pub fn depart(&mut self, bandwidth_bps: u64) -> Option<(Departure, Micros)> {
         let next = self.waiting.pop_first();
         self.busy = next.is_some();

@@ -1,4 +1,4 @@
-//! What does not arrive, or arrives late: frames shed by a full queue, and segments that TCP sends again.
+//! Loss and late arrival: frames shed by a full queue, and segments that TCP retransmits.
 
 use sorcha_peer_core::message::Message;
 
@@ -9,11 +9,11 @@ use crate::random::{Purpose, unit};
 const SEGMENT_BYTES: u32 = 1448;
 /// Lower bound of TCP's retransmission timer on Linux (TCP_RTO_MIN), in place of RFC 6298's one second.
 const RTO_MIN: Micros = 200_000;
-/// Retransmissions of one segment after which the next is taken to arrive.
+/// After this many retransmissions a segment is assumed to arrive.
 const RETRANSMISSIONS_MAX: u64 = 8;
 
-/// Whether an overloaded sender may shed this frame. What holds a link together is never shed: its queue
-/// is the shortest, and a transport that sheds it would close the link instead.
+/// Whether an overloaded sender may shed this frame. Handshake, goodbye and heartbeat frames are never shed: their queue is the shortest,
+/// and a real transport would close the link instead.
 pub fn may_be_shed(message: &Message) -> bool {
     !matches!(
         message,
@@ -43,7 +43,7 @@ pub fn retransmission(
         return 0;
     }
     let segments = u64::from(bytes.div_ceil(SEGMENT_BYTES).max(1));
-    // Segments travel side by side: the latest one counts.
+    // Segments travel in parallel, so the slowest one determines the delay.
     (0..segments)
         .map(|segment| {
             let (mut late, mut timer) = (0, 2 * round_trip);

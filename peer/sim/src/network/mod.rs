@@ -1,7 +1,6 @@
-//! Links between peers: what is put on one end comes out at the other, in order, later, or never.
+//! Simulated links between peers: an item sent at one end arrives at the other in order, after a delay, or is lost.
 //!
-//! It carries frames and does not look into them beyond what shedding needs. Which peers live, and what a
-//! frame means, is the world's affair.
+//! The network inspects frames only to decide on shedding. The world tracks which peers are alive and interprets the frames.
 
 pub mod delay;
 pub mod egress;
@@ -31,10 +30,10 @@ pub struct Conditions {
     pub drop: f64,
     /// Share of TCP segments that are lost and sent again.
     pub tcp_loss: f64,
-    /// Bits per second that a peer can send; 0: no bound.
+    /// Bits per second that a peer can send; 0: unlimited.
     pub bandwidth_bps: u64,
-    /// Frames wait for the line in the system's buffers, where an urgent one overtakes none; otherwise they wait in their
-    /// peer's queues.
+    /// If true, frames wait in the kernel's buffers, where urgent frames cannot overtake others; otherwise they wait in the peer's priority
+    /// queues.
     pub buffered: bool,
     /// A dial that is not answered fails after this.
     pub dial_timeout: Micros,
@@ -56,11 +55,11 @@ impl Default for Conditions {
 /// What travels on a link.
 #[derive(Debug)]
 pub enum Item {
-    /// The handshake is done, as the side that was dialled learns.
+    /// Tells the accepting side that the handshake is complete.
     Up,
     /// A frame and its length on the wire.
     Frame(Box<Frame>, u32),
-    /// Bytes of a malicious peer's.
+    /// Arbitrary bytes from a malicious peer.
     Garbage(Bytes),
     /// The other side is gone.
     Down(String),
@@ -72,23 +71,23 @@ struct End {
     peer: usize,
     /// Whether the peer still has the link.
     is_open: bool,
-    /// To the other end, without jitter.
+    /// Delay to the other end, without jitter.
     delay: Micros,
     sent: u64,
     last_arrival: Micros,
-    /// On their way, in order; one planned arrival for each, or one count of `stalled`.
+    /// Items in flight, in order. Each has a scheduled arrival or is counted in `stalled`.
     flight: VecDeque<Item>,
     stalled: u32,
 }
 
-/// All links there ever were.
+/// All links of a run, including closed ones.
 #[derive(Debug)]
 pub struct Network {
     seed: u64,
     /// What it does to frames.
     pub conditions: Conditions,
     partition: Partition,
-    /// By the number of their `LinkId`: of each link the dialler's end, then the acceptor's.
+    /// Indexed by `LinkId`: for each link the dialler's end, then the acceptor's.
     ends: Vec<End>,
     /// All ends that a peer ever had.
     of_peer: Vec<Vec<LinkId>>,
@@ -102,7 +101,7 @@ pub fn opposite(end: LinkId) -> LinkId {
 }
 
 impl Network {
-    /// No link yet.
+    /// A network without links.
     pub fn new(seed: u64, conditions: Conditions) -> Self {
         let partition = Partition::none();
         Self { seed, conditions, partition, ends: Vec::new(), of_peer: Vec::new(), shed: 0 }
@@ -119,7 +118,7 @@ impl Network {
         delay.base(self.seed, a, b) + delay.base(self.seed, b, a)
     }
 
-    /// A new link, open at the dialler's end; answers that end. The acceptor's end opens when `Item::Up` arrives.
+    /// Creates a link and returns the dialler's end, which is open. The acceptor's end opens when `Item::Up` arrives.
     pub fn link(&mut self, dialler: usize, acceptor: usize) -> LinkId {
         let number = self.ends.len() as u64;
         for (peer, other, is_open) in [(dialler, acceptor, true), (acceptor, dialler, false)] {
@@ -155,12 +154,12 @@ impl Network {
         self.ends[opposite(end).0 as usize].peer
     }
 
-    /// Ends of a peer's that are open, in the order in which the links were made.
+    /// A peer's open link ends, in the order in which the links were created.
     pub fn open_ends(&self, peer: usize) -> Vec<LinkId> {
         self.ends_of(peer).filter(|end| self.is_open(*end)).collect()
     }
 
-    /// Ends of a peer's that are closed while the other end is still open.
+    /// A peer's link ends that are closed while the other end is still open.
     pub fn half_open(&self, peer: usize) -> Vec<LinkId> {
         self.ends_of(peer).filter(|end| !self.is_open(*end) && self.is_open(opposite(*end))).collect()
     }
@@ -169,7 +168,7 @@ impl Network {
         self.of_peer.get(peer).into_iter().flatten().copied()
     }
 
-    /// Puts an item on the wire at an end; answers when it arrives at the other, or `None` where it was shed.
+    /// Sends an item from a link end. Returns its arrival time, or `None` if it was shed.
     pub fn send(&mut self, now: Micros, end: LinkId, item: Item) -> Option<Micros> {
         let Conditions { drop, tcp_loss, .. } = self.conditions;
         let back = self.ends[opposite(end).0 as usize].delay;
@@ -190,7 +189,7 @@ impl Network {
         Some(from.last_arrival)
     }
 
-    /// The planned arrival of what was sent at `end` has come; `None`: a partition holds it back.
+    /// Takes the next item sent from `end` at its scheduled arrival. Returns `None` if a partition holds it back.
     pub fn arrive(&mut self, end: LinkId) -> Option<Item> {
         let to = self.other(end);
         let from = &mut self.ends[end.0 as usize];
@@ -201,7 +200,7 @@ impl Network {
         Some(from.flight.pop_front().expect("one arrival is planned for each item in flight"))
     }
 
-    /// Cuts peers off from each other, or heals. Answers the arrivals to be planned: time and end.
+    /// Sets or heals a partition. Returns the arrivals that the caller must schedule, as (time, link end).
     pub fn set_partition(&mut self, now: Micros, partition: Partition) -> Vec<(Micros, LinkId)> {
         self.partition = partition;
         let mut planned = Vec::new();
@@ -219,7 +218,7 @@ impl Network {
         planned
     }
 
-    /// How many links there ever were.
+    /// Number of links created so far.
     pub fn links_made(&self) -> usize {
         self.ends.len() / 2
     }

@@ -1,6 +1,6 @@
 //! Which peers cannot reach which for a while.
 
-/// The sides of a cut; peers on different sides do not hear each other.
+/// The sides of a partition; peers on different sides cannot reach each other.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Partition {
     side: Vec<u8>,
@@ -13,7 +13,7 @@ impl Partition {
         Self::default()
     }
 
-    /// `side[i]` is the side of peer `i`; peers beyond the list stand on side 0. With `one_way`, frames
+    /// `side[i]` is the side of peer `i`; peers beyond the list are on side 0. With `one_way`, frames
     /// from a higher side still reach a lower one.
     pub fn new(side: Vec<u8>, one_way: bool) -> Self {
         Self { side, one_way }

@@ -1,4 +1,4 @@
-//! Scenario files: one condition, the sizes and delays it is measured at, and the bars it has to meet.
+//! Scenario files for `reach`: one condition, the sizes and delays it is measured at, and the thresholds ("bars") it must meet.
 //!
 //! A file is a small matrix; each pair of a size and a delay is a cell, run with several seeds.
 
@@ -14,7 +14,7 @@ use crate::world::Settings;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct File {
-    /// The condition, as a person calls it.
+    /// The name of the condition.
     pub name: String,
     /// Numbers of peers, each 2 to 20,000.
     pub peers: Vec<usize>,
@@ -26,13 +26,13 @@ pub struct File {
     /// Transactions measured in each run.
     #[serde(default = "default::<_, 20>")]
     pub transactions: usize,
-    /// Whether links stand from the beginning instead of being made over the network.
+    /// Whether links exist from the start instead of being set up over the network.
     #[serde(default)]
     pub warm_start: bool,
-    /// Whether peers speak on silent links and notice the dead; always with churn.
+    /// Whether peers send heartbeats on idle links and detect dead peers; always on with churn.
     #[serde(default)]
     pub heartbeat: bool,
-    /// Transactions sent before, so that estimates are warm.
+    /// Transactions sent before the measurement, to warm up the peers' estimates.
     #[serde(default = "default::<_, 100>")]
     pub warm_up: usize,
     /// Length of each body, bytes.
@@ -47,10 +47,10 @@ pub struct File {
     /// Rounds of reconciliation waited for at the end.
     #[serde(default = "default::<_, 1>")]
     pub repair_rounds: u32,
-    /// What goes wrong.
+    /// The faults to inject.
     #[serde(default)]
     pub faults: Faults,
-    /// What has to be met; each entry is for the cells that it matches.
+    /// Thresholds; each entry applies to the cells that it matches.
     #[serde(default)]
     pub bars: Vec<Bars>,
 }
@@ -59,7 +59,7 @@ fn sigma() -> f64 {
     0.5
 }
 
-/// What has to be met, for the cells with these peers and delays; left out: all of the file.
+/// Thresholds for the cells with these peer counts and delays. Without `peers` or `delay_ms`, they apply to all values in the file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Bars {
@@ -71,7 +71,7 @@ pub struct Bars {
     pub delay_ms: Option<Vec<f64>>,
     /// p95 over transactions of the time to 90 % of the live peers, ms.
     pub p95_ms: Option<f64>,
-    /// The same of the time to the last live peer, ms.
+    /// p95 over transactions of the time to the last live peer, ms.
     pub last_p95_ms: Option<f64>,
     /// Body copies sent per live peer and transaction.
     pub copies: Option<f64>,
@@ -90,23 +90,23 @@ pub struct Bars {
 /// One pair of a size and a delay.
 #[derive(Debug, Clone)]
 pub struct Cell {
-    /// The file's.
+    /// The name from the file.
     pub name: String,
     /// What to measure; its seed is the first.
     pub reach: Reach,
-    /// Runs, with seeds from the first on.
+    /// Number of runs, with consecutive seeds.
     pub seeds: u64,
-    /// What has to be met.
+    /// The thresholds that the cell must meet.
     pub bars: Bars,
 }
 
-/// The cells of these files; a directory stands for the `.yaml` files in it, by name.
+/// Reads the cells of these files. A directory stands for its `.yaml` files, sorted by name.
 pub fn read(paths: &[PathBuf]) -> Result<Vec<Cell>, BadInput> {
     files::read(paths, |text| files::parse::<File>(text)?.cells())
 }
 
 impl File {
-    /// Its cells, sizes first.
+    /// The file's cells, ordered by size and then by delay.
     pub fn cells(&self) -> Result<Vec<Cell>, String> {
         self.check()?;
         let of_size = |peers| self.delay_ms.iter().map(move |delay_ms| self.cell(peers, *delay_ms));

@@ -1,6 +1,6 @@
-//! Scenario files: where they lie, which values they and their flags take, and how a refusal reads.
+//! Finds and parses scenario files, validates values of files and flags, and formats the errors.
 //!
-//! Knows paths and YAML; the reader of a file knows what is in it.
+//! This module handles paths and YAML; each scenario defines its own fields.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -8,12 +8,12 @@ use std::{fs, io};
 use clap::builder::RangedI64ValueParser;
 use serde::de::DeserializeOwned;
 
-/// What is wrong with a file or with what is asked of it, as a sentence.
+/// An error in a scenario file or in the selection of scenarios, as a sentence.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct BadInput(pub String);
 
-/// What these files hold; a directory stands for the `.yaml` files in it, by name.
+/// Reads and parses these files. A directory stands for its `.yaml` files, sorted by name.
 pub fn read<T>(
     paths: &[PathBuf],
     parse: impl Fn(&str) -> Result<Vec<T>, String>,
@@ -46,12 +46,12 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     serde_saphyr::from_str(text).map_err(|error| suggest(&error.to_string()))
 }
 
-/// A whole number that a file may leave out.
+/// A serde default for an integer field.
 pub fn default<T: From<u16>, const VALUE: u16>() -> T {
     VALUE.into()
 }
 
-/// Says where a value of a file is out of its range.
+/// Checks that a value from a file is within its range.
 pub fn within(name: &str, value: f64, least: f64, most: f64) -> Result<(), String> {
     if (least..=most).contains(&value) {
         Ok(())
@@ -60,12 +60,12 @@ pub fn within(name: &str, value: f64, least: f64, most: f64) -> Result<(), Strin
     }
 }
 
-/// Reads a flag with a whole number.
+/// Parser for an integer flag.
 pub(crate) fn count(range: std::ops::RangeInclusive<i64>) -> RangedI64ValueParser<usize> {
     RangedI64ValueParser::new().range(range)
 }
 
-/// Reads a flag with any number.
+/// Parser for a floating-point flag.
 pub(crate) fn number(
     least: f64,
     most: f64,
@@ -76,7 +76,7 @@ pub(crate) fn number(
     }
 }
 
-/// The first line of a reader's refusal; where a field is unknown, with the one that was probably meant.
+/// The first line of a parser error. For an unknown field, adds the most similar known field.
 fn suggest(refusal: &str) -> String {
     let first = refusal.lines().next().unwrap_or(refusal);
     let first = first.strip_prefix("error: ").unwrap_or(first);

@@ -1,4 +1,4 @@
-//! Runs cells, some side by side, and holds their figures against their bars.
+//! Runs cells, some in parallel, and compares their metrics with their thresholds.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,15 +8,15 @@ use super::reach::Reach;
 use crate::cell_report::{CellReport, MatrixReport};
 use crate::report::memory_peak_bytes;
 
-/// From this many peers on a run has the machine for itself: its memory is measured.
+/// A run with at least this many peers runs alone, because its memory is measured.
 const ALONE_FROM_PEERS: usize = 5_000;
 
-/// A median this close to its bar, as a share of it, on either side of it, is a matter of which seeds were drawn: more runs decide.
+/// If the median is within this share of its threshold, on either side, the result depends on the seeds, so more runs are made.
 const CLOSE: f64 = 0.15;
-/// So many times as many runs then.
+/// The factor by which the number of runs then grows.
 const MORE: u64 = 4;
 
-/// Runs all cells with `jobs` threads; `told` hears of each one that is done.
+/// Runs all cells with `jobs` threads. Calls `told` after each cell.
 pub fn run(cells: &[Cell], jobs: usize, told: &(dyn Fn(&CellReport) + Sync)) -> MatrixReport {
     let began = std::time::Instant::now();
     let (large, small): (Vec<usize>, Vec<usize>) =
@@ -33,7 +33,7 @@ pub fn run(cells: &[Cell], jobs: usize, told: &(dyn Fn(&CellReport) + Sync)) -> 
     MatrixReport { cells, real_s: began.elapsed().as_secs_f64(), memory_peak_bytes: memory_peak_bytes() }
 }
 
-/// Does this for all with so many threads; answers in the order of `all`.
+/// Applies `one` to every item with `jobs` threads, and returns the results in the order of `all`.
 pub fn side_by_side<T: Sync, R: Send>(all: &[T], jobs: usize, one: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let (next, done) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
@@ -68,7 +68,7 @@ fn run_cell(cell: &Cell) -> CellReport {
     report
 }
 
-/// What the cell misses: the median over its seeds is held against the bar, counts against every seed.
+/// The thresholds that the cell misses. Most apply to the median over seeds; duration, memory and completeness apply to every seed.
 fn missed(report: &CellReport) -> Vec<String> {
     let (bars, mut missed) = (&report.bars, Vec::new());
     let (median, worst) = (|name: &str| report.figures[name].median, |name: &str| report.figures[name].worst);

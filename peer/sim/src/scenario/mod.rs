@@ -1,4 +1,4 @@
-//! Scenarios: what is done to a world, and what is made of what happened.
+//! Scenarios: each drives a world and evaluates the results.
 
 pub mod bulk;
 pub mod cells;

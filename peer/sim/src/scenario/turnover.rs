@@ -1,4 +1,4 @@
-//! Peers that come and go.
+//! Churn: peers that join and leave.
 
 use std::collections::BTreeSet;
 
@@ -10,32 +10,32 @@ use crate::queue::Micros;
 use crate::random::{self, Purpose};
 use crate::world::World;
 
-/// Peers that others begin with; they stay, can be dialled, and are honest.
+/// Number of bootstrap peers; they never leave, can be dialled, and are honest.
 pub(crate) const BOOTSTRAP_PEERS: usize = 3;
 /// A peer that started this long ago counts as a receiver: it has had time to join. Guess: a few round trips and dials.
 pub(crate) const JOINED_AFTER: Micros = 5_000_000;
 
-/// Peers that come and go while transactions are measured.
+/// Replaces peers while transactions are measured.
 #[derive(Debug)]
 pub(crate) struct Turnover {
     rng: ChaCha8Rng,
     seed: u64,
-    /// Share of the machines that it places which are behind a NAT.
+    /// Share of the placed machines that are behind a NAT.
     pub(crate) nat: f64,
-    /// A newcomer begins with the first so many peers, which stay.
+    /// Number of bootstrap peers: the first ones, which are never replaced.
     addresses: usize,
-    /// Between two replacements; 0: no peer comes or goes.
+    /// Interval between replacements; 0: no churn.
     interval: Micros,
     next: Micros,
-    /// Whose transactions are measured: they stay.
+    /// Origins of measured transactions; they are never replaced.
     pub(crate) origins: BTreeSet<usize>,
     /// Replaced so far.
     pub(crate) replaced: usize,
-    /// When the peers that were told to stop end.
+    /// Peers that are shutting down, each with the time at which it is killed.
     ending: Vec<(Micros, usize)>,
 }
 
-/// A supervisor gives a peer that was told to stop this long.
+/// Grace period between telling a peer to stop and killing it.
 const STOPPING: Micros = 1_000_000;
 
 impl Turnover {
@@ -54,26 +54,26 @@ impl Turnover {
         }
     }
 
-    /// Puts a machine where it belongs, before its peer is started.
+    /// Puts a machine behind a NAT with probability `nat`. Call before its peer is started.
     pub(crate) fn place(&self, world: &mut World, peer: usize) {
         if random::unit(self.seed, Purpose::Nat, peer as u64, 0, 0) < self.nat {
             world.put_behind_nat(peer);
         }
     }
 
-    /// From now on peers are replaced.
+    /// Starts replacing peers.
     pub(crate) fn begin(&mut self, now: Micros) {
         if self.interval > 0 {
             self.next = now + self.interval;
         }
     }
 
-    /// From now on no peer comes or goes.
+    /// Stops replacing peers.
     pub(crate) fn end(&mut self) {
         self.next = Micros::MAX;
     }
 
-    /// Lets everything happen up to `until`.
+    /// Runs the world until `until`, replacing peers on schedule.
     pub(crate) fn run_until(&mut self, world: &mut World, until: Micros) {
         loop {
             let ending = self.ending.first().map_or(Micros::MAX, |(at, _)| *at);
@@ -112,7 +112,7 @@ impl Turnover {
         self.replaced += 1;
     }
 
-    /// Another peer comes; answers its number.
+    /// Adds and starts a peer; returns its number.
     pub(crate) fn join(&self, world: &mut World) -> usize {
         let peer = world.add((0..self.addresses.min(world.machines.len())).collect());
         self.place(world, peer);
@@ -121,7 +121,7 @@ impl Turnover {
     }
 }
 
-/// Peers that had joined then, are honest, and still run.
+/// The honest peers that had joined by `at` and are still running.
 pub(crate) fn audience(world: &World, at: Micros) -> Vec<usize> {
     let joined = |peer: &usize| {
         let machine = &world.machines[*peer];

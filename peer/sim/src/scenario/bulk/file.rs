@@ -1,4 +1,4 @@
-//! Scenario files of what is sent in bulk: what happens, and the bars that it has to meet.
+//! Scenario files for bulk transfers: the parameters, and the thresholds that the results must meet.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,46 +14,46 @@ use crate::scenario::files::{self, BadInput, default, within};
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct File {
-    /// What happens, as a person calls it.
+    /// The name of the scenario.
     pub name: String,
-    /// Transactions of 1 KiB that one of the peers lacks; 0: all pull large bodies from one.
+    /// Number of 1 KiB transactions that one peer must catch up on; 0: instead, all peers fetch large bodies from one.
     #[serde(default)]
     pub away: usize,
-    /// Peers beside the one that is looked at, 1 to 1,000.
+    /// Number of peers besides the observed one, 1 to 1,000.
     pub others: usize,
-    /// Bodies of 1 MiB that these pull, 1 to 1,000.
+    /// Number of 1 MiB bodies that these peers fetch, 1 to 1,000.
     #[serde(default = "default::<_, 1>")]
     pub bodies: usize,
     /// One-way delay of every link, ms.
     pub delay_ms: f64,
-    /// What a peer can send; 0: no bound.
+    /// Uplink bandwidth of a peer, Mbit/s; 0: unlimited.
     #[serde(default)]
     pub mbps: u64,
-    /// How long it is looked at, at most, s.
+    /// Maximum observation time, s.
     pub watched_s: u64,
-    /// What figures may be at most.
+    /// Upper limits, by metric name.
     #[serde(default)]
     pub most: BTreeMap<String, f64>,
-    /// What they must be at least.
+    /// Lower limits, by metric name.
     #[serde(default)]
     pub least: BTreeMap<String, f64>,
 }
 
-/// What a file's run found.
+/// The results of one scenario file.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
-    /// The file's.
+    /// The name of the scenario.
     pub name: String,
-    /// By name.
+    /// Metrics by name.
     pub figures: Figures,
-    /// Bars that were missed, as sentences.
+    /// One sentence for each missed threshold.
     pub missed: Vec<String>,
     /// Hash over the trace.
     pub trace: String,
 }
 
-/// These files; a directory stands for the `.yaml` files in it, by name.
+/// Reads scenario files. A directory stands for its `.yaml` files, sorted by name.
 pub fn read(paths: &[PathBuf]) -> Result<Vec<File>, BadInput> {
     files::read(paths, |text| {
         let file: File = files::parse(text)?;
@@ -68,7 +68,7 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<File>, BadInput> {
 }
 
 impl File {
-    /// Runs it and holds its bars against what came.
+    /// Runs the scenario and compares the results with its thresholds.
     pub fn run(&self) -> Report {
         let (delay_ms, through_wire) = (self.delay_ms, false);
         let (bandwidth_bps, lasts) = (self.mbps * 1_000_000, self.watched_s * 1_000_000);
@@ -92,7 +92,7 @@ impl File {
     }
 }
 
-/// All of them.
+/// The results of all scenario files.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub struct Reports(pub Vec<Report>);

@@ -1,6 +1,6 @@
-//! What is sent in bulk: how fast a peer that was away catches up, and what waits behind large bodies on a slow line.
+//! Bulk transfer scenarios: how fast a peer catches up after an absence, and how large bodies delay other traffic on a slow uplink.
 //!
-//! Both runs look at live traffic beside it, which must not starve.
+//! Both also measure concurrent live traffic, which must not be starved.
 
 pub mod file;
 
@@ -25,10 +25,10 @@ use crate::world::{Settings, World};
 const MS: Micros = 1_000;
 const SECOND: Micros = 1_000_000;
 const NEVER: Micros = Micros::MAX;
-/// Links stand and everything is at rest by then.
+/// By this time all links are up and the network is idle.
 const LINKED: Micros = 10 * SECOND;
 
-/// Times that something took, in ms and in order.
+/// Durations in ms, sorted.
 struct Times(Vec<f64>);
 
 impl Times {
@@ -43,17 +43,17 @@ impl Times {
         self.0.len()
     }
 
-    /// So much of a hundred took no longer; endless where there are none.
+    /// The percentile by nearest rank; infinite if there are no samples.
     fn percentile(&self, percent: usize) -> f64 {
         let at = (self.0.len() * percent).div_ceil(100).max(1) - 1;
         self.0.get(at).copied().unwrap_or(f64::INFINITY)
     }
 }
 
-/// One peer lacks what all others hold, while transactions go on.
+/// One peer catches up on transactions that all others hold, while new ones are submitted.
 #[derive(Debug, Clone)]
 pub struct CatchUp {
-    /// Peers, with the one that was away.
+    /// Number of peers, including the one that was away.
     pub peers: usize,
     /// Transactions that it lacks, published evenly over the day before.
     pub gap: usize,
@@ -61,17 +61,17 @@ pub struct CatchUp {
     pub body_bytes: usize,
     /// One-way delay of every link.
     pub delay_ms: f64,
-    /// Bits per second that a peer can send; 0: no bound.
+    /// Bits per second that a peer can send; 0: unlimited.
     pub bandwidth_bps: u64,
     /// Time between two live transactions.
     pub live_every: Micros,
-    /// It is given up after this.
+    /// Timeout for catching up.
     pub most: Micros,
     /// Whether the trace has the contents of frames.
     pub through_wire: bool,
 }
 
-/// Measured values by name; endless where the run never came so far.
+/// Measured values by name; infinite if the run never reached that state.
 pub type Figures = BTreeMap<&'static str, f64>;
 
 /// The result of a run.
@@ -131,7 +131,7 @@ impl CatchUp {
             }
         }
         world.run_until(world.now + 10 * SECOND);
-        // What came out before it was linked is a part of what it lacks.
+        // Transactions submitted before the peer was linked count as catch-up, not as live traffic.
         let mut journeys: Vec<_> = live.iter().filter_map(|token| world.ledger.journey(*token)).collect();
         let all = journeys.len();
         journeys.retain(|journey| journey.submitted >= linked + SECOND / 2);
@@ -153,20 +153,20 @@ impl CatchUp {
     }
 }
 
-/// Many peers pull large bodies from one over its slow line.
+/// Many peers fetch large bodies from one holder with a slow uplink.
 #[derive(Debug, Clone)]
 pub struct SlowLine {
-    /// The peers that pull; each has one link, to the one that holds.
+    /// Number of fetching peers; each has one link, to the holder.
     pub links: usize,
     /// Bodies that each lacks.
     pub bodies: usize,
     /// Length of each.
     pub body_bytes: usize,
-    /// What the one that holds can send.
+    /// The holder's bandwidth, bits per second.
     pub bandwidth_bps: u64,
     /// One-way delay of every link.
     pub delay_ms: f64,
-    /// How long it is looked at.
+    /// Duration of the measurement.
     pub lasts: Micros,
     /// Whether the trace has the contents of frames.
     pub through_wire: bool,
@@ -181,7 +181,7 @@ impl SlowLine {
             buffered: true,
             ..Conditions::default()
         };
-        // They know the one that holds and not each other.
+        // The fetching peers know the holder but not each other.
         let mut world = World::new(Settings {
             conditions,
             records_frozen: true,
@@ -199,7 +199,7 @@ impl SlowLine {
         }
         world.run_until(LINKED);
         let links_made = world.network.links_made();
-        // All hear of them at once, and ask for them at once.
+        // All peers learn of the bodies and request them at the same time.
         let mut bodies = random::child(1, "bodies", 0);
         for _ in 0..self.bodies {
             world.submit(0, random::bytes(&mut bodies, self.body_bytes), "");
@@ -223,7 +223,7 @@ impl SlowLine {
         let chunks = |peer| world.ledger.chunks.get(&peer).copied().unwrap_or(0);
         let chunks: Vec<u64> = (1..=self.links).map(chunks).collect();
         world.run_until(world.now + 10 * SECOND);
-        // One that is not answered takes for ever.
+        // An unanswered ping counts as infinitely slow.
         let mut pings = world.ledger.pings.clone();
         pings.resize(pings.len().max(asked as usize), NEVER);
         let pings = Times::of(pings);
@@ -247,7 +247,7 @@ impl SlowLine {
     }
 }
 
-/// Puts a transaction of the first machine's on the disks of these.
+/// Stores a transaction that originates from the first machine on the disks of `peers`.
 fn store_transactions(
     world: &mut World,
     number: u64,

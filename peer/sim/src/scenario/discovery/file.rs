@@ -1,4 +1,4 @@
-//! Scenario files of discovery: what happens, and the bars that it has to meet.
+//! Scenario files for discovery: the parameters, and the thresholds ("bars") that the results must meet.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,19 +6,19 @@ use crate::discovery_report::DiscoveryReport;
 use crate::scenario::files::{self, default, within};
 use crate::world::Settings;
 
-/// What happens in a run; in reports, its conditions.
+/// The parameters of a run; reports show them as its conditions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Discovery {
-    /// What happens, as a person calls it.
+    /// The name of the scenario.
     #[serde(skip_serializing)]
     pub name: String,
     /// Peers at the start, the malicious ones included, 10 to 20,000.
     pub peers: usize,
-    /// All start within this time, in an order of their own, s; newcomers too.
+    /// All peers, and later all newcomers, start within this time in random order, s.
     #[serde(default)]
     pub start_s: f64,
-    /// Addresses that each begins with, 1 to 256: those of the first so many peers.
+    /// Number of bootstrap addresses, 1 to 256: those of the first peers.
     #[serde(default = "default::<_, 3>")]
     pub addresses: usize,
     /// Mean one-way delay, ms; lognormal, sigma 0.5.
@@ -27,42 +27,42 @@ pub struct Discovery {
     /// Share of frames that are shed.
     #[serde(default)]
     pub drop: f64,
-    /// Share of the peers replaced a minute, half of them without a word.
+    /// Share of the peers replaced per minute; half of them disappear without notice.
     #[serde(default)]
     pub churn_per_minute: f64,
     /// Share of the peers that is killed at once, 10 s after the last start.
     #[serde(default)]
     pub killed: f64,
-    /// Share of the peers, but for those at the addresses, that are behind a NAT.
+    /// Share of the non-bootstrap peers that are behind a NAT.
     #[serde(default)]
     pub nat: f64,
-    /// Share of the peers, but for those at the addresses, that work together to have newcomers for themselves.
+    /// Share of the non-bootstrap peers that collude to eclipse newcomers.
     #[serde(default)]
     pub malicious: f64,
-    /// Share of the addresses where one of these is, one after the other in the list.
+    /// Share of the bootstrap addresses that belong to colluding peers; these come first in the list.
     #[serde(default)]
     pub malicious_addresses: f64,
-    /// Peers that come when the others are linked, and then alone are newcomers; without them all are.
+    /// Peers that join after the others are linked. If 0, all peers count as newcomers.
     #[serde(default)]
     pub newcomers: usize,
-    /// How long it is watched after that, s.
+    /// Observation time after the last start, s.
     #[serde(default = "default::<_, 60>")]
     pub watched_s: f64,
     /// Runs, with seeds 1, 2, ...
     #[serde(default = "default::<_, 1>", skip_serializing)]
     pub seeds: u64,
-    /// What has to be met by every one of them.
+    /// Thresholds that every run must meet.
     #[serde(default, skip_serializing)]
     pub bars: Bars,
-    /// Of this run.
+    /// The seed of this run.
     #[serde(default = "default::<_, 1>", skip_deserializing)]
     pub seed: u64,
-    /// Of the world; its seed and conditions are those above.
+    /// Settings of the world; the fields above override its seed and conditions.
     #[serde(skip, default = "Settings::without_records")]
     pub settings: Settings,
 }
 
-/// What has to be met, mostly at most, by every run.
+/// Thresholds that every run must meet. All but `eclipsed_least` are upper limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct Bars {
@@ -78,11 +78,11 @@ pub struct Bars {
     pub forgotten_s: Option<f64>,
     /// For how long a peer that is gone is known to another, s.
     pub remembered_s: Option<f64>,
-    /// Deliveries of transactions that did not come.
+    /// Missing deliveries of transactions.
     pub missing: Option<usize>,
     /// Newcomers that do not know every honest peer, or lack a transaction.
     pub eclipsed: Option<usize>,
-    /// The same at least: where nothing can help them, to show that the figure says so.
+    /// Lower limit for eclipsed newcomers, in scenarios where an eclipse is unavoidable; it shows that the metric detects one.
     pub eclipsed_least: Option<usize>,
     /// Dials per peer.
     pub dials_per_peer: Option<f64>,
@@ -124,7 +124,7 @@ impl Discovery {
 }
 
 impl Bars {
-    /// What a run misses, as sentences.
+    /// One sentence for each threshold that a run misses.
     pub fn missed(&self, run: &DiscoveryReport) -> Vec<String> {
         let figures = [
             ("knows the first others after s", run.first_known_s.max, self.first_known_s),

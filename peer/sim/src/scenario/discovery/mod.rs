@@ -1,4 +1,4 @@
-//! How peers find each other: many that start together, some that come and go, newcomers among whom liars introduce.
+//! Discovery scenarios: many peers starting together, churn, and newcomers with malicious bootstrap peers.
 
 pub mod file;
 
@@ -28,21 +28,21 @@ use crate::report::{Quantiles, memory_peak_bytes};
 use crate::world::{Settings, World};
 
 const SECOND: Micros = 1_000_000;
-/// Between two transactions.
+/// Interval between transactions.
 const SUBMIT_EVERY: Micros = 5 * SECOND;
-/// None in this time before the end: reconciliation has had two rounds.
+/// No transaction is submitted within this time before the end, which leaves two rounds of reconciliation.
 const SUBMIT_BEFORE_END: Micros = 20 * SECOND;
 /// Length of their bodies, bytes.
 const BODY_BYTES: usize = 256;
-/// Peers that submit, besides those that others begin with; none of them goes.
+/// Number of honest peers that submit transactions; they are never replaced or killed.
 const ORIGINS: usize = 10;
-/// Before newcomers come, the others have had this long to link.
+/// Time that the initial peers get to link before newcomers start.
 const SETTLED: Micros = 30 * SECOND;
-/// After the last start all know each other; then those that are to be killed are.
+/// Delay from the last start until peers are killed; by then all peers know each other.
 const KILLED_AFTER: Micros = 10 * SECOND;
-/// After the last one has come or gone: what the promise to forget the dead allows, and some rounds of reconciliation.
+/// Run time after churn ends: the time allowed for forgetting dead peers, plus some rounds of reconciliation.
 const AFTER: Micros = 90 * SECOND;
-/// The users' first question: when does a peer know so many others?
+/// The first metric: how long a peer takes to know this many others.
 const FIRST_KNOWN: usize = 50;
 
 /// A run under way.
@@ -50,7 +50,7 @@ struct Run<'a> {
     scenario: &'a Discovery,
     world: World,
     turnover: Turnover,
-    /// They work together to have newcomers for themselves.
+    /// The peers that collude to eclipse newcomers.
     liars: BTreeSet<usize>,
     bodies: ChaCha8Rng,
     origins: Vec<usize>,
@@ -59,7 +59,7 @@ struct Run<'a> {
     fullest: BTreeMap<&'static str, Fullest>,
 }
 
-/// Runs all scenarios with all their seeds, so many runs side by side; `told` hears of each run that is done.
+/// Runs all scenarios with all their seeds, `jobs` runs in parallel. Calls `told` after each run.
 pub fn run(scenarios: &[Discovery], jobs: usize, told: &(dyn Fn(&DiscoveryReport) + Sync)) -> Report {
     let seeds = |scenario: &Discovery| scenario.seed..scenario.seed + scenario.seeds;
     let runs: Vec<Discovery> = scenarios
@@ -87,7 +87,7 @@ impl Discovery {
         let conditions = Conditions {
             delay: Delay { mean_ms: self.delay_ms, ..Conditions::default().delay },
             drop: self.drop,
-            // As the transport waits for a connection (`CONNECT_WITHIN`).
+            // Same as the real transport's connect timeout (`CONNECT_WITHIN`).
             dial_timeout: 3 * SECOND,
             ..Conditions::default()
         };
@@ -120,7 +120,7 @@ impl Discovery {
         };
         let new = run.start();
         let last_start = run.world.now;
-        // A peer that has just come is no receiver yet.
+        // Wait before submitting: a peer that has just started does not count as a receiver yet.
         run.next_submission = last_start + SUBMIT_EVERY;
         run.turnover.begin(last_start);
         if self.killed > 0.0 {
@@ -136,7 +136,7 @@ impl Discovery {
         run.report(&new, last_start, began)
     }
 
-    /// Lets a share of the addresses, one after the other in the list, and of all others be malicious.
+    /// Makes the first bootstrap peers and a random share of the other peers malicious, and returns them.
     fn conspire(&self, world: &mut World) -> BTreeSet<usize> {
         let share = |of: usize, share: f64| (of as f64 * share).round() as usize;
         let mut rest: Vec<usize> = (self.addresses..self.peers).collect();
@@ -154,7 +154,7 @@ impl Discovery {
 }
 
 impl Run<'_> {
-    /// Starts all, and answers the new ones.
+    /// Starts all peers and returns the newcomers.
     fn start(&mut self) -> Vec<usize> {
         let scenario = self.scenario;
         let mut order: Vec<usize> = (0..scenario.peers).collect();
@@ -177,7 +177,7 @@ impl Run<'_> {
         order
     }
 
-    /// Ends a share of the peers. Those whose transactions are measured stay.
+    /// Kills a share of the peers, except the origins of measured transactions.
     fn kill(&mut self) {
         let Discovery { peers, killed, seed, .. } = *self.scenario;
         let mut doomed: Vec<usize> =
@@ -189,7 +189,7 @@ impl Run<'_> {
         }
     }
 
-    /// Lets everything happen up to `until`, with a look at all collections every second.
+    /// Runs the simulation until `until`, sampling the sizes of all collections every second.
     fn go_on(&mut self, until: Micros) {
         while self.world.now < until {
             let next = until.min((self.world.now / SECOND + 1) * SECOND);
@@ -206,7 +206,7 @@ impl Run<'_> {
         }
     }
 
-    /// Notes how full the collections of all cores are.
+    /// Records the peak sizes of the cores' collections.
     fn look(&mut self) {
         let cores = self.world.machines.iter().filter_map(|machine| machine.core.as_ref());
         for size in cores.flat_map(sorcha_peer_core::Peer::sizes) {
@@ -227,7 +227,7 @@ impl Run<'_> {
         let seconds = |time: Option<Micros>| time.map_or(f64::INFINITY, |time| time as f64 / 1e6);
         let first = |peer: &usize| seconds(who.reached(*peer, 0).map(|at| at - who.started_at(*peer)));
         let first_known_s = Quantiles::of(honest_new.iter().map(first).collect());
-        // Until every newcomer knew so many.
+        // Time from the last start until every newcomer had reached this threshold.
         let last_to = |mark: usize| {
             let reached: Option<Vec<Micros>> =
                 honest_new.iter().map(|peer| who.reached(*peer, mark)).collect();
@@ -244,7 +244,7 @@ impl Run<'_> {
             })
             .collect();
         let is_eclipsed = |peer: usize| {
-            // Newcomers that were eclipsed are known to no honest peer.
+            // Only the initial peers must be known: an eclipsed newcomer is unknown to all honest peers.
             let mut stood =
                 (0..scenario.peers).filter(|other| !liars.contains(other) && machines[*other].runs());
             missed.iter().any(|lacking| lacking.contains(&peer))

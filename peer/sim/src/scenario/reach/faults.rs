@@ -1,4 +1,4 @@
-//! What goes wrong: frames are lost, and some peers are dead, hidden, mistaken, or dishonest.
+//! The faults of `reach`: lost frames, and peers that are dead, behind a NAT, dishonest, or have an incomplete view.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub struct Faults {
 }
 
 impl Faults {
-    /// Gives every machine its part, before any is started.
+    /// Assigns NATs and withholding to machines. Call before any is started.
     pub(super) fn cast(&self, world: &mut World, seed: u64) {
         let peers = world.machines.len();
         let some = |kind: &str, share: f64| {
@@ -64,13 +64,13 @@ impl Faults {
         }
     }
 
-    /// What a peer knows at its start, of all records, where views differ.
+    /// The random subset of all records that a peer knows at its start, for scenarios in which views differ.
     pub(super) fn known(&self, peer: usize, all: &[Arc<SignedRecord>], seed: u64) -> KnownRecords {
         let mut rng = random::child(seed, "views", peer as u64);
         all.iter().filter(|_| !rng.random_bool(self.views)).cloned().collect::<Vec<_>>().into()
     }
 
-    /// The row count that a peer sees where `rows` is right; `None`: as it follows from its roster.
+    /// A wrong row count for this peer, given the correct `rows`. `None`: the peer derives it from the members that it knows.
     pub(super) fn rows(&self, peer: usize, rows: u32, seed: u64) -> Option<u32> {
         if self.views <= 0.0 || rows <= 1 {
             return None;
@@ -85,7 +85,7 @@ impl Faults {
         }
     }
 
-    /// Lets the dead die; answers the peers that live and are honest.
+    /// Kills the configured share of peers, and returns the live, honest ones.
     pub(super) fn kill(&self, world: &mut World, seed: u64) -> Vec<usize> {
         let peers = world.machines.len();
         let mut all: Vec<usize> = (0..peers).collect();

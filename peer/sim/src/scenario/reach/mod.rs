@@ -23,17 +23,17 @@ use crate::random;
 use crate::report::{KindReport, Quantiles, ReachReport, memory_peak_bytes};
 use crate::world::{Settings, World};
 
-/// A heartbeat this long never comes in a run, so that dead peers stay unnoticed, as docs/internals/benchmarks.md asks.
+/// A heartbeat interval longer than any run, so that dead peers stay undetected, as docs/internals/benchmarks.md requires.
 const HEARTBEAT_NEVER: Duration = Duration::from_secs(3600);
 /// Links have settled when their number has not changed for this long.
 const SETTLED: Micros = 3_000_000;
 /// Longest wait for links to settle.
 const SETTLING_MAX: Micros = 300_000_000;
-/// A pause between warm-up transactions: far enough apart that each is answered, near enough to stay unnoticed.
+/// Interval between warm-up transactions: long enough that each is answered, short enough to add little to the run.
 const WARM_UP_SPACING: Micros = 50_000;
-/// After the last warm-up transaction everything comes to rest.
+/// Pause after the last warm-up transaction, so that the network becomes idle.
 const REST: Micros = 3_000_000;
-/// Newcomers join this long before the first transaction: a dial and a hello, no more.
+/// Newcomers join this long before the first transaction: just enough for a dial and a hello.
 const NEWCOMERS_BEFORE: Micros = 1_000_000;
 
 /// What to measure, and under which conditions.
@@ -83,7 +83,7 @@ pub struct Reach {
     /// Everything random follows from it
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Of the world; its seed and conditions are those above.
+    /// Settings of the world; the fields above override its seed and conditions.
     #[arg(skip = Settings::without_records())]
     #[serde(skip)]
     pub settings: Settings,
@@ -136,7 +136,7 @@ impl Reach {
             |count: fn(&Journey) -> u64| journeys.iter().map(|journey| count(journey)).sum::<u64>() as f64;
         let copies = self.body_bytes.max(1) as f64 * spread.pairs;
         let links_sum: usize = links.iter().sum();
-        // Flooding: the origin sends to all its links, every other peer to all but the one it came by.
+        // With flooding, the origin sends on all its links, and every other peer on all but the one it received from.
         let flooding = links_sum as f64 - (peers - 1.0);
         let (gossip_frames, _) = stretches.per_transaction(&GOSSIP);
         let (notice_frames, notice_bytes) = stretches.per_transaction(&[Kind::Announce, Kind::Fetch]);
@@ -144,7 +144,7 @@ impl Reach {
             let (frames, bytes) = stretches.per_transaction(&[*kind]);
             KindReport { kind: kind.word(), frames_per_peer: frames / peers, bytes_per_peer: bytes / peers }
         };
-        // A warm start wakes no peer.
+        // Wake-ups during a warm start are not counted.
         let awake = world.now - if self.warm_start { linked_after } else { 0 };
         let awake_s = (awake as f64 / 1e6).max(1e-6) * self.peers as f64;
         let wakes = world.ledger.wakes.iter();
@@ -182,7 +182,8 @@ impl Reach {
         }
     }
 
-    /// Warms up, lets newcomers in, and sends what is measured: tokens, frames, links of each live peer before.
+    /// Warms up, starts newcomers and submits the measured transactions. Returns their tokens, the frame counts, and each live peer's
+    /// number of links before the measurement.
     fn measure(
         &self,
         world: &mut World,
@@ -247,7 +248,7 @@ impl Reach {
         }
         for number in 0..self.peers {
             if number > 0 && self.faults.views > 0.0 {
-                // The first one sees it right.
+                // The first peer has the correct row count.
                 let rows = world.machines[0].core.as_ref().map_or(1, |core| core.status().rows);
                 let rows = self.faults.rows(number, rows, self.seed);
                 world.let_see_rows(number, rows);
@@ -257,7 +258,7 @@ impl Reach {
     }
 }
 
-/// Runs until the number of links has been the same for a while; answers since when.
+/// Runs until the number of links is stable. Returns the time from the call until its last change.
 fn settle(world: &mut World) -> Micros {
     let began = world.now;
     let (mut links, mut since) = (0, began);

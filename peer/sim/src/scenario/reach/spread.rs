@@ -1,21 +1,21 @@
-//! What is made of what was seen: which peers held what when, and what that cost.
+//! Evaluates the ledger: which peers held each transaction when, and at what cost.
 
 use std::collections::BTreeMap;
 
 use crate::ledger::{Count, Journey, Kind, Ledger};
 use crate::queue::Micros;
 
-/// The reach that docs/internals/benchmarks.md asks for by then.
+/// The deadline for the reach that docs/internals/benchmarks.md requires.
 pub(super) const REACH_BY: Micros = 3_000_000;
 /// Points of the picture of reach over time.
 const PICTURE_POINTS: u64 = 60;
 
-/// Frames over all stretches, a stretch being one transaction's.
+/// Frame counts summed over all measurement periods; each period covers one transaction.
 #[derive(Debug, Default)]
 pub(super) struct Stretches {
     sums: BTreeMap<Kind, Count>,
     count: u64,
-    /// The most gossip frames that one peer sent in one of them.
+    /// The most gossip frames that one peer sent in one period.
     pub(super) egress_max: u64,
 }
 
@@ -28,7 +28,7 @@ impl Stretches {
         self.egress_max = ledger.egress.values().copied().fold(self.egress_max, u64::max);
     }
 
-    /// Frames and bytes of these kinds for one transaction.
+    /// Mean frames and bytes of these kinds per transaction.
     pub(super) fn per_transaction(&self, kinds: &[Kind]) -> (f64, f64) {
         let mut sum = Count::default();
         for count in kinds.iter().filter_map(|kind| self.sums.get(kind)) {
@@ -46,20 +46,21 @@ pub(super) struct Spread {
     pub(super) most: Vec<f64>,
     /// Time to the last of the audience, ms; for transactions that reached it.
     pub(super) last: Vec<f64>,
-    /// Transactions that missed a peer to the end.
+    /// Transactions that had not reached their whole audience at the end.
     pub(super) incomplete: usize,
-    /// Share of (transaction, peer of its audience) within 3 s.
+    /// Share of the pairs (transaction, peer of its audience) delivered within 3 s.
     pub(super) by_3_s: f64,
     /// The same at the end.
     pub(super) at_all: f64,
-    /// (transaction, peer of its audience).
+    /// Number of pairs (transaction, peer of its audience).
     pub(super) pairs: f64,
     /// The same share over time: ms, share.
     pub(super) over_time: Vec<(f64, f64)>,
 }
 
 impl Spread {
-    /// Of transactions, each with its audience: the peers that had joined when it was submitted, are honest, and live to the end.
+    /// Computes the spread of transactions, each with its audience: the honest peers that had joined when it was submitted and are alive at
+    /// the end.
     pub(super) fn of(samples: &[(&Journey, Vec<usize>)]) -> Self {
         let (mut all, mut most, mut last, mut incomplete) = (Vec::new(), Vec::new(), Vec::new(), 0);
         let ms = |time: &Micros| *time as f64 / 1e3;
@@ -78,7 +79,7 @@ impl Spread {
         all.sort_unstable();
         let pairs = samples.iter().map(|(_, audience)| audience.len()).sum::<usize>().max(1) as f64;
         let share_by = |end: Micros| all.partition_point(|time| *time <= end) as f64 / pairs;
-        // To where nearly all have it; what comes later is in the table.
+        // Plot until 99.9 % of the deliveries are done; the table covers the rest.
         let until = all.get(all.len().saturating_sub(1) * 999 / 1000).copied().unwrap_or(0).min(REACH_BY);
         let points = (0..=PICTURE_POINTS).map(|point| until * point / PICTURE_POINTS);
         Self {

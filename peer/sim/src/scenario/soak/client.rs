@@ -1,4 +1,4 @@
-//! The application: submits, and tries again under the same key where it got no answer.
+//! The simulated application: submits transactions, and retries with the same idempotency key if it got no answer.
 
 use rand::RngCore;
 use sorcha_peer_core::KnownRecords;
@@ -6,7 +6,7 @@ use sorcha_peer_core::KnownRecords;
 use crate::random;
 use crate::world::World;
 
-/// Of a body that repeats itself.
+/// Length of the repeated pattern in a compressible body.
 const PATTERN_BYTES: usize = 100;
 
 /// A submission to be made; `number` gives its body and its key.
@@ -28,7 +28,7 @@ impl Client {
     pub(super) fn submit(&mut self, world: &mut World, draft: Draft) {
         let key = if draft.keyed { format!("key-{}", draft.number) } else { String::new() };
         let mut body = vec![0; draft.bytes];
-        // Every other one packs well, so that both forms travel.
+        // Every second body compresses well, so that both codings are used.
         let pattern =
             if draft.number.is_multiple_of(2) { draft.bytes } else { draft.bytes.min(PATTERN_BYTES) };
         random::child(draft.number, "soak body", draft.peer as u64).fill_bytes(&mut body[..pattern]);
@@ -39,7 +39,7 @@ impl Client {
         self.keyed.extend(token.filter(|_| draft.keyed).map(|token| (draft, token)));
     }
 
-    /// Starts a peer that has ended. What it did not answer is submitted again, and now and then what it did.
+    /// Restarts a stopped peer. Resubmits its keyed submissions that were not accepted, and a quarter of those that were.
     pub(super) fn start_again(&mut self, world: &mut World, peer: usize) {
         if world.machines[peer].runs() || world.machines[peer].gone {
             return;

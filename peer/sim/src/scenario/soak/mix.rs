@@ -1,4 +1,4 @@
-//! Which faults a run is made of, and how often: drawn from a seed, or read from a file.
+//! The faults of a run and their rates: generated from a seed, or read from a file.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::adversary::Malice;
 use crate::random;
 
-/// Fewest and most peers, where the number is left to the seed.
+/// Range of the number of peers, if the seed chooses it.
 const PEERS: std::ops::RangeInclusive<usize> = 8..=30;
 
 /// What fails, and how often. Every `...EverySeconds` is the mean time between two faults of the kind anywhere in the
@@ -18,17 +18,17 @@ const PEERS: std::ops::RangeInclusive<usize> = 8..=30;
 pub struct Mix {
     /// Peers, 3 to 200.
     pub peers: usize,
-    /// How long faults are made, virtual seconds, 1 to 86,400.
+    /// How long faults are injected, virtual seconds, 1 to 86,400.
     pub seconds: u64,
     /// A transaction is submitted somewhere.
     pub submit_every_seconds: f64,
-    /// A peer crashes, three in ten with their machine.
+    /// A peer crashes; in three of ten cases its machine goes down too.
     pub crash_every_seconds: f64,
-    /// A peer crashes between two steps that belong together.
+    /// A peer crashes at a crash point, between two steps that belong together.
     pub moment_every_seconds: f64,
     /// A peer is stopped as a supervisor does it.
     pub stop_every_seconds: f64,
-    /// The network falls apart, one in five times in one direction only.
+    /// The network is partitioned; one in five partitions is one-way.
     pub partition_every_seconds: f64,
     /// Frames are shed.
     pub drop_every_seconds: f64,
@@ -48,7 +48,7 @@ pub struct Mix {
     pub restore_every_seconds: f64,
     /// A wall clock jumps.
     pub clock_every_seconds: f64,
-    /// Wall clocks stray at most so far from the true time; the core holds back what is more than 300 s ahead.
+    /// Maximum offset of wall clocks from the true time. The core holds back transactions dated more than 300 s ahead.
     pub clock_stray_seconds: u64,
     /// A peer is drained for a while.
     pub drain_every_seconds: f64,
@@ -56,15 +56,15 @@ pub struct Mix {
     pub bootstrap_every_seconds: f64,
     /// A peer is cut off for one to four minutes.
     pub away_every_seconds: f64,
-    /// `retention.age` of all peers, 0: everything is kept. What is younger than a minute stays in any case.
+    /// `retention.age` of all peers; 0: keep everything. Transactions younger than a minute are always kept.
     pub retention_seconds: u64,
-    /// Share of the peers that join while faults are made.
+    /// Share of the peers that join while faults are injected.
     pub late: f64,
     /// Share of the peers behind a NAT.
     pub nat: f64,
-    /// What each peer can send, megabits per second; 0: no bound.
+    /// What each peer can send, megabits per second; 0: unlimited.
     pub bandwidth_mbps: u64,
-    /// Malicious peers, one for each list of what it does.
+    /// One list of behaviours for each malicious peer.
     pub malicious: Vec<Vec<Malice>>,
     /// At the end one peer is drained and leaves.
     pub leave: bool,
@@ -82,11 +82,11 @@ impl Mix {
         }
     }
 
-    /// The mix of a seed: most kinds of faults, each at a rate of its own.
+    /// Generates the mix for a seed: most kinds of faults, each at its own rate.
     pub fn of_seed(seed: u64, peers: Option<usize>, seconds: u64) -> Self {
         let rng = &mut random::child(seed, "soak mix", 0);
         let peers = peers.unwrap_or_else(|| random::child(seed, "soak peers", 0).random_range(PEERS));
-        // Seven kinds in ten; the others never, so that a fault is also seen without them.
+        // Enable each kind with a probability of 0.7, so that every fault is also tested without the others.
         let mut every =
             |mean: f64| if rng.random_bool(0.7) { mean * rng.random_range(0.5..2.0) } else { 0.0 };
         let mut mix = Self {
@@ -124,11 +124,11 @@ impl Mix {
         mix
     }
 
-    /// Retention, and peers that are away for longer than it keeps. That takes minutes, in which everything else is rarer.
+    /// Enables retention, and absences longer than the retention age. Such a run takes minutes, so other faults are made rarer.
     pub fn forget(&mut self, seed: u64) {
         self.retention_seconds = random::child(seed, "soak retention", 0).random_range(60..=120);
         self.away_every_seconds = 60.0;
-        // An age that is less than what clocks differ by is none.
+        // The retention age must be larger than the difference between clocks.
         self.clock_stray_seconds = 10;
         self.seconds *= 6;
         self.submit_every_seconds *= 3.0;
@@ -144,7 +144,7 @@ impl Mix {
         }
     }
 
-    /// The same with this share of the peers malicious, at most a third, each in one to three ways.
+    /// Makes this share of the peers malicious, at most a third, each with one to three behaviours.
     #[must_use]
     pub fn with_malicious(self, seed: u64, share: f64) -> Self {
         let rng = &mut random::child(seed, "soak malice", 0);
@@ -159,7 +159,7 @@ impl Mix {
         Ok(mix)
     }
 
-    /// Reads a file, and answers where it is too.
+    /// Reads a file, and returns its path with the mix.
     pub fn read_file(path: &str) -> Result<(PathBuf, Self), String> {
         let text =
             std::fs::read_to_string(path).map_err(|error| format!("{path} cannot be read: {error}"))?;
@@ -172,7 +172,7 @@ impl Mix {
         serde_saphyr::to_string(self).expect("numbers, words and lists can be written")
     }
 
-    /// Says what is out of range.
+    /// Checks that all values are within their ranges.
     fn check(&self) -> Result<(), String> {
         if !(3..=200).contains(&self.peers) {
             return Err(format!("peers is {}; write 3 to 200", self.peers));
@@ -200,12 +200,12 @@ impl Mix {
         Ok(())
     }
 
-    /// Every kind of fault that comes again and again, with its word in files and its mean distance.
+    /// Every recurring fault, with its field name in files and its mean interval in seconds.
     pub fn rates(&self) -> Vec<(String, f64)> {
         let fields = serde_json::to_value(self).expect("numbers, words and lists can be written");
         let fields =
             fields.as_object().into_iter().flatten().filter(|(name, _)| name.ends_with("EverySeconds"));
-        // What is no number is written as null.
+        // JSON writes NaN and infinity as null.
         fields.map(|(name, seconds)| (name.clone(), seconds.as_f64().unwrap_or(f64::NAN))).collect()
     }
 }

@@ -1,7 +1,7 @@
-//! Random faults over a small network, and a checker that watches: what must hold, holds whatever fails.
+//! Injects random faults into a small network while the checker verifies that all properties hold.
 //!
-//! The plan of faults follows from seed and [`mix`] before anything runs. Peers join late, crash at chosen moments, are
-//! stopped and drained, lose their disks, come back; some are malicious; at the end one may leave for good.
+//! The plan of faults is derived from the seed and the [`mix`] before the run starts. Peers join late, crash at chosen moments, are stopped
+//! and drained, lose their disks and restart. Some are malicious, and at the end one may leave permanently.
 
 mod client;
 pub mod mix;
@@ -28,10 +28,10 @@ use crate::scenario::files::count;
 use crate::trace::Trace;
 use crate::world::{Settings, World};
 
-/// One peer in so many is of an older version, which reads plain bodies alone.
+/// One in this many peers acts as an older version that accepts only plain bodies.
 const PLAIN_EVERY: usize = 5;
 
-/// So soon certificates travel by reference: whole and referred to, known and unknown, all within a short run.
+/// Certificates are sent by reference after this short time, so that a short run covers whole, known and unknown certificates.
 const REFERENCES_AFTER: Duration = Duration::from_secs(1);
 
 /// What to run.
@@ -61,7 +61,7 @@ pub struct Soak {
     /// Inject a fault, to see the checker catch it; the run ends with the first seed that does
     #[arg(long = "plant", value_name = "FAULT", value_enum)]
     pub injected: Option<InjectedFault>,
-    /// Of each world; its seed is the run's.
+    /// Settings of each world; the run's seed overrides theirs.
     #[arg(skip)]
     pub settings: Settings,
 }

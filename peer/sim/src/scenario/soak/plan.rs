@@ -1,4 +1,4 @@
-//! What is done to the world and when: follows from seed and mix before anything runs.
+//! The schedule of actions on the world, derived from the seed and the mix before the run starts.
 
 use clap::ValueEnum;
 use rand::Rng;
@@ -18,30 +18,30 @@ use crate::queue::Micros;
 use crate::random;
 use crate::world::World;
 
-/// Peers that all begin with; they are honest, and nothing hides them.
+/// Number of bootstrap peers; they are honest and not behind a NAT.
 pub(super) const BOOTSTRAP_PEERS: usize = 3;
 /// A supervisor kills a peer this long after telling it to stop.
 pub(super) const STOP_AFTER: Micros = 500_000;
 
-/// The kind of fault, for reports; `None` for what is no fault.
+/// The kind of fault, for reports; `None` if the action is not a fault.
 type Fault = Option<&'static str>;
 
 type Change = dyn Fn(&mut World, &mut Client);
 
-/// One thing done to the world.
+/// One scheduled action on the world.
 pub(super) struct Act {
     pub(super) at: Micros,
     pub(super) fault: Fault,
     pub(super) apply: Box<Change>,
 }
 
-/// Peers that join late, in their order: the last ones.
+/// The peers that join late: those with the highest numbers.
 pub(super) fn late(mix: &Mix) -> std::ops::Range<usize> {
     let late = (mix.peers as f64 * mix.late) as usize;
     (mix.peers - late).max(BOOTSTRAP_PEERS.min(mix.peers))..mix.peers
 }
 
-/// Everything, in the order of its time.
+/// All actions, sorted by time.
 pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
     let mut plan = Plan { seed, peers: mix.peers, length: mix.seconds * 1_000_000, acts: Vec::new() };
     plan.submissions(mix);
@@ -70,7 +70,7 @@ impl Plan {
         self.acts.push(Act { at, fault, apply: Box::new(apply) });
     }
 
-    /// A peer that has ended until then is started again.
+    /// Schedules a restart of a peer, if it is not running at that time.
     fn start_again(&mut self, at: Micros, peer: usize) {
         self.act(at, None, move |world, client| client.start_again(world, peer));
     }
@@ -91,7 +91,7 @@ impl Plan {
         });
     }
 
-    /// Lets `add` plan something at each time of this kind of act, for a peer that is drawn.
+    /// Calls `add` at random times with this mean interval, each time for a random peer.
     fn each(
         &mut self,
         kind: &str,
@@ -205,7 +205,7 @@ impl Plan {
             restored.push(peer);
         });
         for peer in restored {
-            // Also where it has not come back by other acts until then.
+            // Restart it at the end, unless another action already has.
             self.start_again(self.length, peer);
         }
     }
@@ -235,7 +235,7 @@ impl Plan {
     }
 }
 
-/// Times of a Poisson process with this mean distance.
+/// The event times of a Poisson process with this mean interval.
 fn times(rng: &mut ChaCha8Rng, length: Micros, mean: Micros) -> Vec<Micros> {
     let mut times = Vec::new();
     let mut at = 0;

@@ -1,4 +1,4 @@
-//! Plays a plan: faults, then calm, then convergence, and at the end a peer that leaves.
+//! Executes a plan: faults, then healing, then convergence, and optionally a peer that leaves.
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -22,18 +22,18 @@ use crate::world::World;
 /// All stores must be equal, and all outboxes empty, this long after the last fault or the last new transaction: 18 mean intervals of
 /// reconciliation with random peers.
 const CONVERGENCE_MAX: Micros = 180_000_000;
-/// How often convergence is looked at, and bounds are.
+/// Interval between checks of convergence and bounds.
 const LOOK_EVERY: Micros = 500_000;
-/// In the calm clocks stray at most this far, ms: two of them stay within the core's five minutes.
+/// Maximum clock offset after healing, ms: any two clocks then stay within the core's five minutes.
 const CALM_STRAY_MS_MAX: i64 = 120_000;
-/// The core holds a transaction back that is published further than this from now, ms.
+/// The core holds back a transaction that is dated further than this into the future, ms.
 const HELD_BACK_MS: u64 = 300_000;
-/// In the calm a peer is drained within this time: two rounds of reconciliation and some questions.
+/// After healing, a drain must finish within this time: two rounds of reconciliation and some requests.
 const DRAINED_MAX: Micros = 60_000_000;
-/// In the calm a peer that left is forgotten by all within this time: news travel by pushes of records.
+/// After healing, all peers must forget a departed peer within this time: record updates are pushed.
 const FORGOTTEN_MAX: Micros = 20_000_000;
 
-/// Plays everything; answers when all was healed, and when all had converged.
+/// Runs the whole plan. Returns the time of healing and the time of convergence.
 pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Micros, Micros) {
     let client = &mut Client::default();
     begin(world, mix, seed);
@@ -53,11 +53,11 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
     if mix.leave {
         leave(world, client, seed);
     }
-    // An effect that is not answered shows by then.
+    // An unanswered effect is detected within this time.
     world.run_until(world.now + EFFECT_MAX);
-    // A malicious peer that held a transaction alone may have brought it out just now.
+    // A malicious peer that was the only holder of a transaction may have released it just now.
     let until = converge(world) + CONVERGENCE_MAX;
-    // What waits at a subscriber for numbers that never come is delivered in the end.
+    // Transactions that wait at a subscriber for missing predecessors are delivered eventually.
     let waits = |machine: &Machine| machine.subscriber.as_ref().is_some_and(Subscriber::waits);
     while world.now < until && world.machines.iter().any(waits) {
         converge(world);
@@ -84,7 +84,7 @@ fn begin(world: &mut World, mix: &Mix, seed: u64) {
     }
 }
 
-/// Every fault ends. What is malicious stays so.
+/// Ends all faults. Malicious peers stay malicious.
 fn heal(world: &mut World, client: &mut Client) {
     world.set_conditions(Conditions { drop: 0.0, tcp_loss: 0.0, ..world.network.conditions });
     world.set_partition(Partition::none());
@@ -98,7 +98,7 @@ fn heal(world: &mut World, client: &mut Client) {
         world.tell(number, Input::Resume);
         let machine = &world.machines[number];
         if machine.core.as_ref().is_some_and(|core| core.peers(machine.now(world.now)).is_empty()) {
-            // It may have been given addresses alone that lead nowhere.
+            // It may have been given only unreachable bootstrap addresses.
             let addresses = (0..BOOTSTRAP_PEERS).map(address_of).collect();
             world.tell(number, Input::Bootstrap { addresses });
         }
@@ -106,7 +106,7 @@ fn heal(world: &mut World, client: &mut Client) {
     }
 }
 
-/// How long the latest publication is still held back somewhere.
+/// How much longer the transaction with the latest publication time is held back at some peer.
 fn held_back(world: &World) -> Micros {
     let last = |machine: &Machine| machine.disk.store.index.keys().last().map(|key| key.published);
     let latest = world.machines.iter().filter_map(last).max();
@@ -117,14 +117,14 @@ fn held_back(world: &World) -> Micros {
     ahead.saturating_sub(HELD_BACK_MS) * 1000
 }
 
-/// Runs until all stores are equal, or should be. Returns when that was.
+/// Runs until all stores are equal or the deadline passes. Returns that time.
 fn converge(world: &mut World) -> Micros {
     let count = |world: &World| world.checker.as_ref().map_or(0, Checker::transactions_seen);
     let deadline = |world: &World| world.now + CONVERGENCE_MAX + held_back(world);
     let (mut seen, mut until) = (count(world), deadline(world));
     while world.now < until {
         step(world);
-        // Some transactions appear late: a malicious peer alone has held them, or they are dated ahead of most clocks.
+        // Some transactions appear late: only a malicious peer held them, or they are dated ahead of most clocks.
         if count(world) > seen || held_back(world) > 0 {
             (seen, until) = (count(world), deadline(world));
         }
@@ -143,9 +143,9 @@ fn step(world: &mut World) {
     world.watch();
 }
 
-/// One peer is cut off, accepts something, is drained, comes back, and leaves.
+/// One peer is cut off, accepts transactions, starts to drain, is reconnected, and leaves.
 fn leave(world: &mut World, client: &mut Client, seed: u64) {
-    // A peer that was cut off until now has to link first, to hear of it.
+    // A peer that was cut off until now must link first, or it would not learn of the departure.
     let is_alone = |machine: &Machine| {
         counts(machine) && machine.core.as_ref().is_some_and(|core| core.status().peers_linked == 0)
     };
@@ -185,8 +185,8 @@ fn leave(world: &mut World, client: &mut Client, seed: u64) {
     converge(world);
 }
 
-/// Whether a peer says that it is drained; then what it holds must be held elsewhere: it may be by one that is malicious and
-/// keeps it to itself, for one that stays is all that a drain promises.
+/// Whether a peer reports that it is drained. If so, checks that another peer holds each of its transactions. A malicious holder counts,
+/// because a drain promises only one remaining holder.
 fn is_drained(world: &mut World, leaver: usize) -> bool {
     if !world.has_drained(leaver) {
         return false;

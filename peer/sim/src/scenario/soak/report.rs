@@ -1,4 +1,4 @@
-//! What `soak` found, for people and programs.
+//! The results of `soak`, as text, JSON or YAML.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,11 +12,11 @@ use crate::report::{mebibytes, write_evidence};
 /// Violations of one run that are printed with the last events of the peers concerned.
 const TOLD_IN_FULL: usize = 2;
 
-/// Something that did not hold.
+/// A violation of a property.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ViolationReport {
-    /// Which property.
+    /// The violated property.
     pub property: Property,
     /// What happened, as a sentence.
     pub sentence: String,
@@ -34,9 +34,9 @@ pub struct SoakRun {
     pub peers: usize,
     /// Submissions made.
     pub submitted: usize,
-    /// Of these, acknowledged by peers that keep to the protocol.
+    /// Of these, the ones acknowledged by honest peers.
     pub acknowledged: usize,
-    /// Faults made, by kind.
+    /// Injected faults, by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// From the end of all faults until all stores were equal and all outboxes empty, virtual seconds.
     pub converged_after_s: f64,
@@ -46,15 +46,15 @@ pub struct SoakRun {
     pub events: u64,
     /// Hash over the trace.
     pub trace: String,
-    /// What did not hold.
+    /// The violations found.
     pub violations: Vec<ViolationReport>,
     /// Evidence that peers reported, by kind.
     pub evidence: BTreeMap<&'static str, u64>,
-    /// Runs exactly this again.
+    /// The command that reproduces this run.
     pub reproduce: String,
 }
 
-/// What `soak` found.
+/// The results of `soak`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SoakReport {
@@ -65,7 +65,7 @@ pub struct SoakReport {
     pub runs: Vec<SoakRun>,
     /// Duration on this machine, s.
     pub real_s: f64,
-    /// Most memory of this process so far, bytes; 0 where the system does not say.
+    /// Peak memory of this process so far, bytes; 0 if the system does not report it.
     pub memory_peak_bytes: u64,
 }
 
@@ -75,7 +75,7 @@ impl SoakReport {
         self.runs.iter().any(|run| !run.violations.is_empty())
     }
 
-    /// The first violation by one of the properties that are to catch the injected fault, and its seed.
+    /// The first violated property among those expected to catch the injected fault, and the seed of that run.
     pub fn caught(&self) -> Option<(Property, u64)> {
         let properties = self.injected?.properties();
         self.runs.iter().find_map(|run| {
@@ -155,25 +155,25 @@ fn total<'a>(counts: impl Iterator<Item = &'a BTreeMap<&'static str, u64>>) -> B
     total
 }
 
-/// What came of one injected fault.
+/// The result for one injected fault.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InjectedFaultReport {
-    /// Which.
+    /// The fault.
     #[serde(rename = "plant")]
     pub injected: InjectedFault,
-    /// The property that caught it, of those that are to.
+    /// The expected property that caught it; `None` if none did.
     pub property: Option<Property>,
-    /// At which seed.
+    /// The seed at which it was caught.
     pub seed: Option<u64>,
-    /// Runs until then.
+    /// Number of runs made.
     pub runs: usize,
     /// The first violation, as a sentence.
     pub sentence: String,
 }
 
 impl InjectedFaultReport {
-    /// What the runs with an injected fault found.
+    /// Summarises the runs with an injected fault.
     pub fn of(injected: InjectedFault, report: &SoakReport) -> Self {
         let (property, seed) = report.caught().unzip();
         let mut violations = report.runs.iter().flat_map(|run| &run.violations);
@@ -184,7 +184,7 @@ impl InjectedFaultReport {
     }
 }
 
-/// What came of all injected faults.
+/// The results for all injected faults.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct InjectedFaultsReport {
     /// In the order of the list.
