@@ -1,6 +1,6 @@
-//! Those who do not keep to the protocol, each at a fixed rate.
+//! Attackers that violate the protocol, each at a fixed rate.
 //!
-//! Knows connections; what is said over a link is in `frames`.
+//! This module handles connections; `frames` builds what is sent over a link.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
@@ -78,13 +78,13 @@ impl Kind {
         }
     }
 
-    /// Acts a second. Guesses: what one attacker sends without trouble of its own, on one processor beside honest clients.
+    /// Actions per second. Guesses: what one attacker can easily send on a processor that it shares with honest clients.
     pub(crate) const fn per_second(self) -> f64 {
         match self {
             Self::Handshakes | Self::Loris => 100.0,
             Self::Resets => 2_000.0,
             Self::Settings => 20_000.0,
-            // So that buffers on the way do not hide that it is held back.
+            // High enough that buffers on the path do not hide the throttling.
             Self::Reconciliations => 5_000.0,
             Self::Silence => 1.0,
             _ => 1_000.0,
@@ -92,18 +92,18 @@ impl Kind {
     }
 }
 
-/// Where an attacker goes and as whom.
+/// An attacker's target address and TLS identity.
 pub(crate) struct Attacker {
     at: SocketAddrV4,
     tls: Arc<ClientConfig>,
 }
 
-/// The end of an attack shows what becomes of an attacker: before it, what nobody reads fills buffers and HTTP/2's window,
-/// some megabytes.
+/// The final period of an attack, in which throttling is measured. Before it, unread data still fills buffers and the HTTP/2 window (some
+/// megabytes).
 pub(crate) const END: Duration = Duration::from_secs(2);
 
-/// Attacks for so many seconds; says how often it could act, and in the last two of them, how often it was thrown out, and
-/// what it was told last.
+/// Attacks for `seconds`. Reports the number of actions (in total and in the last two seconds), the number of disconnections, and the last
+/// error.
 pub(crate) async fn run(
     kind: Kind,
     at: SocketAddrV4,
@@ -146,19 +146,19 @@ pub(crate) fn identity_of(directory: &Path) -> Result<TlsState> {
     Ok(TlsState::load(&directory.join("tls"), identity, Timestamp::now())?)
 }
 
-/// Keeps a rate: what could not be done in time is made up for.
+/// Paces actions at a fixed rate, and catches up on missed ones.
 struct Pace {
     began: Instant,
     per_second: f64,
     begun: u64,
     done: u64,
     end_begins: Instant,
-    /// Done when the end began.
+    /// Number of actions done when the final period began.
     before_end: Option<u64>,
 }
 
 impl Pace {
-    /// Waits until something is due; the number of the first and how many.
+    /// Waits until actions are due, and returns their numbers.
     async fn due(&mut self) -> std::ops::Range<u64> {
         self.done = self.begun;
         if self.before_end.is_none() && Instant::now() >= self.end_begins {
@@ -175,7 +175,7 @@ impl Pace {
 }
 
 impl Attacker {
-    /// From the address after that of whom it attacks: what one source may do counts for it alone.
+    /// Connects from the target's IP address plus one, so that per-source limits apply only to the attacker.
     async fn dial(&self) -> std::io::Result<TcpStream> {
         let socket = TcpSocket::new_v4()?;
         socket.bind(SocketAddr::from((Ipv4Addr::from_bits(self.at.ip().to_bits() + 1), 0)))?;
@@ -189,7 +189,7 @@ impl Attacker {
         Ok(TlsConnector::from(Arc::clone(&self.tls)).connect(ServerName::try_from("peer")?, tcp).await?)
     }
 
-    /// A link, as peers make it: what is sent into the channel goes out, and what comes in.
+    /// Opens a link as a peer would. Returns a sender for outgoing frames and the stream of incoming ones.
     pub(crate) async fn link(&self) -> Result<(mpsc::Sender<v1::Frame>, Streaming<v1::Frame>)> {
         let mut stream = Some(TokioIo::new(self.connect().await?));
         let connector = tower::service_fn(move |_| {
@@ -223,7 +223,7 @@ impl Attacker {
         }
     }
 
-    /// One frame after the other. What comes back is read and thrown away, but for why the link ends.
+    /// Sends attack frames. Discards incoming frames, except for the reason why the link ends.
     async fn speak(&self, kind: Kind, known: &Known, pace: &mut Pace) -> Result<()> {
         let (sender, mut answer) = self.link().await?;
         let listening = async {
@@ -237,7 +237,7 @@ impl Attacker {
             loop {
                 for number in pace.due().await {
                     if sender.send(frames::frame(kind, number, known)?).await.is_err() {
-                        // Why, the other half hears.
+                        // The listening half reports why the link ended.
                         std::future::pending::<()>().await;
                     }
                 }
@@ -258,10 +258,10 @@ impl Attacker {
                 }
                 let (mut tcp, refused) = (self.dial().await?, refused.clone());
                 tokio::spawn(async move {
-                    // The head of a ClientHello of 512 bytes, which never comes whole.
+                    // The start of a ClientHello of 512 bytes, which is never completed.
                     for byte in [22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3].into_iter().chain(std::iter::repeat(7)) {
                         if let Err(error) = tcp.write_all(&[byte]).await {
-                            // One refusal will do, and whoever listened may be gone with the attack.
+                            // One refusal is enough, and the receiver may be gone if the attack has ended.
                             let _ = refused.try_send(error);
                             return;
                         }
@@ -317,7 +317,7 @@ impl Attacker {
     }
 }
 
-/// What opens a link.
+/// The HTTP/2 request that opens a link.
 fn stream_request() -> Result<http::Request<()>> {
     let request = http::Request::post("http://peer/sorcha.peer.v1.PeerLink/Stream");
     Ok(request.header("content-type", "application/grpc").header("te", "trailers").body(())?)

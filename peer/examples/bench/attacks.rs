@@ -1,7 +1,7 @@
-//! What an attacker takes from those who use a peer. The victim has one processor, everybody else another one.
+//! Measures how much throughput an attacker costs a peer's honest clients. The victim has one processor, all other processes share another.
 //!
-//! Each attack runs twice, at the same rate: at a plain sink on the victim's processor, which reads and throws away, and at the
-//! victim. What the victim then does for others, of what it did beside the sink, is the share that counts.
+//! Each attack runs twice at the same rate: against a sink on the victim's processor that discards what it reads, and against the victim.
+//! The result is the victim's throughput under attack as a share of its throughput in the run against the sink.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -17,18 +17,18 @@ use crate::client::{self, Client};
 use crate::crowd::{Crowd, Place};
 use crate::figures::{cpu, memory, mib, quantile};
 
-/// The peers' places in the crowd; attackers have those from `ATTACKERS` on, one for each attack.
+/// Indexes of the peers in the crowd; attackers use those from `ATTACKERS` on, one for each attack.
 const VICTIM: usize = 0;
 const HONEST: usize = 1;
 const SINK: usize = 2;
 const ATTACKERS: usize = 3;
 /// The victim's processor.
 const VICTIMS: usize = 0;
-/// Everybody else's.
+/// The processor of all other processes.
 const OTHERS: usize = 1;
 /// Honest clients, each with one transaction of 1 KiB under way: enough to keep the victim's processor busy.
 const CLIENTS: u64 = 256;
-/// The attack has begun before anything is measured.
+/// Time that an attack runs before the measurement starts.
 const BEGINS: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
@@ -41,10 +41,10 @@ pub(crate) struct Args {
     seconds: u64,
 }
 
-/// What nobody stops.
+/// The outcome of an attack that the victim neither stops nor slows down.
 const GOES_ON: &str = "goes on";
 
-/// What the victim did for honest clients.
+/// The victim's throughput and latency for honest clients.
 struct Served {
     per_second: f64,
     p99_ms: f64,
@@ -117,7 +117,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     }))
 }
 
-/// What has become of an attacker in the end.
+/// Classifies how an attack ended.
 fn end_of(kind: Kind, said: &Value, banned: bool) -> &'static str {
     let wanted = kind.per_second() * attacker::END.as_secs_f64();
     if banned || said["told"].as_str().is_some_and(|told| told.starts_with("Banned")) {
@@ -133,7 +133,7 @@ fn end_of(kind: Kind, said: &Value, banned: bool) -> &'static str {
     }
 }
 
-/// Honest clients submit, each again once another peer holds what it gave.
+/// Runs the honest clients. Each submits its next transaction once another peer holds the previous one.
 async fn serve(client: &Client, seconds: u64, round: u64) -> Result<Served> {
     let until = Instant::now() + Duration::from_secs(seconds);
     let tasks: Vec<_> = (0..CLIENTS)
@@ -161,7 +161,7 @@ async fn is_banned(client: &mut Client, name: &str) -> Result<bool> {
 struct Role(Child);
 
 impl Role {
-    /// What it says once it has ended.
+    /// Waits for the process's output to end, and parses it as JSON.
     fn finish(mut self) -> Result<Value> {
         let mut said = String::new();
         std::io::Read::read_to_string(&mut self.0.stdout.take().context("piped")?, &mut said)?;
@@ -182,7 +182,7 @@ fn start(arguments: &[&str], identity: &std::path::Path) -> Result<Role> {
     Ok(Role(child))
 }
 
-/// All threads of a process on this processor, and those that they start.
+/// Pins all current and future threads of a process to one processor.
 fn pin(process: u32, processor: usize) -> Result<()> {
     let arguments = ["-a", "-c", "-p", &processor.to_string(), &process.to_string()];
     let status = Command::new("taskset").args(arguments).stdout(Stdio::null()).status();

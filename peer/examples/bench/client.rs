@@ -13,7 +13,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 /// A client of one peer.
 pub(crate) type Client = NodeClient<Channel>;
 
-/// Connects, waiting until the peer serves, for `within` at most.
+/// Connects to a peer's API, retrying for at most `within`.
 pub(crate) async fn connect(socket: &Path, within: Duration) -> Result<Client> {
     let deadline = Instant::now() + within;
     loop {
@@ -32,7 +32,7 @@ pub(crate) async fn connect(socket: &Path, within: Duration) -> Result<Client> {
     }
 }
 
-/// Submits a body and waits until it is durable there; answers its id.
+/// Submits a body and waits until it is durable at that peer. Returns its id.
 pub(crate) async fn submit(client: &mut Client, body: Vec<u8>) -> Result<Vec<u8>> {
     submit_held(client, body, None).await
 }
@@ -43,8 +43,8 @@ async fn submit_held(client: &mut Client, body: Vec<u8>, holders: Option<u32>) -
     Ok(client.submit(request).await?.into_inner().id.to_vec())
 }
 
-/// Submits bodies of this length until then, each when the one before was acknowledged, by so many others where that is asked for.
-/// The ids, and what each took, ms.
+/// Submits bodies of `bytes` one after another until `until`. With `holders`, each waits until that many other peers hold it. Returns the
+/// ids and the latencies in ms.
 pub(crate) async fn submit_until(
     mut client: Client,
     until: Instant,
@@ -62,12 +62,12 @@ pub(crate) async fn submit_until(
     Ok((ids, took))
 }
 
-/// The peer at a glance.
+/// Gets the peer's status.
 pub(crate) async fn status(client: &mut Client) -> Result<Status> {
     Ok(client.get_status(GetStatusRequest {}).await?.into_inner())
 }
 
-/// Asks until the status is as wanted.
+/// Polls the status until `wanted` accepts it.
 pub(crate) async fn await_status(
     client: &mut Client,
     within: Duration,
@@ -87,7 +87,7 @@ pub(crate) async fn await_status(
     }
 }
 
-/// A body of this length that does not compress and is like no other.
+/// An incompressible body of this length, unique for each `number`.
 pub(crate) fn body(number: u64, bytes: usize) -> Vec<u8> {
     use rand::{Rng as _, SeedableRng as _};
     let mut body = vec![0; bytes];

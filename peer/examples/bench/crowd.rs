@@ -19,20 +19,20 @@ pub(crate) const DOMAIN: &str = "bench.example";
 const NETWORK: &str = "bench";
 /// Directory of their certificate authority.
 const AUTHORITY: &str = "ca";
-/// Peers that everybody begins with, where nothing else is said: the first ones.
+/// The default bootstrap peers: the first ones.
 const BOOTSTRAP: std::ops::Range<usize> = 0..3;
-/// Where ports are looked for.
+/// The range in which free ports are searched.
 const PORTS_FROM: u16 = 20_000;
 const PORTS_TO: u16 = 32_000;
-/// A peer serves within this, also one of a thousand on a busy machine.
+/// Timeout for a peer to start serving, even as one of a thousand on a busy machine.
 const SERVES_WITHIN: Duration = Duration::from_secs(180);
 
-/// Where everything is.
+/// The paths and the address that a benchmark uses.
 #[derive(Debug)]
 pub(crate) struct Place {
     /// The real program.
     pub(crate) program: PathBuf,
-    /// Scratch.
+    /// A scratch directory.
     pub(crate) directory: PathBuf,
     /// Where peers listen.
     pub(crate) host: Ipv4Addr,
@@ -45,17 +45,17 @@ pub(crate) struct Crowd {
     host: Ipv4Addr,
     directories: Vec<PathBuf>,
     ports: Vec<u16>,
-    /// Admin port of the last one.
+    /// Admin port of the last peer.
     admin: u16,
 }
 
 impl Crowd {
-    /// Certificates and configurations for so many peers.
+    /// Writes certificates and configurations for this many peers.
     pub(crate) fn prepare(place: &Place, peers: usize) -> Result<Self> {
         Self::prepare_with(place, peers, |_| BOOTSTRAP.collect(), &json!({}))
     }
 
-    /// The same with these to begin with for each, and these sections of the configuration.
+    /// Like `prepare`, with each peer's bootstrap peers from `bootstrap`, and with additional configuration sections.
     pub(crate) fn prepare_with(
         place: &Place,
         peers: usize,
@@ -70,7 +70,7 @@ impl Crowd {
         let address = |peer: usize| format!("{}:{}", place.host, ports[peer]);
         let mut directories = Vec::new();
         for peer in 0..peers {
-            // The dashboard of the last one may be looked at.
+            // The last peer gets a known admin port, so that its dashboard can be opened.
             let admin = if peer == peers - 1 { admin } else { 0 };
             let name = format!("peer-{peer}");
             let directory = place.directory.join(&name);
@@ -99,7 +99,7 @@ impl Crowd {
         Ok(Self { program: place.program.clone(), host: place.host, directories, ports, admin })
     }
 
-    /// From now on others find the peers at these addresses.
+    /// Rewrites the configurations so that the peers advertise and bootstrap from these addresses.
     pub(crate) fn move_to(&self, addresses: &[String]) -> Result<()> {
         for (peer, directory) in self.directories.iter().enumerate() {
             let file = config_of(directory);
@@ -117,7 +117,7 @@ impl Crowd {
         format!("{}:{}", self.host, self.ports[peer])
     }
 
-    /// Who they are and where, as the dashboard of a network asks for it (`operator/local/examples/page_of_crowd.rs`).
+    /// The peers' names and ports, in the form that the network dashboard needs (`operator/local/examples/page_of_crowd.rs`).
     pub(crate) fn whereabouts(&self, place: &Place) -> Value {
         let name =
             |directory: &PathBuf| directory.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -133,12 +133,12 @@ impl Crowd {
         })
     }
 
-    /// Where everything of a peer is.
+    /// A peer's directory.
     pub(crate) fn directory(&self, peer: usize) -> PathBuf {
         self.directories[peer].clone()
     }
 
-    /// Takes a peer's place: whoever connects is never answered.
+    /// Listens on a peer's port and never answers.
     pub(crate) fn mute(&self, peer: usize) -> Result<std::net::TcpListener> {
         Ok(std::net::TcpListener::bind((self.host, self.ports[peer]))?)
     }
@@ -184,12 +184,12 @@ impl Running {
         client::connect(&self.socket, SERVES_WITHIN).await
     }
 
-    /// Of its process.
+    /// The process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Ends it in order.
+    /// Stops the peer gracefully.
     pub(crate) fn stop(mut self) -> Result<()> {
         drop(self.child.stdin.take());
         ensure!(self.child.wait()?.success(), "the peer does not end well");
@@ -213,7 +213,7 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// Asks `status` or `log`; see `host.rs`.
+    /// Sends the command `status` or `log` and returns the answer; see `host.rs`.
     pub(crate) fn ask(&mut self, what: &str) -> Result<Value> {
         writeln!(self.stdin, "{what}")?;
         let mut line = String::new();
@@ -221,7 +221,7 @@ impl Host {
         serde_json::from_str(&line).with_context(|| format!("a host has ended: it answers '{}'", line.trim()))
     }
 
-    /// Of its process.
+    /// The process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }
@@ -252,8 +252,8 @@ fn socket(directory: &Path) -> PathBuf {
     directory.join("api")
 }
 
-/// Ports below those that the system gives to connections (`ip_local_port_range`, from 32,768 on), so that none is taken
-/// as another's source while thousands of links are made.
+/// Finds free ports below the ephemeral range (`ip_local_port_range`, from 32,768), so that none is taken as a source port while thousands
+/// of links are opened.
 fn free_ports(host: Ipv4Addr, count: usize) -> Result<Vec<u16>> {
     let ports: Vec<u16> = (PORTS_FROM..PORTS_TO)
         .filter(|port| std::net::TcpListener::bind((host, *port)).is_ok())

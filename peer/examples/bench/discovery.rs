@@ -1,4 +1,4 @@
-//! How soon peers find each other, one finds its way in, and those that are gone are forgotten.
+//! Measures how soon peers find each other, how soon a new peer joins, and how soon dead peers are forgotten.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ pub(crate) struct Args {
     rounds: usize,
 }
 
-/// How often is looked.
+/// Polling interval.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
@@ -33,7 +33,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let (crowd_end, later) = (args.peers, 2 * args.rounds);
     let (refuses, mute) = (crowd_end + later, crowd_end + later + 1);
     let each = args.peers.div_ceil(args.processes);
-    // Those who come later: every other one finds nobody at two of its three addresses.
+    // For every second late joiner, two of its three bootstrap addresses are dead.
     let bootstrap = |peer: usize| match peer {
         peer if peer < crowd_end => (0..crowd_end).step_by(each).take(3).collect(),
         peer if (peer - crowd_end) % 2 == 0 => vec![0, 1, 2],
@@ -102,7 +102,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     }))
 }
 
-/// Until every process says so.
+/// Polls until `done` accepts the status of every process.
 fn await_all(hosts: &mut [Host], within: Duration, what: &str, done: impl Fn(&Value) -> bool) -> Result<()> {
     let deadline = Instant::now() + within;
     loop {

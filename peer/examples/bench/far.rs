@@ -1,4 +1,4 @@
-//! A long line between peers of one machine: what comes in at an address goes out a while later, to where a peer listens.
+//! Simulates a long-distance connection on one machine: a TCP relay that forwards data to a peer after a delay.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Read at once at most.
+/// Maximum size of one read.
 const PIECE_BYTES: usize = 64 * 1024;
-/// Pieces on their way in one direction: more than any window lets through.
+/// Maximum pieces in flight in one direction: more than any flow-control window allows.
 const PIECES_MAX: usize = 4096;
 
-/// Answers where it listens; ends with the process.
+/// Starts a relay to `to` and returns its listening address. It runs until the process ends.
 pub(crate) async fn relay(to: String, delay: Duration) -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let at = listener.local_addr()?;
@@ -22,7 +22,7 @@ pub(crate) async fn relay(to: String, delay: Duration) -> Result<SocketAddr> {
         while let Ok((near, _)) = listener.accept().await {
             let to = to.clone();
             tokio::spawn(async move {
-                // Who is away is not there for a while longer.
+                // Connecting takes one round trip.
                 tokio::time::sleep(delay * 2).await;
                 let Ok(far) = TcpStream::connect(to).await else { return };
                 if near.set_nodelay(true).is_err() || far.set_nodelay(true).is_err() {

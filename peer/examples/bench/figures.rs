@@ -1,4 +1,4 @@
-//! Quantiles, clocks and what the kernel says of a process.
+//! Quantiles, clocks, and process statistics from the kernel.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 
-/// Nearest rank; `NaN` of nothing.
+/// The quantile by nearest rank; `NaN` if there are no values.
 pub(crate) fn quantile(values: &mut [f64], share: f64) -> f64 {
     values.sort_by(f64::total_cmp);
     let rank = (values.len() as f64 * share).ceil() as usize;
@@ -39,7 +39,7 @@ pub(crate) fn cpu(pid: u32) -> Result<Duration> {
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// What a sync of some pages takes on the disk of a directory, ms: median and p99 of 300, one every 10 ms.
+/// Measures the latency of syncing 16 KiB on a directory's disk, ms: median and p99 of 300 syncs, 10 ms apart.
 pub(crate) fn syncs(directory: &Path) -> Result<(f64, f64)> {
     let path = directory.join("syncs");
     let mut file = std::fs::File::create(&path)?;
@@ -55,7 +55,7 @@ pub(crate) fn syncs(directory: &Path) -> Result<(f64, f64)> {
     Ok((quantile(&mut took, 0.5), quantile(&mut took, 0.99)))
 }
 
-/// MiB with one digit behind the point.
+/// Converts to MiB, rounded to one decimal place.
 pub(crate) fn mib(bytes: u64) -> f64 {
     (bytes as f64 / (1024.0 * 1024.0) * 10.0).round() / 10.0
 }

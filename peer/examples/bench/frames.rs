@@ -1,4 +1,4 @@
-//! What attackers say over a link: frames that can be read, and should not have been sent.
+//! The frames that attackers send over a link: they can be decoded, but an honest peer would not send them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use sorcha_proto::v1;
 
 use crate::attacker::{Attacker, Kind};
 
-/// The victim answers within this, or the attacker does without.
+/// Timeout for the victim's answers; after it the attacker continues with what it has.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
-/// What bombs unpack to: more than any chunk may have, and as much as fits into a frame when it is packed.
+/// Decompressed size of a bomb: larger than any chunk may be, and as large as fits into a frame when compressed.
 const BOMB_BYTES: usize = 15_000_000;
 
 /// What was learned from the victim before the attack.
@@ -50,7 +50,7 @@ pub(crate) async fn learn(attacker: &Attacker, ids: &[Vec<u8>]) -> Known {
         }
         anyhow::Ok(())
     };
-    // What did not come is missing in the attack, which says so.
+    // After a timeout the attack runs with fewer transactions; one that needs any and has none reports an error.
     let _ = tokio::time::timeout(ANSWERS_WITHIN, asking).await;
     known
 }
@@ -59,7 +59,7 @@ fn proto(sequence: u64, message: Message) -> v1::Frame {
     sorcha_peer_wire::frame_to_proto(&Frame { sequence, ack: 0, ack_bits: 0, message })
 }
 
-/// The first word of a peer that sees a network of its own size.
+/// The attacker's Hello, which claims a grid of one row.
 pub(crate) fn hello() -> v1::Frame {
     proto(
         0,
@@ -78,7 +78,7 @@ pub(crate) fn hello() -> v1::Frame {
     )
 }
 
-/// Why the other side ends the link, where this frame says so.
+/// The reason for closing the link, if this frame is a Goodbye.
 pub(crate) fn farewell(frame: v1::Frame) -> Option<String> {
     match sorcha_peer_wire::frame_from_proto(frame).ok()?.message {
         Message::Goodbye { reason, detail } => Some(format!("{reason:?}: {detail}")),
@@ -145,7 +145,7 @@ pub(crate) fn frame(kind: Kind, number: u64, known: &Known) -> Result<v1::Frame>
     Ok(proto(number + 2, message))
 }
 
-/// A record of nobody, signed by nobody.
+/// A record of a peer that does not exist, with an invalid signature.
 fn ghost(random: &mut rand::rngs::StdRng, known: &Known) -> SignedRecord {
     let uri = format!("spiffe://{}/bench/ghost-{:x}", crate::crowd::DOMAIN, random.random::<u64>());
     let record = Record {

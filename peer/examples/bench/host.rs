@@ -1,7 +1,7 @@
-//! Many peers in one process, made of the parts that ship.
+//! Runs many peers in one process, built from the production code.
 //!
-//! Speaks lines: `status` is answered by how the peers are linked and how many dials have failed, `log` by what they have received since the last `log`:
-//! `[id prefix, peer of this process, Unix time in us]`. Ends with its standard input.
+//! Reads commands line by line: `status` returns link counts and the number of failed dials; `log` returns the transactions received since
+//! the last `log`, as `[id prefix, peer of this process, Unix time in us]`. Exits when standard input closes.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +24,7 @@ const STARTS_AT_ONCE: usize = 8;
 
 type Received = Arc<Mutex<Vec<(u64, usize, u64)>>>;
 
-/// Dials of all peers that came to nothing.
+/// Number of failed dials of all peers.
 static DIALS_FAILED: AtomicU64 = AtomicU64::new(0);
 
 pub(crate) async fn run(directories: &[PathBuf]) -> Result<()> {

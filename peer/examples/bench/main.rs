@@ -1,5 +1,5 @@
-//! Measurements of real peers: real processes, sockets, mutual TLS and disks. `cargo xtask bench` runs them by name and compares
-//! with their bars; this measures and prints one JSON object.
+//! Benchmarks of real peers: real processes, sockets, mutual TLS and disks. This program measures and prints one JSON object; `cargo xtask
+//! bench` runs the benchmarks by name and compares the results with their thresholds.
 //!
 //! Peers that are measured one by one run the real program (`--program`); crowds run in a few processes that hold
 //! many peers each, made of the very same parts (`sorcha_peer::embedded`).
@@ -26,7 +26,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 
-/// As the real program.
+/// The same allocator as the real program.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

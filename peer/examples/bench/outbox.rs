@@ -1,4 +1,4 @@
-//! How fast what one peer accepted while the other was away gets there, durable on both ends.
+//! Measures how fast a peer's outbox reaches another peer after that peer's outage, durably at both ends.
 
 use std::time::{Duration, Instant};
 
@@ -9,11 +9,11 @@ use crate::crowd::{Crowd, Place};
 use crate::figures::{memory, mib};
 use crate::{client, far};
 
-/// Submissions under way while the outbox is filled, ...
+/// Maximum concurrent submissions while the outbox is filled.
 const CLIENTS: usize = 64;
-/// ... and their bytes, far below what the store lets wait for the disk.
+/// Maximum bytes of concurrent submissions, far below the limit of the store's write queue.
 const CLIENTS_BYTES: usize = 16 << 20;
-/// It takes no longer than this.
+/// Timeout for emptying the outbox.
 const DRAINED_WITHIN: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Args)]
@@ -44,11 +44,11 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     Ok(report)
 }
 
-/// Fills the first peer's outbox while the second is away, lets it come back, and answers how many a second got there, and
-/// more.
+/// Fills the first peer's outbox while the second is stopped, then restarts the second. Returns the transactions transferred per second,
+/// and a detailed report.
 pub(crate) async fn drain(crowd: &Crowd, args: &Args) -> Result<(f64, Value)> {
     let here = crowd.start(0)?;
-    // Known to each other, then away: an outage, not a first meeting.
+    // Link the peers before stopping one, so that this measures an outage and not a first contact.
     let there = crowd.start(1)?;
     let mut client = here.client().await?;
     client::await_status(&mut client, Duration::from_secs(30), "linked", |status| status.peers_linked == 1)
@@ -78,7 +78,7 @@ pub(crate) async fn drain(crowd: &Crowd, args: &Args) -> Result<(f64, Value)> {
     let mut other = there.client().await?;
     client::await_status(&mut other, Duration::from_secs(30), "linked", |status| status.peers_linked == 1)
         .await?;
-    // From the link on: what stands there is what the network does, not how a process starts.
+    // Start timing when the link is up, to exclude process startup.
     let began = Instant::now();
     let already = client::status(&mut other).await?.transactions;
     client::await_status(&mut other, DRAINED_WITHIN, "drained", |status| {

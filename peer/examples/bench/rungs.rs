@@ -1,5 +1,5 @@
-//! What a link carries on each rung of the ladder: what one peer accepted during an outage of the other goes there, on streams, on
-//! unary calls and over HTTP/1.1 in turn.
+//! Measures the throughput of each transport: one peer sends its outbox to another after an outage, over streams, unary calls and HTTP/1.1
+//! in turn.
 
 use anyhow::Result;
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ pub(crate) struct Args {
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let kinds = [("small", args.small, 1024), ("large", args.large, 3 << 20)];
     let mut measured = [[const { Vec::new() }; 3], [const { Vec::new() }; 3]];
-    // In turn, so that what else the machine does meets all of them.
+    // Interleave the transports, so that other load on the machine affects all of them equally.
     for round in 0..args.rounds {
         for (at, rung) in RUNGS.into_iter().enumerate() {
             for (kind, (name, transactions, bytes)) in kinds.into_iter().enumerate() {

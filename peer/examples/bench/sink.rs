@@ -1,4 +1,4 @@
-//! A plain sink: takes every connection of whoever has a certificate, answers every request, reads all and keeps nothing.
+//! A sink: accepts every connection with a valid certificate, answers every request, and discards all data.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(crate) async fn run(at: &str, identity: &Path) -> Result<()> {
     let listener = TcpListener::bind(at).await?;
     loop {
         let (tcp, _) = listener.accept().await?;
-        // However it ends, the next one is taken.
+        // Errors are ignored; the sink keeps accepting connections.
         tokio::spawn(swallow(tls.clone(), tcp));
     }
 }

@@ -1,4 +1,4 @@
-//! Durable acknowledgements a second, by the number of clients that each wait for their answer.
+//! Measures durable acknowledgements per second for several numbers of clients, each of which waits for its answer.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::client;
 use crate::crowd::{Crowd, Place};
 use crate::figures::{memory, mib, quantile};
 
-/// Clients share connections, so that what is measured is the peer: this many use one.
+/// Clients share connections, so that the benchmark measures the peer and not the connections.
 const CLIENTS_PER_CONNECTION: usize = 32;
 
 #[derive(Debug, clap::Args)]

@@ -1,4 +1,4 @@
-//! Very many peers on one machine, in a few processes, and one more by itself, whose memory is looked at.
+//! Runs very many peers on one machine in a few processes, plus one peer in its own process to measure its memory.
 
 use std::collections::HashMap;
 use std::io::Write as _;
@@ -41,22 +41,22 @@ pub(crate) struct Args {
 
 /// The links have settled when their number has changed by less than one in a thousand for this long.
 const SETTLED: Duration = Duration::from_secs(10);
-/// How long the peers of one process are given to know all before them, before the next process starts all the same.
+/// Timeout for the peers of one process to learn of all earlier peers; after it the next process starts anyway.
 const JOINS_WITHIN: Duration = Duration::from_secs(60);
-/// Processors are looked at for this long.
+/// Duration of one sample of CPU usage.
 const RESTS_FOR: Duration = Duration::from_secs(5);
-/// How long is waited for a rest.
+/// Timeout for the peers to become idle.
 const RESTS_WITHIN: Duration = Duration::from_secs(300);
-/// How often is said how far they are.
+/// Interval between progress messages.
 const SAY_EVERY: Duration = Duration::from_secs(20);
-/// `discovery.heartbeatInterval` of all. With the default of 5 s the signs of life of 57,000 links alone take one of two
-/// cores here; a machine of one's own notices nothing of 114.
+/// `discovery.heartbeatInterval` of all peers. With the default of 5 s, the heartbeats of 57,000 links alone use one of two cores here; a
+/// peer on its own machine has only 114 links, whose cost is negligible.
 const HEARTBEAT: &str = "20s";
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let alone = args.peers - 1;
     let each = alone.div_ceil(args.processes);
-    // One in every process, as everyone on a machine of its own would have one of many.
+    // One bootstrap peer in each process, which spreads the load as on a network of separate machines.
     let bootstrap = |_| (0..alone).step_by(each).collect();
     let discovery = json!({ "discovery": { "heartbeatInterval": HEARTBEAT } });
     let crowd = Crowd::prepare_with(place, args.peers, bootstrap, &discovery)?;
@@ -66,7 +66,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     while first < alone {
         let end = (first + each).min(alone);
         let mut host = crowd.host(first..end)?;
-        // One process after the other: a thousand that start at once on a few processors only wait for each other.
+        // Start one process after another: a thousand peers that start at once on a few processors only slow each other down.
         let joining = Instant::now();
         loop {
             let status = host.ask("status")?;
@@ -163,8 +163,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     }))
 }
 
-/// Until half of the machine is idle, or [`RESTS_WITHIN`] has passed: peers that have just come tell each other of all others, and a thousand
-/// of them on a few processors are long about it. Answers how many processors they take then.
+/// Waits until half of the machine is idle or [`RESTS_WITHIN`] has passed: new peers exchange the records of all others, which takes long
+/// for a thousand peers on a few processors. Returns the number of processors that they then use.
 fn await_rest(hosts: &[(usize, Host)]) -> Result<f64> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from) as f64;
     let taken = || hosts.iter().map(|(_, host)| cpu(host.pid())).sum::<Result<Duration>>();
@@ -179,7 +179,7 @@ fn await_rest(hosts: &[(usize, Host)]) -> Result<f64> {
     }
 }
 
-/// Until every peer knows all others and the number of links stands still; answers how they are linked.
+/// Waits until every peer knows all others and the number of links is stable. Returns link statistics.
 fn await_linked(hosts: &mut [(usize, Host)], args: &Args) -> Result<Value> {
     let deadline = Instant::now() + Duration::from_secs(args.linked_within);
     let (began, mut stands, mut said) = (Instant::now(), (0, Instant::now()), Instant::now());

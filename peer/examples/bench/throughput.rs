@@ -1,4 +1,4 @@
-//! A steady load over five peers: how long transactions take to all of them, and the largest load that holds.
+//! A steady load over five peers: measures how long transactions take to reach all of them, and the highest sustainable load.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use crate::figures::{cpu, memory, mib, now_us, quantile, syncs};
 
 /// Peers.
 const PEERS: usize = 5;
-/// What has not arrived this long after the last submission is lost or too late.
+/// A transaction that has not arrived this long after the last submission counts as missing.
 const LATE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
@@ -36,11 +36,11 @@ pub(crate) struct Args {
     largest_p99_ms: f64,
 }
 
-/// When what arrived where: id prefix to times, Unix us.
+/// Arrival times by id prefix, Unix time in us.
 type Arrivals = Arc<Mutex<HashMap<u64, Vec<u64>>>>;
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
-    // A transaction is committed where it comes in, then where it arrives: whoever reads its times wants to know the disk's.
+    // A transaction is committed at its origin and again at each receiver, so the report includes the disk's sync latency.
     let (sync_p50, sync_p99) = syncs(&place.directory)?;
     let crowd = Crowd::prepare(place, PEERS)?;
     let peers = (0..PEERS).map(|peer| crowd.start(peer)).collect::<Result<Vec<_>>>()?;
@@ -63,7 +63,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let cores = (busy(&peers)? - before) / args.seconds as f64;
     let mut largest = Value::Null;
     if args.largest_p99_ms > 0.0 {
-        // Doubled until it is too much, then closed in on: to an eighth of the last that held, or closer.
+        // Double the rate until it fails, then bisect to within an eighth of the last sustainable rate.
         let (mut holding, mut too_much) = (args.rate, f64::INFINITY);
         for step in 1..12_u64 {
             let rate = if too_much.is_finite() { f64::midpoint(holding, too_much) } else { holding * 2.0 };
@@ -111,7 +111,7 @@ async fn subscribe(mut client: Client, arrivals: Arrivals) -> Result<()> {
     Ok(())
 }
 
-/// Arrivals at even distances, in turn at every peer, whether or not earlier ones were answered.
+/// Submits at fixed intervals to each peer in turn, without waiting for earlier answers (open loop).
 async fn load(
     clients: &[Client],
     arrivals: &Arrivals,
@@ -166,7 +166,7 @@ async fn load(
         }
     }
     ensure!(!all.is_empty(), "nothing arrived at all peers");
-    // In the order of sending, which the quantiles below put an end to: they sort.
+    // Compute this first: it needs the order of sending, and the quantiles below sort the values.
     let tenth = all.len().div_ceil(10);
     let by_tenths: Vec<f64> = all.chunks_mut(tenth).map(|part| quantile(part, 0.99).round()).collect();
     Ok(json!({
