@@ -1,8 +1,7 @@
-//! Real API servers: etcd and kube-apiserver as processes of a test's own, on free ports of 127.0.0.1, and with them,
-//! where a test wants it, the real controllers of Kubernetes and a log of every request.
+//! Runs etcd and kube-apiserver as child processes of a test, on free ports of 127.0.0.1. A test can also enable the Kubernetes controllers
+//! and an audit log.
 //!
-//! Knows how they are found, started and ended; what they are asked is the tests' matter. They run no pods: there is
-//! no scheduler and no node (`node.rs` stands in for both).
+//! These servers run no pods: there is no scheduler and no node (`node.rs` simulates both).
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -20,37 +19,37 @@ use crate::programs::{self, Said};
 use crate::rest::Rest;
 use crate::wait;
 
-/// How long a server may take to answer on a busy machine; 4 s were measured on an idle one.
+/// Timeout for a server to become ready on a busy machine. Measured: 4 s on an idle one.
 const READY: Duration = Duration::from_secs(120);
 
-/// A port found free can be taken before the server has it: so often everything is tried again.
+/// Maximum start attempts. Another process can take a free port before the server binds it.
 const STARTS_MAX: usize = 3;
 
-/// The programs that make an API server.
+/// The programs that an assets directory must contain.
 const PROGRAMS: [&str; 3] = ["etcd", "kube-apiserver", "kubectl"];
 
-/// The controllers of Kubernetes. Not part of what KUBEBUILDER_ASSETS promises.
+/// The Kubernetes controller manager. A KUBEBUILDER_ASSETS directory need not contain it.
 const CONTROLLERS: &str = "kube-controller-manager";
 
-/// Those that matter to a network's objects: pods of StatefulSets, what goes with its owner or namespace, quotas.
+/// The controllers that a network's objects need: StatefulSets, garbage collection, namespaces, quotas and disruption budgets.
 const CONTROLLERS_RUN: &str = "statefulset-controller,garbage-collector-controller,namespace-controller,\
      resourcequota-controller,disruption-controller";
 
-/// Ends the processes that a file names and removes their directory, once the test program has ended in whatever
-/// way: then its standard input closes. Nothing runs at the end of a Rust test program that could do this.
+/// Shell script that kills the processes listed in `pids` and removes their directory. It acts when its standard input closes, which
+/// happens however the test program exits. Rust test programs have no exit hook that could do this.
 const GUARD: &str = r#"trap '' HUP INT TERM; read -r _; for pid in $(cat "$1/pids"); do kill -9 "$pid"; done; sleep 0.2; rm -rf "$1""#;
 
-/// What runs beside a server.
+/// Optional features of a server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct With {
-    /// A log of the requests that [`Audit`] reads.
+    /// Write an audit log, which [`Audit`] reads.
     pub audit: bool,
-    /// The controllers.
+    /// Run kube-controller-manager.
     pub controllers: bool,
 }
 
-/// Directories that each hold etcd, kube-apiserver and kubectl: the one that `KUBEBUILDER_ASSETS` names, else what
-/// `cargo xtask assets` has built, oldest release first. An error says why there are none.
+/// Directories that each contain etcd, kube-apiserver and kubectl: `KUBEBUILDER_ASSETS` if set, otherwise those built by `cargo xtask
+/// assets`, oldest release first. The error explains what is missing.
 pub fn assets(with: With) -> Result<Vec<PathBuf>, String> {
     let found = match std::env::var_os("KUBEBUILDER_ASSETS") {
         Some(directory) => vec![PathBuf::from(directory)],
@@ -72,7 +71,7 @@ fn current() -> Option<Vec<PathBuf>> {
     list.lines().map(built).collect()
 }
 
-/// What `cargo xtask assets` keeps under a name, whether it is there or not.
+/// The path of `name` in the cache of `cargo xtask assets`. It may not exist.
 pub fn built(name: &str) -> Option<PathBuf> {
     let absolute =
         |name| std::env::var_os(name).map(PathBuf::from).filter(|path: &PathBuf| path.is_absolute());
@@ -80,8 +79,8 @@ pub fn built(name: &str) -> Option<PathBuf> {
     Some(cache.join("sorcha/assets").join(name))
 }
 
-/// All servers to test with, started at the first call and shared by the tests of a program; they end with it. The
-/// inner error is the reason why there are none, for [`crate::skip!`].
+/// All servers to test against. They start at the first call, are shared by the tests of a program, and stop when it exits. The inner error
+/// explains why there are none, for [`crate::skip!`].
 pub fn servers() -> anyhow::Result<Result<&'static [ApiServer], &'static str>> {
     static SERVERS: OnceLock<Result<Vec<ApiServer>, String>> = OnceLock::new();
     static ASSETS: OnceLock<Result<Vec<PathBuf>, String>> = OnceLock::new();
@@ -100,7 +99,7 @@ pub fn servers() -> anyhow::Result<Result<&'static [ApiServer], &'static str>> {
     }
 }
 
-/// A running etcd with a kube-apiserver. Ends with the test program.
+/// A running etcd and kube-apiserver. Both stop when the test program exits.
 pub struct ApiServer {
     assets: PathBuf,
     directory: PathBuf,
@@ -111,7 +110,7 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    /// Starts one from the programs of a directory and waits until it is ready.
+    /// Starts a server from the programs in `assets` and waits until it is ready.
     pub fn start(assets: &Path, with: With) -> anyhow::Result<Self> {
         for _ in 1..STARTS_MAX {
             match Self::try_start(assets, with) {
@@ -123,7 +122,7 @@ impl ApiServer {
     }
 
     fn try_start(assets: &Path, with: With) -> anyhow::Result<Self> {
-        // The guard removes it: at the end of a program nothing else does.
+        // The guard script removes this directory when the test program exits.
         let directory = tempfile::Builder::new().prefix("sorcha-api-").tempdir()?.keep();
         std::fs::write(directory.join("pids"), "")?;
         let guard = Command::new("sh")
@@ -151,7 +150,7 @@ impl ApiServer {
                 format!("--listen-client-urls={store}"),
                 format!("--advertise-client-urls={store}"),
                 format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
-                // Nothing here is to survive the machine.
+                // Test data need not survive a machine crash.
                 "--unsafe-no-fsync".to_owned(),
             ],
         )?;
@@ -171,7 +170,7 @@ impl ApiServer {
             "--service-account-issuer=https://kubernetes.default.svc".to_owned(),
             format!("--service-account-key-file={}", server.path("server.crt")),
             format!("--service-account-signing-key-file={}", server.path("server.key")),
-            // Nobody makes the accounts that it would wait for.
+            // No controller creates the default service accounts that this plugin requires.
             "--disable-admission-plugins=ServiceAccount".to_owned(),
         ]);
         let mut api = server.spawn("kube-apiserver", &args)?;
@@ -204,39 +203,39 @@ impl ApiServer {
         Ok(server)
     }
 
-    /// Such as `v1.33.4`.
+    /// The Kubernetes version, such as `v1.33.4`.
     pub fn version(&self) -> &str {
         &self.version
     }
 
-    /// Such as `https://127.0.0.1:20000`.
+    /// The server's URL, such as `https://127.0.0.1:20000`.
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Where its files lie; it goes with the server.
+    /// The directory of the server's files. It is removed when the server stops.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// A file that holds its root certificate.
+    /// The path of the server's root certificate.
     pub fn root_file(&self) -> PathBuf {
         self.directory.join("ca.crt")
     }
 
-    /// A client that may do everything.
+    /// A client with administrator permissions.
     pub fn rest(&self) -> anyhow::Result<Rest> {
         let token = std::fs::read_to_string(self.path("tokens.csv"))?;
         let token = token.split(',').next().context("the first column is the token")?;
         Rest::new(&self.url, &std::fs::read(self.root_file())?, token)
     }
 
-    /// Its log of requests; empty for ever where it was started without one.
+    /// The audit log. It stays empty if the server was started without auditing.
     pub fn audit(&self) -> Audit {
         Audit::new(self.directory.join("audit.log"))
     }
 
-    /// A file by which `kubectl` and Helm reach it as a user who may do everything.
+    /// A kubeconfig file with administrator permissions, for `kubectl` and Helm.
     pub fn kubeconfig(&self) -> PathBuf {
         self.directory.join("kubeconfig")
     }
@@ -260,14 +259,14 @@ impl ApiServer {
         Ok(child)
     }
 
-    /// Last words of a server.
+    /// The last ten lines of a program's log.
     fn log_of(&self, name: &str) -> String {
         let log = std::fs::read_to_string(self.path(&format!("{name}.log"))).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(10)..].join("\n")
     }
 
-    /// A certificate for the server, a token for the tests, and a kubeconfig with both.
+    /// Writes a server certificate, a token for the tests, and a kubeconfig that uses both.
     fn write_credentials(&self) -> anyhow::Result<()> {
         let (root_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
         let mut params = CertificateParams::default();
@@ -295,18 +294,18 @@ impl ApiServer {
         Ok(())
     }
 
-    /// Says what goes into the log of requests, and returns the arguments that want it.
+    /// Writes the audit policy and returns the kube-apiserver arguments that enable it.
     fn write_policy(&self) -> anyhow::Result<Vec<String>> {
         std::fs::write(self.path("audit.yaml"), audit::POLICY)?;
         Ok(vec![
             format!("--audit-policy-file={}", self.path("audit.yaml")),
             format!("--audit-log-path={}", self.path("audit.log")),
-            // In one file: it goes with its server.
+            // Large enough to prevent rotation; the file is removed with the server.
             "--audit-log-maxsize=100000".to_owned(),
         ])
     }
 
-    /// Runs `kubectl` against it, as a user who may do everything.
+    /// Runs `kubectl` against this server as an administrator.
     pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<Said> {
         programs::run(&mut self.command(args))
     }
@@ -333,14 +332,14 @@ impl ApiServer {
             .args(args)
             .args(["--request-timeout", "30s", "--cache-dir", &self.path("kubectl")])
             .env("KUBECONFIG", self.path("kubeconfig"))
-            // The preferences of whoever runs the tests are none of theirs.
+            // Ignore the user's own kubectl preferences.
             .env("KUBERC", "off")
             .stdin(Stdio::null());
         command
     }
 }
 
-/// The name, where the process is no more.
+/// Returns `name` if the process has exited.
 fn ended(child: &mut Child, name: &'static str) -> Option<&'static str> {
     matches!(child.try_wait(), Ok(Some(_))).then_some(name)
 }

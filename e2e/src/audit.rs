@@ -1,6 +1,6 @@
-//! The log of requests that an API server writes: who asked for what, when, and what came of it.
+//! An API server's audit log: the user, resource, time and result of each request.
 //!
-//! Reads the file as it grows. Knows nothing of why somebody asks.
+//! The file is read incrementally as it grows.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use jiff::Timestamp;
 use serde_json::Value;
 
-/// What is logged: everything that service accounts ask for, and who changes manifests.
+/// Logs all requests of service accounts, and changes to manifests by any user.
 pub(crate) const POLICY: &str = "\
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -32,40 +32,40 @@ const WRITES: [&str; 5] = ["create", "update", "patch", "delete", "deletecollect
 pub struct Request {
     /// `system:serviceaccount:<namespace>:<name>`.
     pub user: String,
-    /// Which of its tokens, as the token's own `jti` says; empty for tokens of another kind.
+    /// The `jti` claim of the token used; empty for tokens without one.
     pub credential: String,
     /// `get`, `list`, `watch`, `patch`, ...
     pub verb: String,
     /// Empty for the core group.
     pub group: String,
-    /// Plural, with its subresource: `pods`, `pods/status`. For a path that is no resource, the path.
+    /// Plural, with its subresource: `pods`, `pods/status`. For a non-resource request, the path.
     pub resource: String,
-    /// Empty for what has none.
+    /// Empty if the request is not namespaced.
     pub namespace: String,
     /// Empty for collections.
     pub name: String,
     /// The whole path with its query.
     pub uri: String,
-    /// HTTP status; 0 where none was sent.
+    /// HTTP status; 0 if none was sent.
     pub code: u16,
-    /// Refused because its user lacks the right.
+    /// Whether authorization denied the request.
     pub is_denied: bool,
     /// When the server received it.
     pub received: Timestamp,
-    /// When the server had answered; of a watch, when it had begun to.
+    /// When the response was complete; for a watch, when it started.
     pub answered: Timestamp,
 }
 
 impl Request {
-    /// It changes something, or would if it were no trial (`dryRun`). Leases are left out, for they are renewed
-    /// for ever; so are questions about one's own rights, which are created but change nothing.
+    /// Whether this is a write, dry runs included. Excludes Leases, which are renewed constantly, and access reviews, which are created but
+    /// change nothing.
     pub fn is_write(&self) -> bool {
         WRITES.contains(&self.verb.as_str())
             && self.resource != "leases"
             && self.group != "authorization.k8s.io"
     }
 
-    /// As one line of a report.
+    /// Formats the request as one line of a report.
     pub fn line(&self) -> String {
         format!("{} {} {} -> {}", self.received, self.verb, self.uri, self.code)
     }
@@ -74,7 +74,7 @@ impl Request {
         let event: Value = serde_json::from_str(line).ok()?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let verb = text(&event["verb"]);
-        // Everything is told when it is complete; watches when they begin, since they may never be complete.
+        // Count a request when its response is complete, but a watch when it starts, because it may never complete.
         let stage = event["stage"].as_str()?;
         let told = if verb == "watch" { "ResponseStarted" } else { "ResponseComplete" };
         let code = event["responseStatus"]["code"].as_u64().unwrap_or_default() as u16;
@@ -125,24 +125,24 @@ impl Audit {
         Self { path, read: Mutex::default() }
     }
 
-    /// What one user has asked for from a time on.
+    /// One user's requests since `time`.
     pub fn since(&self, user: &str, time: Timestamp) -> Vec<Request> {
         self.select(|request| request.user == user && request.received >= time)
     }
 
-    /// Its writes, Leases apart.
+    /// One user's writes since `time`, excluding Leases.
     pub fn writes(&self, user: &str, time: Timestamp) -> Vec<Request> {
         self.select(|request| request.user == user && request.received >= time && request.is_write())
     }
 
-    /// All requests that a condition holds for, in the order of the log.
+    /// All requests that match `condition`, in log order.
     pub fn select(&self, condition: impl Fn(&Request) -> bool) -> Vec<Request> {
         let mut progress = self.read.lock().expect("nobody panics while holding it");
         self.read_on(&mut progress);
         progress.requests.iter().filter(|request| condition(request)).cloned().collect()
     }
 
-    /// Whole lines only: the last one may be under way.
+    /// Reads new complete lines only: the server may still be writing the last one.
     fn read_on(&self, progress: &mut Progress) {
         let Ok(mut file) = std::fs::File::open(&self.path) else { return };
         let mut text = Vec::new();
@@ -157,14 +157,14 @@ impl Audit {
     }
 }
 
-/// How often something was asked for, second by second.
+/// A request rate, counted per second.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Rate {
-    /// All of them.
+    /// Number of requests.
     pub total: usize,
-    /// In the busiest second.
+    /// Requests in the busiest second.
     pub peak: usize,
-    /// Over the time from the first to the last, at least a second.
+    /// Requests per second from the first request to the last, over at least one second.
     pub mean: f64,
 }
 
@@ -182,7 +182,7 @@ pub fn rate(requests: &[Request]) -> Rate {
     Rate { total: requests.len(), peak, mean: requests.len() as f64 / span as f64 }
 }
 
-/// What was asked for, as rules of a role name it: (verb, group, resource).
+/// The permissions that the requests used, in the form of RBAC rules: (verb, group, resource).
 pub fn used(requests: &[Request]) -> BTreeSet<(String, String, String)> {
     let named = requests.iter().filter(|request| !request.resource.starts_with('/'));
     named.map(|request| (request.verb.clone(), request.group.clone(), request.resource.clone())).collect()

@@ -1,6 +1,6 @@
-//! A real browser without a window: Chromium, driven by ChromeDriver as WebDriver (W3C) has it.
+//! Headless Chromium, driven through ChromeDriver with the W3C WebDriver protocol.
 //!
-//! Asks no other machine for anything, and keeps nothing.
+//! The browser contacts no other machine and keeps no state.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -15,7 +15,7 @@ use crate::plain::request;
 use crate::ports::free_ports;
 use crate::wait;
 
-/// It starts, loads a page, or runs a script within this.
+/// Timeout for starting the browser, loading a page or running a script.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A browser with one page open.
@@ -26,7 +26,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts one; `None` where neither program is installed.
+    /// Starts a browser. Returns `None` if ChromeDriver cannot be started.
     pub fn start(width: u32, height: u32) -> anyhow::Result<Option<Self>> {
         let [port, ..] = free_ports()?;
         let mut driver = Command::new("chromedriver");
@@ -47,7 +47,7 @@ impl Browser {
         .into();
         arguments.push(format!("--window-size={width},{height}"));
         if rustix::process::geteuid().is_root() {
-            // It does not start as root otherwise.
+            // Chromium refuses to run as root with its sandbox.
             arguments.push("--no-sandbox".to_owned());
         }
         let wanted = json!({"browserName": "chrome", "goog:chromeOptions": {"args": arguments}});
@@ -65,23 +65,23 @@ impl Browser {
         Ok(value)
     }
 
-    /// Opens an address and waits until it is loaded.
+    /// Opens a URL and waits until the page has loaded.
     pub fn open(&self, url: &str) -> anyhow::Result<()> {
         self.send("POST", &format!("{}/url", self.session), &json!({ "url": url })).map(drop)
     }
 
-    /// Runs a script in the page; its `return` is the answer.
+    /// Runs a script in the page and returns its result.
     pub fn run(&self, script: &str) -> anyhow::Result<Value> {
         self.send("POST", &format!("{}/execute/sync", self.session), &json!({"script": script, "args": []}))
     }
 
-    /// Asks the browser itself, as its own developer tools do (Chrome DevTools Protocol).
+    /// Sends a Chrome DevTools Protocol command.
     pub fn devtools(&self, command: &str, parameters: &Value) -> anyhow::Result<Value> {
         let asked = json!({"cmd": command, "params": parameters});
         self.send("POST", &format!("{}/goog/cdp/execute", self.session), &asked)
     }
 
-    /// Takes a picture of the whole page as a window of this width shows it, for a person to look at, and keeps it as a PNG file.
+    /// Saves a PNG screenshot of the whole page at this window width, for manual review.
     pub fn picture(&self, width: u32, file: &Path) -> anyhow::Result<()> {
         let window = json!({"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 600});
         self.devtools("Emulation.setDeviceMetricsOverride", &window)?;
@@ -99,7 +99,7 @@ impl Browser {
         found.map(drop).with_context(|| self.text().unwrap_or_default())
     }
 
-    /// What a reader sees.
+    /// The visible text of the page.
     pub fn text(&self) -> anyhow::Result<String> {
         let text = self.run("return document.body.innerText")?;
         Ok(text.as_str().unwrap_or_default().to_owned())
@@ -109,7 +109,7 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         if !self.session.is_empty() {
-            // Ends the browser; where that fails it ends with its driver.
+            // Closes the browser. If this fails, the browser exits with its driver.
             drop(self.send("DELETE", &self.session, &Value::Null));
         }
         drop(self.driver.kill());

@@ -1,6 +1,6 @@
-//! The operator's chart as Helm renders it: which rights it gives, and how it starts the operator.
+//! The operator's rendered Helm chart: the permissions it grants and how it starts the operator.
 //!
-//! Tests take both from here, so that a right that is missing or a variable of another name shows.
+//! Tests take both from the chart, so that a missing permission or a renamed variable makes them fail.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,10 +11,10 @@ use serde_json::Value;
 use crate::apiserver::built;
 use crate::programs;
 
-/// Name of the release, of the operator's account and of its Lease.
+/// Name of the release, of the operator's service account and of its Lease.
 pub const RELEASE: &str = "sorcha-operator";
 
-/// Helm as `cargo xtask assets` keeps it, else that of PATH; an error says that there is none.
+/// Finds Helm in the cache of `cargo xtask assets`, otherwise in PATH.
 pub fn helm() -> Result<PathBuf, String> {
     let kept = built("helm3/helm").filter(|helm| helm.is_file());
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -22,7 +22,7 @@ pub fn helm() -> Result<PathBuf, String> {
     kept.or_else(installed).ok_or_else(|| "no Helm here: run `cargo xtask assets`, or install it".to_owned())
 }
 
-/// All objects of a release in a namespace, for a server's version, with values as `--set-json` takes them.
+/// Renders the release's objects for a Kubernetes version and namespace. `values` use the syntax of `--set-json`.
 pub fn render(version: &str, namespace: &str, values: &[&str]) -> anyhow::Result<Vec<Value>> {
     let helm = helm().map_err(anyhow::Error::msg)?;
     let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/sorcha-operator");
@@ -50,14 +50,14 @@ fn is_comment(line: &str) -> bool {
 pub struct Start {
     /// Arguments.
     pub args: Vec<String>,
-    /// Variables; of those that differ from pod to pod, the pod's name is left for the caller to give.
+    /// Environment variables, except the pod's name, which the caller sets.
     pub environment: Vec<(String, String)>,
     /// The variable that carries the pod's name.
     pub pod_name: Option<String>,
 }
 
 impl Start {
-    /// As the Deployment among the objects says.
+    /// Reads the arguments and environment from the Deployment in `objects`.
     pub fn read(objects: &[Value], namespace: &str) -> anyhow::Result<Self> {
         let deployment = objects.iter().find(|object| object["kind"] == "Deployment");
         let deployment = deployment.context("the chart has no Deployment")?;

@@ -1,4 +1,4 @@
-//! Programs that run by another time of day than the machine's.
+//! Runs programs with a wall clock that is offset from the machine's.
 
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::peer::Solo;
 use crate::programs;
 
-/// Replaces the C library's clock: seconds are added to the time of day, as many as stand in a file that may change meanwhile.
+/// Preloaded library that overrides `clock_gettime`. It adds the seconds stored in a file, which may change while the program runs.
 const LIBRARY: &str = r#"
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -33,15 +33,15 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 "#;
 
-/// A clock for some programs.
+/// An adjustable wall clock shared by several processes.
 pub struct Clock {
     file: PathBuf,
-    /// Runs `sorcha-peer` by this clock.
+    /// A wrapper script that runs `sorcha-peer` with this clock.
     pub program: PathBuf,
 }
 
 impl Clock {
-    /// As the machine's own until it is set; `folder` is for its files.
+    /// Creates a clock with offset 0 and keeps its files in `folder`.
     pub fn make(folder: &Path) -> anyhow::Result<Self> {
         let path = |name: &str| folder.join(name);
         let clock = Self { file: path("clock"), program: path("sorcha-peer") };
@@ -62,13 +62,13 @@ impl Clock {
         Ok(clock)
     }
 
-    /// How many seconds it is ahead.
+    /// Sets how many seconds this clock is ahead of the machine's.
     pub fn set(&self, seconds: i64) -> anyhow::Result<()> {
         let file = std::fs::File::options().create(true).truncate(false).write(true).open(&self.file)?;
         Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
     }
 
-    /// Issues certificates for these peers by this clock, all of one new CA.
+    /// Creates a CA and issues certificates for these peers, using this clock's time.
     pub fn certify(&self, peers: &[&Solo]) -> anyhow::Result<()> {
         let ca = self.file.with_file_name("ca");
         let certify = || {

@@ -1,5 +1,4 @@
-//! Requests for certificates as nobody's client would send them: gRPC by hand over curl, so that what is wrong with each is
-//! the test's choice.
+//! Hand-built certificate requests, sent as gRPC through curl, so that tests can send invalid requests that no real client would.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,16 +9,16 @@ use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256, SignatureAlgorit
 
 use crate::programs;
 
-/// What a request carries as proof.
+/// The credential that a request carries.
 #[derive(Debug, Clone)]
 pub enum Proof {
-    /// Nothing.
+    /// No credential.
     None,
     /// A pod's token.
     Pod(String),
     /// A join token.
     Join(String),
-    /// The certificate and key in a directory, `tls.crt` and `tls.key`, shown in the handshake.
+    /// A directory with `tls.crt` and `tls.key`, presented in the TLS handshake.
     Certificate(PathBuf),
 }
 
@@ -28,22 +27,22 @@ pub enum Proof {
 pub struct Ask {
     /// The manifest's namespace and name.
     pub place: (String, String),
-    /// Identity asked for.
+    /// The requested identity.
     pub uri: String,
     /// PKCS #10, DER.
     pub request: Vec<u8>,
-    /// Who asks.
+    /// The caller's credential.
     pub proof: Proof,
 }
 
-/// What the server said.
+/// The server's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// gRPC status: 0 ok, 3 invalid, 7 denied, 8 exhausted, 14 unavailable, 16 unauthenticated.
     pub code: u8,
-    /// Its sentence.
+    /// The gRPC status message.
     pub message: String,
-    /// The message, where there is one.
+    /// The encoded response message; empty if there is none.
     pub body: Vec<u8>,
 }
 
@@ -51,7 +50,7 @@ impl Answer {
     /// The certificate, PEM.
     pub fn certificate(&self) -> anyhow::Result<String> {
         anyhow::ensure!(self.code == 0, "{}: {}", self.code, self.message);
-        // Field 1, a text: its key is 0x0a.
+        // Field 1 is a string, so its tag is 0x0a.
         let [0x0a, rest @ ..] = self.body.as_slice() else {
             anyhow::bail!("no certificate: {:?}", self.body)
         };
@@ -66,19 +65,19 @@ pub fn signing_request(kind: &'static SignatureAlgorithm) -> anyhow::Result<Vec<
     Ok(CertificateParams::default().serialize_request(&key)?.der().to_vec())
 }
 
-/// A good one.
+/// A valid signing request, for a new P-256 key.
 pub fn good_request() -> anyhow::Result<Vec<u8>> {
     signing_request(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// Sends it to a port of 127.0.0.1, from another address of this machine each time, so that nobody asks too often.
+/// Sends the request to a port of 127.0.0.1. Each call uses a new loopback source address, to avoid the per-address rate limit.
 pub fn send(port: u16, ask: &Ask) -> anyhow::Result<Answer> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let [high, low] = NEXT.fetch_add(1, Ordering::Relaxed).to_be_bytes();
     send_from(&format!("127.253.{high}.{}", low.max(1)), port, ask)
 }
 
-/// The same from one address.
+/// Sends the request from the address `source`.
 pub fn send_from(source: &str, port: u16, ask: &Ask) -> anyhow::Result<Answer> {
     let directory = tempfile::tempdir()?;
     let file = |name: &str| directory.path().join(name);
@@ -124,7 +123,7 @@ fn read_if_there(path: &Path) -> anyhow::Result<Vec<u8>> {
     if path.exists() { Ok(std::fs::read(path)?) } else { Ok(Vec::new()) }
 }
 
-/// proto/sorcha/peer/v1/enrol.proto
+/// Encodes the request as defined in proto/sorcha/peer/v1/enrol.proto.
 fn encode(ask: &Ask) -> Vec<u8> {
     let mut message = Vec::new();
     let mut field = |number: u8, content: &[u8]| {
@@ -147,7 +146,7 @@ fn encode(ask: &Ask) -> Vec<u8> {
     message
 }
 
-/// Not compressed, its length, the message.
+/// A gRPC frame: the flag for "not compressed", the length, and the message.
 fn frame(message: &[u8]) -> Vec<u8> {
     let length = (message.len() as u32).to_be_bytes();
     [&[0], &length[..], message].concat()
@@ -164,7 +163,7 @@ fn number(bytes: &[u8]) -> anyhow::Result<(usize, &[u8])> {
     anyhow::bail!("no number")
 }
 
-/// As gRPC writes its messages: `%20`.
+/// Decodes the percent-encoding of gRPC status messages, such as `%20`.
 fn unescaped(text: &str) -> String {
     let mut bytes = Vec::new();
     let mut rest = text.as_bytes();

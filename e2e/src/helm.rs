@@ -1,6 +1,6 @@
 //! Helm 3 and Helm 4, and the chart of this repository.
 //!
-//! Knows how they are found and called; what a chart is to hold is the tests' matter.
+//! This module finds and runs Helm; the tests check the chart's contents.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -11,14 +11,14 @@ use serde_json::Value;
 use crate::apiserver::built;
 use crate::programs::{self, Said};
 
-/// Directories below that of `cargo xtask assets` in which a `helm` lies, oldest major first.
+/// Subdirectories of the `cargo xtask assets` cache that contain a `helm`, oldest major version first.
 const BUILT: [&str; 2] = ["helm3", "helm4"];
 
-/// One program.
+/// One Helm binary.
 pub struct Helm {
     program: PathBuf,
     version: String,
-    /// Its caches and settings: those of whoever runs the tests are none of theirs.
+    /// Holds Helm's caches and settings, so that the user's own are not used.
     home: tempfile::TempDir,
 }
 
@@ -27,7 +27,7 @@ pub fn chart() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../charts/sorcha-operator")
 }
 
-/// What `cargo xtask assets` has built, else the `helm` in PATH. The inner error is the reason why there is none, for
+/// The Helm binaries built by `cargo xtask assets`, otherwise the one in PATH. The inner error explains why there is none, for
 /// [`crate::skip!`].
 pub fn helms() -> anyhow::Result<Result<Vec<Helm>, &'static str>> {
     let kept = |name| built(name).map(|at| at.join("helm")).filter(|at| at.is_file());
@@ -50,12 +50,12 @@ impl Helm {
         Ok(helm)
     }
 
-    /// Such as `v3.19.0`.
+    /// The Helm version, such as `v3.19.0`.
     pub fn version(&self) -> &str {
         &self.version
     }
 
-    /// A call without any cluster.
+    /// Builds a Helm command that has no cluster access.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command
@@ -68,12 +68,12 @@ impl Helm {
         command
     }
 
-    /// Calls it without any cluster.
+    /// Runs Helm without cluster access.
     pub fn run(&self, args: &[&str]) -> anyhow::Result<Said> {
         programs::run(&mut self.command(args))
     }
 
-    /// Calls it with a cluster.
+    /// Runs Helm against the cluster of `kubeconfig`.
     pub fn run_with(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<Said> {
         programs::run(self.command(args).env("KUBECONFIG", kubeconfig))
     }

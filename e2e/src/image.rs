@@ -1,4 +1,4 @@
-//! Images as `cargo xtask image` writes them: where they lie, and what is in them.
+//! Finds and unpacks the images that `cargo xtask image` writes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,24 +8,24 @@ use serde_json::Value;
 
 use crate::programs;
 
-/// Says why there is none, for [`crate::skip!`].
+/// The reason given to [`crate::skip!`] if there is no image.
 pub const MISSING: &str = "no image here: run `cargo xtask image`";
 
-/// The archive of a program's image, of kind `oci` or `docker`, where one has been written.
+/// The archive of a program's image, of kind `oci` or `docker`, if it has been built.
 pub fn archive(program: &str, kind: &str) -> Option<PathBuf> {
     let name = format!("images/{program}.{kind}.tar");
     let directory = programs::directory();
     directory.ancestors().map(|at| at.join(&name)).find(|path| path.is_file())
 }
 
-/// Unpacks with owners and modes where the caller is root.
+/// Unpacks an archive. Preserves modes, and also owners if the caller is root.
 pub fn untar(archive: &Path, into: &Path) -> anyhow::Result<()> {
     let mut tar = Command::new("tar");
     programs::run(tar.arg("-xpf").arg(archive).arg("-C").arg(into))?.ok()?;
     Ok(())
 }
 
-/// Unpacks an OCI archive into `archive`, the files of its image into `root`; the image's configuration.
+/// Unpacks an OCI archive into `archive` and its layers into `root`. Returns the image's configuration.
 pub fn unpack(oci: &Path, archive: &Path, root: &Path) -> anyhow::Result<Value> {
     untar(oci, archive)?;
     let blob = |descriptor: &Value| {

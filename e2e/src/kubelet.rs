@@ -1,8 +1,8 @@
-//! The part of a kubelet that forwards ports: the API server leads `pods/portforward` here, and this to the address of the pod's
-//! process (`node.rs`).
+//! Simulates a kubelet's port forwarding. The API server routes `pods/portforward` here, and this module connects to the pod's process
+//! (`node.rs`).
 //!
-//! Speaks the WebSocket protocol `v4.channel.k8s.io` for one port: its data on channel 0, errors on channel 1, each begun by the
-//! port's number.
+//! Speaks the WebSocket protocol `v4.channel.k8s.io` for one port: data on channel 0, errors on channel 1. Each channel starts with the
+//! port number.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use tokio_tungstenite::tungstenite::{Bytes, Message};
 use crate::node::address_of;
 use crate::rest::{Rest, path, runtime};
 
-/// Read from the peer at a time.
+/// Size of the buffer for reads from the peer.
 const PART_BYTES: usize = 64 * 1024;
 
-/// Listens, and tells the API server that the node of all pods is here. Goes on until the test program ends.
+/// Starts listening and registers the Node of all pods with this endpoint. Runs until the test program exits.
 pub fn start(rest: &Rest) -> anyhow::Result<()> {
     let (listener, acceptor) = runtime().block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -41,14 +41,14 @@ pub fn start(rest: &Rest) -> anyhow::Result<()> {
     runtime().spawn(async move {
         while let Ok((tcp, _)) = listener.accept().await {
             let acceptor = acceptor.clone();
-            // A client that goes away is no failure of the test's.
+            // A client that disconnects does not fail the test.
             tokio::spawn(async move { drop(serve(acceptor, tcp).await) });
         }
     });
     Ok(())
 }
 
-/// With a certificate of its own: an API server that is given no root for kubelets takes any.
+/// Uses a self-signed certificate: an API server without a kubelet CA accepts any certificate.
 fn acceptor() -> anyhow::Result<TlsAcceptor> {
     let key = KeyPair::generate()?;
     let certificate = CertificateParams::new(vec!["127.0.0.1".to_owned()])?.self_signed(&key)?;

@@ -1,7 +1,6 @@
-//! What the end-to-end tests share: the real binaries, networks in temporary directories, deadlines.
+//! Shared helpers of the end-to-end tests: the real binaries, networks in temporary directories, and timeouts.
 //!
-//! Tests use the programs as a person would: by their command lines and files. Nothing here links the
-//! code under test.
+//! Tests use the programs as a user would, through command lines and files. Nothing here links the code under test.
 
 use std::io::Write as _;
 
@@ -31,19 +30,19 @@ pub mod rest;
 pub mod transcript;
 pub mod wait;
 
-/// Says loudly that a test did not run, and why; `cargo xtask test` counts these lines.
+/// Reports that a test was skipped, and why, and returns from it. `cargo xtask test` counts these lines.
 #[macro_export]
 macro_rules! skip {
     ($test:expr, $reason:expr) => {{
         use std::io::Write as _;
-        // The process's own stderr, so that the harness does not capture it; in one piece, so that a line of another
-        // thread does not cut it.
+        // Write directly to stderr, so that the harness does not capture the line. A single write keeps other threads' output from
+        // splitting it.
         drop(std::io::stderr().write_all(format!("SKIPPED: {}: {}\n", $test, $reason).as_bytes()));
         return Ok(());
     }};
 }
 
-/// Prints a figure of a test, past the harness.
+/// Prints a test's measurement, bypassing the harness's output capture.
 pub fn figure(test: &str, text: &str) -> anyhow::Result<()> {
     writeln!(std::io::stderr(), "figure: {test}: {text}")?;
     Ok(())

@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::programs::{self, Said};
 use crate::wait;
 
-/// How long a network may take to be linked under a debug build on a busy machine, and how much longer for each peer.
+/// Timeout for a network to link up with a debug build on a busy machine: a base, plus an allowance per peer.
 const READY: Duration = Duration::from_secs(60);
 const READY_PER_PEER: Duration = Duration::from_secs(1);
 
@@ -25,12 +25,12 @@ pub struct Network {
     patience: Duration,
 }
 
-/// One line of `endpoints.json`.
+/// One peer's entry in `endpoints.json`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endpoint {
     /// Peer name.
     pub name: String,
-    /// Process.
+    /// Process id.
     pub pid: i32,
     /// Local API.
     pub api: String,
@@ -40,14 +40,14 @@ pub struct Endpoint {
     pub directory: PathBuf,
 }
 
-/// A manifest as short as it gets.
+/// A minimal manifest.
 pub fn manifest(name: &str, replicas: u32) -> String {
     format!(
         "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork\nmetadata:\n  name: {name}\nspec:\n  replicas: {replicas}\n"
     )
 }
 
-/// A supervisor over the `network.yaml` of a directory, and what it tells.
+/// Starts a supervisor for the `network.yaml` in `directory`. Returns the process and its growing list of events.
 fn supervise(directory: &Path) -> anyhow::Result<(Child, Arc<Mutex<Vec<Value>>>)> {
     let mut supervisor = programs::command("sorcha-operator")
         .args(["local", "--output", "json", "--file"])
@@ -75,14 +75,14 @@ fn supervise(directory: &Path) -> anyhow::Result<(Child, Arc<Mutex<Vec<Value>>>)
 }
 
 impl Network {
-    /// Starts a network and waits until its supervisor says that it is ready.
+    /// Starts a network and waits until its supervisor reports that it is ready.
     pub fn start(name: &str, replicas: u32) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-e2e-").tempdir()?;
         std::fs::write(directory.path().join("network.yaml"), manifest(name, replicas))?;
         Self::start_within(directory, READY + READY_PER_PEER * replicas)
     }
 
-    /// Starts the network whose `network.yaml` lies in a directory.
+    /// Starts the network defined by the `network.yaml` in `directory`.
     pub fn start_in(directory: tempfile::TempDir) -> anyhow::Result<Self> {
         Self::start_within(directory, READY)
     }
@@ -94,7 +94,7 @@ impl Network {
         Ok(network)
     }
 
-    /// Stops it, does something to the directories of its peers, and starts it again.
+    /// Stops the network, calls `meanwhile` with its peers, and starts it again.
     pub fn restart(
         &mut self,
         meanwhile: impl FnOnce(&[Endpoint]) -> anyhow::Result<()>,
@@ -107,7 +107,7 @@ impl Network {
         self.await_event("ready").map(drop)
     }
 
-    /// Waits for an event of the supervisor's.
+    /// Waits until the supervisor has reported an event of this name.
     pub fn await_event(&mut self, name: &str) -> anyhow::Result<Value> {
         let events = Arc::clone(&self.events);
         let found = wait::until(&format!("event '{name}'"), self.patience, || {
@@ -129,13 +129,13 @@ impl Network {
         }
     }
 
-    /// All events of this name that the supervisor has told, the first one first.
+    /// All events of this name that the supervisor has reported, oldest first.
     pub fn events(&self, name: &str) -> Vec<Value> {
         let events = self.events.lock().expect("no holder panics");
         events.iter().filter(|event| event["event"] == name).cloned().collect()
     }
 
-    /// Where the page of the whole network is: host and port.
+    /// The host and port of the network's dashboard.
     pub fn dashboard(&mut self) -> anyhow::Result<String> {
         let ready = self.await_event("ready")?;
         Ok(ready["dashboard"].as_str().context("the address of the dashboard")?.to_owned())
@@ -156,7 +156,7 @@ impl Network {
         self.path().join("network.yaml")
     }
 
-    /// `endpoints.json`, wherever below the state directory it lies.
+    /// Finds `endpoints.json` in the state directory or one of its subdirectories.
     pub fn endpoints_file(&self) -> anyhow::Result<PathBuf> {
         let state = self.path().join("state");
         let direct = state.join("endpoints.json");
@@ -190,7 +190,7 @@ impl Network {
             .collect())
     }
 
-    /// The peer whose name ends so: `-3`.
+    /// The peer whose name ends with `end`, such as `-3`.
     pub fn endpoint(&self, end: &str) -> anyhow::Result<Endpoint> {
         let found = self.endpoints()?.into_iter().find(|peer| peer.name.ends_with(end));
         found.with_context(|| format!("there is a peer {end}"))
@@ -231,7 +231,7 @@ impl Network {
         self.cli(peer, &["status", "-o", "json"])?.ok()?.json()
     }
 
-    /// Waits until a peer holds all of these.
+    /// Waits until a peer holds all of these transactions.
     pub fn await_held(&self, peer: &str, ids: &[String], limit: Duration) -> anyhow::Result<()> {
         wait::until(&format!("{peer} holds {} transactions", ids.len()), limit, || {
             let held = self.held(peer).ok()?;
@@ -277,7 +277,7 @@ impl Network {
         })
     }
 
-    /// Stops everything and checks every store: whole, and all the same. Answers how many transactions each holds.
+    /// Stops the network and checks that all stores are intact and hold the same transactions. Returns their count.
     pub fn stop_and_compare(mut self) -> anyhow::Result<u64> {
         let peers = self.endpoints()?;
         self.signal(Signal::TERM);
@@ -299,7 +299,7 @@ impl Network {
         kill(self.supervisor.id().cast_signed(), signal);
     }
 
-    /// Waits until the supervisor has ended.
+    /// Waits until the supervisor has exited.
     pub fn await_end(&mut self) -> anyhow::Result<std::process::ExitStatus> {
         wait::until("the supervisor ends", Duration::from_secs(30), || {
             self.supervisor.try_wait().ok().flatten()
@@ -307,7 +307,7 @@ impl Network {
     }
 }
 
-/// Sends a signal to a process; one that is gone already is no error.
+/// Sends a signal to a process. Ignores a process that has already exited.
 pub fn kill(pid: i32, signal: Signal) {
     if let Some(pid) = Pid::from_raw(pid) {
         let _gone = rustix::process::kill_process(pid, signal);

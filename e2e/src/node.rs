@@ -1,10 +1,9 @@
-//! A stand-in for scheduler, volume binder and kubelet: pods become ready, and end when they are deleted.
+//! Simulates the scheduler, volume binder and kubelet: pods become ready, and terminate when they are deleted.
 //!
-//! In namespaces whose name begins with [`WITH_PEERS`] a real `sorcha-peer` runs behind every pod: on an address of
-//! 127.0.0.0/8 of its own, with the files of the pod's ConfigMap and Secret, which are brought up to date as a kubelet
-//! does. One that ends by itself is started again, later and later. What decides about a pod is in the pod: an image
-//! that contains `missing` cannot be had, one that contains `broken` does not start, a volume of class `never` is never
-//! bound, and a pod annotated with [`ALWAYS_READY`] is ready whatever its peer says.
+//! In namespaces whose name starts with [`WITH_PEERS`], every pod runs a real `sorcha-peer` on its own address in 127.0.0.0/8. The files of
+//! the pod's ConfigMap and Secret are kept up to date, and a peer that exits is restarted with backoff. The pod itself selects faults: an
+//! image name containing `missing` cannot be pulled, one containing `broken` does not start, and a volume of class `never` is never bound.
+//! A pod annotated with [`ALWAYS_READY`] is ready whatever its peer reports.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -24,38 +23,37 @@ use crate::pod_files::{self, text};
 use crate::programs;
 use crate::rest::{Rest, path, runtime};
 
-/// How the namespaces begin in which real peers run.
+/// Name prefix of the namespaces in which real peers run.
 pub const WITH_PEERS: &str = "peers-";
-/// Annotation of a pod that is ready in the cluster's eyes as soon as its peer runs: only the peer's own answers tell
-/// then how it is.
+/// Annotation that makes a pod Ready as soon as its peer runs. Only the peer's own endpoints then show its real state.
 pub const ALWAYS_READY: &str = "tests.example/always-ready";
-/// First and longest wait before a peer that ended is started again; a kubelet's are 10 s and 5 min.
+/// Initial and maximum restart backoff; a kubelet's are 10 s and 5 min.
 const RESTART: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
-/// How often it is told that a Secret is missing.
+/// Interval between Events about a missing Secret.
 const COMPLAIN: Duration = Duration::from_secs(2);
-/// How often processes are looked at.
+/// Interval of the main loop.
 const TICK: Duration = Duration::from_millis(100);
-/// How often a peer is asked whether it is ready, and whether its files and volumes have changed. A kubelet asks
-/// every 5 s and takes a minute for files; tests need not wait that long.
+/// Interval between checks of a peer's readiness, files and volumes. A kubelet probes every 5 s and takes a minute to update files; tests
+/// need not wait that long.
 const LOOK: Duration = Duration::from_millis(500);
-/// Events read ahead.
+/// Capacity of the queue of pod watch events.
 const EVENTS_MAX: usize = 4096;
 
-/// The node; dropping it ends its peers and leaves the pods as they are.
+/// The simulated node. Dropping it kills its peers and leaves the Pod objects unchanged.
 pub struct Node {
     stop: Arc<AtomicBool>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-/// The address of a pod: always the same for the same name, so that no DNS is needed.
+/// The address of a pod, derived from its namespace and name so that no DNS is needed.
 pub fn address_of(namespace: &str, pod: &str) -> Ipv4Addr {
     let hash = Sha256::digest(format!("{namespace}/{pod}"));
-    // 127.0.0.x and 127.255.x.x are left to others.
+    // 127.0.0.x and 127.255.x.x are reserved for other uses.
     Ipv4Addr::new(127, 1 + hash[0] % 250, hash[1], 1 + hash[2] % 250)
 }
 
 impl Node {
-    /// Begins to play for all namespaces of a server, with the peers' files below a directory.
+    /// Starts simulating the node for all namespaces of a server. The peers' files go below `directory`.
     pub fn start(rest: Rest, directory: PathBuf) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = sync_channel(EVENTS_MAX);
@@ -79,14 +77,14 @@ impl Drop for Node {
 /// Namespace and name.
 type Key = (String, String);
 
-/// A pod as it is now, or that it is gone.
+/// The current state of a pod; `None` if it was deleted.
 type Change = (Key, Option<Value>);
 
-/// Tells of every pod, and again after every end of a watch.
+/// Watches all pods and sends their changes. Each restart of the watch sends every pod again.
 async fn follow(rest: Rest, sender: SyncSender<Change>, stop: Arc<AtomicBool>) {
     let pods = path("pods", "", "");
     while !stop.load(Ordering::Relaxed) {
-        // From 0: whatever the server has at hand, then what happens.
+        // Resource version 0: the server's cached state first, then changes.
         let _ended = rest
             .watch(&pods, "0", |event| {
                 let change = match event {
@@ -111,24 +109,24 @@ struct Work {
     pods: BTreeMap<Key, Pod>,
 }
 
-/// A pod with what runs for it.
+/// A pod and the state of its process.
 struct Pod {
     object: Value,
     process: Option<Child>,
-    /// When its process gets no more time.
+    /// End of the termination grace period.
     deadline: Option<Instant>,
-    /// When it is looked at next.
+    /// Time of the next check.
     look: Instant,
-    /// What was told of it last.
+    /// The status last reported.
     told: Option<Told>,
     restarts: u32,
-    /// How its process ended last, and when it is started again.
+    /// The last termination of its process, and when to restart it.
     ended: Option<(Ended, Instant)>,
-    /// Since when its present containers run, as the API server spells times.
+    /// Start time of the current containers, in the API server's time format.
     running_since: Option<String>,
-    /// Its present containers have been ready: their startup probes do not run again.
+    /// Whether the current containers have ever been ready. If so, their startup probes do not run again.
     has_begun: bool,
-    /// By type: conditions with the time of their last change.
+    /// Each condition's value and last transition time, by type.
     conditions: BTreeMap<&'static str, (bool, String)>,
 }
 
@@ -140,7 +138,7 @@ enum Told {
     Waiting { restarts: u32 },
 }
 
-/// Exit code and last words.
+/// A process's termination: exit code, last log line and times.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Ended {
     code: i32,
@@ -149,12 +147,12 @@ struct Ended {
     at: String,
 }
 
-/// How the process behind a pod is.
+/// The state of a pod's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Runs {
     Ready,
     NotReady,
-    /// It ended, and waits to be started again.
+    /// The process exited and is waiting to be restarted.
     Not,
 }
 
@@ -173,7 +171,7 @@ impl Work {
             }
             let keys: Vec<Key> = self.pods.keys().cloned().collect();
             for key in keys {
-                // What fails is tried at the next tick: pods vanish while they are worked on.
+                // A failed step is retried at the next tick: a pod can be deleted during a step.
                 drop(self.step(&key));
             }
         }
@@ -204,7 +202,7 @@ impl Work {
         }
     }
 
-    /// The next thing to do for a pod.
+    /// Takes the next step for a pod: terminate, run or schedule it.
     fn step(&mut self, key: &Key) -> anyhow::Result<()> {
         let Some(mut pod) = self.pods.remove(key) else { return Ok(()) };
         let outcome = if pod.object["metadata"]["deletionTimestamp"].is_string() {
@@ -246,7 +244,7 @@ impl Work {
         Ok(())
     }
 
-    /// Whether it is bound; it is made so where its class lets it.
+    /// Binds a claim if its storage class allows it. Returns whether it is bound.
     fn bind_volume(&self, namespace: &str, claim: &str) -> anyhow::Result<bool> {
         let at = path("persistentvolumeclaims", namespace, claim);
         let Some(held) = self.rest.get(&at)? else { return Ok(false) };
@@ -268,7 +266,7 @@ impl Work {
         Ok(true)
     }
 
-    /// Starts what is to run, and tells how it is.
+    /// Starts the pod's process if needed and reports the pod's status.
     fn keep(&mut self, key: &Key, pod: &mut Pod) -> anyhow::Result<()> {
         let (namespace, name) = key;
         if pod.look > Instant::now() {
@@ -325,7 +323,7 @@ impl Work {
         Ok(())
     }
 
-    /// Of the Secrets that a pod mounts the first that is not there.
+    /// The first Secret that the pod mounts and that does not exist.
     fn missing_secret(&self, namespace: &str, pod: &Value) -> anyhow::Result<Option<String>> {
         for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
             if let Some(secret) = volume["secret"]["secretName"].as_str()
@@ -337,7 +335,7 @@ impl Work {
         Ok(None)
     }
 
-    /// Nothing in the pod's status tells of it, only an Event, as with a kubelet.
+    /// Reports a missing Secret as a kubelet does: with an Event, and nothing in the pod's status.
     fn complain(&self, (namespace, name): &Key, pod: &mut Pod, secret: &str) -> anyhow::Result<()> {
         pod.look = Instant::now() + COMPLAIN;
         let now = jiff::Timestamp::now();
@@ -360,7 +358,7 @@ impl Work {
         self.rest.merge(&at, &json!({ "status": status }))?.ok().map(drop)
     }
 
-    /// How the peer behind the pod is; it is started where it does not run.
+    /// Returns the state of the pod's peer, and starts the peer if it is not running.
     fn keep_peer(&self, key: &Key, pod: &mut Pod) -> anyhow::Result<Runs> {
         let (namespace, name) = key;
         let address = address_of(namespace, name);
@@ -388,7 +386,7 @@ impl Work {
         let config = std::fs::read_to_string(at.join("config/peer.yaml"))?;
         let log = std::fs::File::options().create(true).append(true).open(at.join("peer.log"))?;
         let mut command = programs::command("sorcha-peer");
-        // A peer that gets its own certificate keeps it on its volume.
+        // A peer that enrols keeps its certificate on its volume.
         if config.contains("enrolment: /run/sorcha/tls") {
             command.env("SORCHA_TLS_ENROLMENT", at.join("tls"));
             command.env("SORCHA_TLS_DIRECTORY", at.join("state/tls"));
@@ -418,7 +416,7 @@ impl Work {
         Ok(Runs::NotReady)
     }
 
-    /// Ends its process, then the pod.
+    /// Stops the pod's process, then deletes the pod.
     fn end(&self, (namespace, name): &Key, pod: &mut Pod) -> anyhow::Result<()> {
         if let Some(process) = &mut pod.process
             && process.try_wait()?.is_none()
@@ -460,13 +458,13 @@ fn claims(pod: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The present second, as the API server spells times.
+/// The current time to the second, in the API server's time format.
 fn now() -> String {
     format!("{:.0}", jiff::Timestamp::now())
 }
 
 impl Pod {
-    /// The status of a pod all of whose containers are in one state, and were in another before.
+    /// Builds a pod status in which all containers have this state and this last state.
     fn status(&mut self, ready: bool, state: &Value, last: &Value) -> Value {
         let runs = state["running"].is_object();
         let conditions =
@@ -495,7 +493,7 @@ impl Pod {
         })
     }
 
-    /// Its time is that of its last change, whatever else is told meanwhile.
+    /// Builds a condition. Its transition time changes only when its value does.
     fn condition(&mut self, type_: &'static str, holds: bool) -> Value {
         let told = self.conditions.entry(type_).or_insert_with(|| (holds, now()));
         if told.0 != holds {
@@ -505,7 +503,7 @@ impl Pod {
     }
 }
 
-/// The seeds of a configuration file by address instead of name: `<peer>.<pool>.<namespace>.svc:7450`.
+/// The seeds in a configuration file, with names such as `<peer>.<pool>.<namespace>.svc:7450` replaced by pod addresses.
 fn seeds(namespace: &str, config: &str) -> String {
     let hosts = config.split(|c: char| !(c.is_ascii_alphanumeric() || ".-:".contains(c)));
     let peers = hosts.filter_map(|host| host.strip_suffix(".svc:7450")?.split('.').next());

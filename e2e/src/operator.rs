@@ -1,6 +1,6 @@
-//! `sorcha-operator run` as a process of a test's own, with the rights that it has in a cluster.
+//! Runs `sorcha-operator run` as a child process of a test, with the permissions that it has in a cluster.
 //!
-//! Knows how it is started, watched and ended; which rights those are, the tests say.
+//! This module starts, observes and stops the process; the tests choose the permissions.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -17,30 +17,30 @@ use crate::ports::free_ports;
 use crate::programs;
 use crate::wait;
 
-/// How long it may take to end once it is told to.
+/// Timeout for the operator to exit after SIGTERM.
 const END: Duration = Duration::from_secs(20);
 
-/// How an operator reaches its API server, and what it is told.
+/// An operator's API server connection and settings.
 #[derive(Debug, Clone)]
 pub struct Setup {
     /// `https://...` of the server, or `http://...` of a proxy.
     pub url: String,
-    /// The server's root certificate; not looked at with a proxy.
+    /// The server's root certificate; unused with a proxy.
     pub root: PathBuf,
-    /// Token of its account.
+    /// Token of its service account.
     pub token: String,
-    /// Its own namespace, in which its Lease lies.
+    /// The operator's own namespace, which holds its Lease.
     pub namespace: String,
     /// Name of its pod.
     pub pod: String,
     /// How the chart starts it.
     pub start: Start,
-    /// How much it logs.
+    /// The log level.
     pub log_level: String,
-    /// The port of 127.0.0.1 at which peers look for it. Where another operator listens there, as one that it follows, it takes
-    /// another for itself.
+    /// The enrolment port on 127.0.0.1 that peers connect to. If another operator, such as the leader, already listens there, this one
+    /// listens on a free port.
     pub enrolment: u16,
-    /// Arguments behind those of the chart.
+    /// Arguments appended to those of the chart.
     pub args: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ pub struct Operator {
 }
 
 impl Operator {
-    /// Starts one; it may end at once.
+    /// Starts an operator without checking that it stays up.
     pub fn start(setup: &Setup) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-operator-").tempdir()?;
         let kubeconfig = directory.path().join("kubeconfig");
@@ -85,12 +85,12 @@ impl Operator {
         self.child.id().cast_signed()
     }
 
-    /// All that it wrote.
+    /// The operator's whole log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.directory.path().join("operator.log")).unwrap_or_default()
     }
 
-    /// Its last words.
+    /// The last 30 lines of the log.
     pub fn last_words(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
@@ -107,12 +107,12 @@ impl Operator {
         self.enrolment
     }
 
-    /// What it answers to a question at its port: status and body; none while it answers nothing.
+    /// Sends a GET to the admin port and returns status and body; `None` if there is no response.
     pub fn ask(&self, path: &str) -> Option<(u16, String)> {
         plain::ask(&self.admin(), path)
     }
 
-    /// How it ended, where it has.
+    /// The exit status, if the process has exited.
     pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().ok().flatten()
     }
@@ -120,19 +120,19 @@ impl Operator {
     /// Sends it a signal.
     pub fn signal(&self, signal: Signal) {
         if let Some(pid) = Pid::from_raw(self.pid()) {
-            // It may have ended already.
+            // It may have exited already.
             let _gone = rustix::process::kill_process(pid, signal);
         }
     }
 
-    /// Ends it as a kubelet does, and waits for its end.
+    /// Sends SIGTERM, as a kubelet does, and waits for the exit.
     pub fn stop(mut self) -> anyhow::Result<ExitStatus> {
         self.signal(Signal::TERM);
         wait::until("the operator ends", END, || self.child.try_wait().ok().flatten())
             .with_context(|| self.last_words())
     }
 
-    /// Memory that it holds now, and the most that it ever held, in bytes.
+    /// Current and peak resident memory, in bytes.
     pub fn resident_bytes(&self) -> Option<(u64, u64)> {
         let status = Path::new("/proc").join(self.pid().to_string()).join("status");
         let status = std::fs::read_to_string(status).ok()?;
@@ -171,7 +171,7 @@ impl Setup {
     }
 }
 
-/// A line of a status file in /proc.
+/// Reads a field of a status file in /proc, in bytes.
 fn bytes(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     let kibibytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;

@@ -1,4 +1,4 @@
-//! One peer process on its own, with certificates made by `sorcha-peer cert` as a person would make them.
+//! A standalone peer process, with certificates made by `sorcha-peer cert` as a user would make them.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
@@ -18,16 +18,16 @@ pub struct Solo {
     directory: tempfile::TempDir,
     name: String,
     ports: [u16; 3],
-    /// Where it runs, if not here.
+    /// The lab host that it runs on, if any.
     machine: Option<Host>,
-    /// The program that runs it: the one under test, or an earlier one.
+    /// The binary to run: the one under test, or an earlier version.
     program: PathBuf,
-    /// Variables of its process.
+    /// Environment variables of its process.
     environment: Vec<(String, String)>,
 }
 
 impl Solo {
-    /// Everything that the peer `name` of the network `solo` needs.
+    /// Creates the files for peer `name` of the network `solo`.
     pub fn prepare(name: &str) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-solo-").tempdir()?;
         let solo = Self {
@@ -55,32 +55,33 @@ impl Solo {
             program: programs::directory().join("sorcha-peer"),
             environment: Vec::new(),
         };
-        // An absolute path stays what it is.
+        // Joining an absolute path replaces the base, so this uses the first peer's CA.
         other.issue(self.path().join("ca").to_str().context("a UTF-8 path")?, &["--days", "30"])?;
         other.configure("")?;
         Ok(other)
     }
 
-    /// The same on a machine of a lab, where it listens at all addresses. Its API is at a socket, so that it is asked from here.
+    /// Moves the peer to a lab host, where it listens on all addresses. Its API uses a Unix socket, which the test can reach from outside
+    /// the namespace.
     pub fn on(mut self, machine: Host) -> anyhow::Result<Self> {
         self.machine = Some(machine);
         self.configure("")?;
         Ok(self)
     }
 
-    /// The same, run by another program.
+    /// Runs the peer with another binary.
     #[must_use]
     pub fn by(mut self, program: &Path) -> Self {
         program.clone_into(&mut self.program);
         self
     }
 
-    /// It starts with these variables from now on.
+    /// Sets the environment variables for later starts.
     pub fn set_environment(&mut self, variables: Vec<(String, String)>) {
         self.environment = variables;
     }
 
-    /// The machine of a lab on which it runs.
+    /// The lab host that the peer runs on.
     pub fn machine(&self) -> anyhow::Result<&Host> {
         self.machine.as_ref().context("this peer runs on no machine of a lab")
     }
@@ -152,7 +153,7 @@ impl Solo {
         Ok(())
     }
 
-    /// Writes the configuration file; `more` is appended as it is.
+    /// Writes the configuration file; `more` is appended verbatim.
     pub fn configure(&self, more: &str) -> anyhow::Result<()> {
         let (path, name) = (self.path().display(), &self.name);
         let [peer, api, admin] = [self.peer_address(), self.api(), self.admin()];
@@ -189,14 +190,14 @@ impl Solo {
         Ok(running)
     }
 
-    /// Starts a peer that is expected to refuse, and returns its exit code and all it said.
+    /// Starts a peer that is expected to fail at startup, and returns its exit code and log.
     pub fn refused(&self) -> anyhow::Result<(Option<i32>, String)> {
         let mut running = self.spawn()?;
         let status = running.await_end()?;
         Ok((status.code(), self.log()))
     }
 
-    /// All that the peer wrote.
+    /// The peer's whole log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.path().join("peer.log")).unwrap_or_default()
     }
@@ -229,13 +230,13 @@ impl Running<'_> {
         self.child.id().cast_signed()
     }
 
-    /// Tells it to stop, as a person would, and waits for its end.
+    /// Sends SIGTERM and waits for the exit.
     pub fn stop(mut self) -> anyhow::Result<ExitStatus> {
         network::kill(self.pid(), Signal::TERM);
         self.await_end()
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn await_end(&mut self) -> anyhow::Result<ExitStatus> {
         wait::until("the peer ends", Duration::from_secs(20), || self.child.try_wait().ok().flatten())
             .with_context(|| self.solo.log())

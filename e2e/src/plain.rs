@@ -1,4 +1,4 @@
-//! A small client of plain HTTP, for peers' REST API and for ports that serve health and metrics.
+//! A small plain HTTP client for the peers' REST API and for health and metrics ports.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -7,29 +7,28 @@ use std::time::Duration;
 use anyhow::Context as _;
 use serde_json::Value;
 
-/// All are on this machine: who listens takes a connection at once.
+/// Connect timeout. All servers are local and accept immediately.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// Whoever only asks does not wait for longer.
+/// Read and write timeout for simple GET requests.
 const ASK_MAX: Duration = Duration::from_secs(5);
 
-/// What was answered.
+/// An HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     /// HTTP status.
     pub code: u16,
-    /// The body, as it came.
+    /// The raw body.
     pub body: String,
 }
 
 impl Answer {
-    /// The body as JSON; null where it is none.
+    /// The body as JSON; null if it is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_default()
     }
 }
 
-/// Sends one request to `host:port`, with an idempotency key where there is one; each read of the answer takes no longer
-/// than `answer_max`.
+/// Sends one request to `host:port`, with an optional idempotency key. `answer_max` is the timeout of each read and write.
 pub fn request(
     address: &str,
     method: &str,
@@ -49,7 +48,7 @@ pub fn request(
     );
     stream.write_all(&[head.as_bytes(), body].concat())?;
     let (mut answer, mut part) = (Vec::new(), [0; 16 * 1024]);
-    // Not every server closes the connection when it is told to.
+    // Not every server honours `connection: close`.
     while !is_whole(&answer) {
         match stream.read(&mut part)? {
             0 => break,
@@ -63,7 +62,7 @@ pub fn request(
     Ok(Answer { code, body: body.to_owned() })
 }
 
-/// Whether an answer that says its length is there.
+/// Whether the response has a Content-Length and has been received in full.
 fn is_whole(answer: &[u8]) -> bool {
     let Some(end) = answer.windows(4).position(|part| part == b"\r\n\r\n") else { return false };
     let head = String::from_utf8_lossy(&answer[..end]).to_ascii_lowercase();
@@ -71,13 +70,13 @@ fn is_whole(answer: &[u8]) -> bool {
     length.is_some_and(|length: usize| answer.len() >= end + 4 + length)
 }
 
-/// What a port answers to a GET: status and body; none while it answers nothing.
+/// Sends a GET and returns status and body; `None` if there is no response.
 pub fn ask(address: &str, path: &str) -> Option<(u16, String)> {
     let answer = request(address, "GET", path, None, &[], ASK_MAX).ok()?;
     Some((answer.code, answer.body))
 }
 
-/// The value of one series at a port that serves metrics; none while it does not answer or has no such series.
+/// The value of one series at a metrics port; `None` if the port does not respond or has no such series.
 pub fn metric(address: &str, series: &str) -> Option<u64> {
     let (_, text) = ask(address, "/metrics").filter(|(code, _)| *code == 200)?;
     let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))?;

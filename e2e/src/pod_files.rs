@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::rest::{Rest, path};
 
-/// Brings the files of a pod's ConfigMaps and Secrets in this directory up to date, and its token.
+/// Writes or updates the files of a pod's ConfigMaps, Secrets and service account token in `at`.
 pub(crate) fn write(rest: &Rest, at: &Path, pod: &Value) -> anyhow::Result<()> {
     let namespace = pod["metadata"]["namespace"].as_str().context("a pod has a namespace")?;
     for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
@@ -20,7 +20,7 @@ pub(crate) fn write(rest: &Rest, at: &Path, pod: &Value) -> anyhow::Result<()> {
         for part in parts {
             let wanted = &part["serviceAccountToken"];
             if wanted.is_object() {
-                // Another pod of the same name has a folder of its own in a cluster.
+                // A recreated pod reuses this folder, unlike in a cluster, so the marker ties the token to the pod's UID.
                 let marker = folder.join(format!("token-of-{}", text(&pod["metadata"]["uid"])));
                 if !marker.exists() {
                     let token = token(rest, namespace, pod, wanted)?;
@@ -56,7 +56,7 @@ pub(crate) fn write(rest: &Rest, at: &Path, pod: &Value) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A token as a kubelet gets it for a pod. It is not renewed: tests are over before it ends.
+/// Requests a pod-bound token, as a kubelet does. It is not renewed: tests finish before it expires.
 fn token(rest: &Rest, namespace: &str, pod: &Value, wanted: &Value) -> anyhow::Result<String> {
     let metadata = &pod["metadata"];
     let bound = json!({
@@ -74,7 +74,7 @@ fn token(rest: &Rest, namespace: &str, pod: &Value, wanted: &Value) -> anyhow::R
     Ok(text(&given["status"]["token"]))
 }
 
-/// Writes a file whole, where it is another.
+/// Replaces a file atomically if its content differs.
 fn put(file: &Path, content: Vec<u8>) -> anyhow::Result<()> {
     if std::fs::read(file).ok().as_ref() == Some(&content) {
         return Ok(());
@@ -85,7 +85,7 @@ fn put(file: &Path, content: Vec<u8>) -> anyhow::Result<()> {
     Ok(std::fs::rename(aside, file)?)
 }
 
-/// A text, or nothing where the value is none.
+/// The value as a string; empty if it is not a string.
 pub(crate) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use anyhow::Context as _;
 
-/// The directory of the built programs: `SORCHA_BIN_DIR`, seen from the top of the repository, else beside the test's own executable.
+/// The directory of the built programs: `SORCHA_BIN_DIR` relative to the repository root, otherwise the test's own profile directory.
 pub fn directory() -> PathBuf {
     if let Some(directory) = std::env::var_os("SORCHA_BIN_DIR") {
         return Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(directory);
@@ -17,7 +17,7 @@ pub fn directory() -> PathBuf {
 /// A command for one of our programs.
 ///
 /// # Panics
-/// Where it has not been built: run `cargo xtask test`, which builds it first.
+/// If the program has not been built. `cargo xtask test` builds it first.
 pub fn command(name: &str) -> Command {
     let path = directory().join(name);
     assert!(path.is_file(), "{} is not built: run `cargo xtask test`", path.display());
@@ -33,7 +33,7 @@ pub fn command_of(program: &Path) -> Command {
     command
 }
 
-/// What a finished program said.
+/// The exit code and output of a finished program.
 #[derive(Debug)]
 pub struct Said {
     /// Exit code; `None` after a signal.
@@ -55,7 +55,7 @@ impl Said {
         serde_json::from_slice(&self.out).with_context(|| format!("not JSON: {}", self.text()))
     }
 
-    /// An error with everything it said, unless it ended with 0.
+    /// Fails with the program's output unless it exited with 0.
     pub fn ok(self) -> anyhow::Result<Self> {
         anyhow::ensure!(
             self.code == Some(0),
@@ -78,7 +78,7 @@ impl From<Output> for Said {
     }
 }
 
-/// Runs a program to its end. Every verb used here has a deadline of its own.
+/// Runs a program to completion. There is no timeout here: every subcommand that the tests use has its own.
 pub fn run(command: &mut Command) -> anyhow::Result<Said> {
     Ok(command.output().with_context(|| format!("{command:?} could not be started"))?.into())
 }
@@ -93,7 +93,7 @@ pub fn operator(args: &[&str]) -> anyhow::Result<Said> {
     run(command("sorcha-operator").args(args))
 }
 
-/// Processes whose command line mentions a path: who still works in a test's directory.
+/// Processes whose command line contains this path. Finds those still running in a test's directory.
 pub fn processes_in(directory: &Path) -> Vec<(i32, String)> {
     let wanted = directory.to_string_lossy().into_owned();
     let Ok(entries) = std::fs::read_dir("/proc") else { return Vec::new() };

@@ -1,6 +1,6 @@
 //! A real Prometheus with the repository's alerts, and the queries of the repository's dashboards.
 //!
-//! Knows how both are started and read; what they are to show, the tests say.
+//! This module starts Prometheus and reads the dashboards; the tests define the expected results.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -13,13 +13,13 @@ use serde_json::Value;
 use crate::ports::free_ports;
 use crate::{helm, wait};
 
-/// How often it scrapes, and looks at the alerts.
+/// Start of the configuration file: scrape and rule evaluation intervals.
 const CONFIGURATION: &str = "global: { scrape_interval: 1s, scrape_timeout: 1s, evaluation_interval: 1s }\nrule_files: [alerts.yaml]\nscrape_configs:\n";
 
-/// What Grafana puts in place of `$__rate_interval`, long enough for a test's few samples.
+/// Replaces Grafana's `$__rate_interval`. Long enough for a test's few samples.
 const RATE_OVER: &str = "1m";
 
-/// Both programs, of one Debian package.
+/// Whether `prometheus` and `promtool` are installed. One Debian package contains both.
 pub fn is_installed() -> bool {
     ["prometheus", "promtool"].iter().all(|program| {
         let asked =
@@ -28,12 +28,12 @@ pub fn is_installed() -> bool {
     })
 }
 
-/// The alerts, as they are installed.
+/// The chart's alert rules file.
 pub fn alerts_file() -> PathBuf {
     helm::chart().join("files/alerts.yaml")
 }
 
-/// A process that ends with its test.
+/// A Prometheus process; dropping it kills it.
 pub struct Prometheus {
     child: Child,
     port: u16,
@@ -48,7 +48,7 @@ impl Drop for Prometheus {
 }
 
 impl Prometheus {
-    /// Scrapes these, each with the name of its job. Alerts wait for seconds where they say minutes or hours.
+    /// Starts scraping these (job, address) targets. The minutes and hours in the alerts' `for` durations become seconds.
     pub fn start(targets: &[(&str, String)]) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("sorcha-prometheus-").tempdir()?;
         let mut configuration = CONFIGURATION.to_owned();
@@ -79,7 +79,7 @@ impl Prometheus {
         Ok(Self { child, port, directory })
     }
 
-    /// The samples that a query finds.
+    /// The samples that an instant query returns.
     pub fn query(&self, query: &str) -> anyhow::Result<Vec<Value>> {
         let said = Command::new("promtool")
             .args(["query", "instant", "--format=json", &format!("http://127.0.0.1:{}", self.port), query])
@@ -88,7 +88,7 @@ impl Prometheus {
         Ok(serde_json::from_slice(&said.stdout)?)
     }
 
-    /// Waits until a query's samples are as they should be; what is wrong with Prometheus is in its log.
+    /// Waits until a query's samples satisfy `is_right`. The error includes the end of Prometheus's log.
     pub fn awaits(
         &self,
         query: &str,
@@ -109,7 +109,7 @@ impl Prometheus {
         })
     }
 
-    /// Waits until a query finds the value.
+    /// Waits until a query returns samples that all have this value.
     pub fn finds(&self, query: &str, value: &str) -> anyhow::Result<()> {
         let is_it = |samples: &[Value]| {
             !samples.is_empty() && samples.iter().all(|sample| sample["value"][1] == value)
@@ -117,13 +117,13 @@ impl Prometheus {
         self.awaits(query, Duration::from_secs(30), is_it).map(drop)
     }
 
-    /// Waits until a query finds a number, whatever it is.
+    /// Waits until a query returns any value other than NaN.
     pub fn has_data(&self, query: &str) -> anyhow::Result<()> {
         let is_number = |samples: &[Value]| samples.iter().any(|sample| sample["value"][1] != "NaN");
         self.awaits(query, Duration::from_secs(30), is_number).map(drop)
     }
 
-    /// Waits until an alert fires for something with this label.
+    /// Waits until an alert fires with this label value.
     pub fn fires(&self, alert: &str, label: &str, value: &str, limit: Duration) -> anyhow::Result<()> {
         let query = format!("ALERTS{{alertname=\"{alert}\",alertstate=\"firing\",{label}=\"{value}\"}}");
         self.awaits(&query, limit, |samples| !samples.is_empty()).map(drop)
@@ -136,7 +136,7 @@ impl Prometheus {
     }
 }
 
-/// The rules with seconds in place of the minutes and hours that an alert waits for.
+/// Replaces minutes and hours with seconds in the rules' `for` durations.
 fn impatient(rules: &str) -> String {
     let lines = rules.lines().map(|line| match line.trim_start().strip_prefix("for: ") {
         Some(time) => line.replace(time, &time.replace(['m', 'h'], "s")),
@@ -153,7 +153,7 @@ pub fn dashboard(name: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&text)?)
 }
 
-/// Title and query of each panel, with what a person has chosen in the place of the variables.
+/// Title and query of each panel, with the dashboard variables replaced by the `chosen` values.
 pub fn queries(dashboard: &Value, chosen: &[(&str, &str)]) -> Vec<(String, String)> {
     let panels = dashboard["panels"].as_array().into_iter().flatten();
     let targets = panels.flat_map(|panel| {

@@ -1,8 +1,7 @@
-//! A proxy between a client and an API server that does what networks and busy servers do: errors, delays, lost
-//! answers, cut streams, outages.
+//! A proxy between a client and an API server that injects faults: errors, delays, lost responses, cut streams and outages.
 //!
-//! Speaks plain HTTP on 127.0.0.1 to its client and passes on who the client is. Knows HTTP, not Kubernetes, apart
-//! from what tells a watch from a write.
+//! Serves plain HTTP on 127.0.0.1 and forwards the client's credentials. All it knows of Kubernetes is how to distinguish watches from
+//! other requests.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -22,73 +21,73 @@ use tokio::sync::watch;
 
 use crate::rest::{runtime, upstream};
 
-/// What the service answers with.
+/// The proxy's response type.
 type Answer = Response<UnsyncBoxBody<Bytes, std::io::Error>>;
 
-/// Which requests a fault meets.
+/// The requests that a fault applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Meets {
-    /// All.
+    /// All requests.
     All,
-    /// All that change something.
+    /// All requests other than GET.
     Writes,
     /// Watches.
     Watches,
-    /// All that ask and are no watches.
+    /// GET requests other than watches.
     Reads,
 }
 
 /// What happens to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// It is not passed on, and answered with a status; `Retry-After` in seconds where that is given.
+    /// The request is not forwarded. The proxy responds with a status and an optional `Retry-After`.
     Refuse {
         /// HTTP status.
         code: u16,
-        /// Seconds.
+        /// `Retry-After`, in seconds.
         retry_after: Option<u32>,
     },
-    /// It is passed on and done, and its answer is lost with the connection.
+    /// The server executes the request, but the connection closes before the client gets the response.
     LoseAnswer,
-    /// The connection is closed before it is passed on.
+    /// The connection is closed before the request is forwarded.
     Close,
-    /// It is passed on later.
+    /// The request is forwarded after this delay.
     Delay(Duration),
-    /// Its answer breaks off in the middle after this time.
+    /// The response body is aborted after this time.
     Cut(Duration),
 }
 
-/// A fault with its victims.
+/// A fault and the requests that it applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rule {
     /// Which kind of requests.
     pub meets: Meets,
-    /// How many of a hundred, chosen by a fixed sequence.
+    /// Percentage of those requests affected, chosen by a deterministic pseudo-random sequence.
     pub percent: u32,
     /// What happens to them.
     pub fault: Fault,
 }
 
-/// How nothing gets through.
+/// The kind of a total outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outage {
-    /// Connections are closed at once, also those that stand.
+    /// New and existing connections are closed immediately.
     Closed,
-    /// Nothing is answered, and nothing comes on streams that stand.
+    /// Requests get no response, and open streams stall.
     Silent,
 }
 
-/// Requests that came, by second since the proxy was started.
+/// Request counts since the proxy started.
 #[derive(Debug, Clone, Default)]
 pub struct Counts {
-    /// All that came, passed on or not; connections during an outage count.
+    /// Requests received in each second, forwarded or not. Includes connections closed on arrival during an outage.
     pub all: Vec<u32>,
-    /// Those that met a fault.
+    /// Number of requests that had a fault injected.
     pub faulty: u32,
 }
 
 impl Counts {
-    /// Total, and that of the busiest second, from a second on.
+    /// The total and the per-second peak, from `second` on.
     pub fn since(&self, second: usize) -> (u32, u32) {
         let seconds = self.all.get(second..).unwrap_or_default();
         (seconds.iter().sum(), seconds.iter().copied().max().unwrap_or_default())
@@ -112,21 +111,21 @@ struct Shared {
 struct State {
     rules: Vec<Rule>,
     counts: Counts,
-    /// Drawn for every request and rule: a linear congruential generator, so that a run can be repeated.
+    /// State of a linear congruential generator, advanced for every request and rule, so that runs are repeatable.
     draws: u64,
 }
 
-/// What standing connections must know.
+/// The state that open connections watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Weather {
     outage: Option<Outage>,
-    /// Goes up when all streams are to break off.
+    /// Incremented to cut all open connections.
     cuts: u64,
     ended: bool,
 }
 
 impl Proxy {
-    /// In front of a server whose root certificate is given as PEM.
+    /// Starts a proxy for the server at `url`. `root` is its root certificate as PEM.
     pub fn start(url: &str, root: &[u8]) -> anyhow::Result<Self> {
         let config = upstream(url, root)?;
         let (client, listener) = runtime().block_on(async {
@@ -144,12 +143,12 @@ impl Proxy {
         Ok(Self { shared, port })
     }
 
-    /// Where clients find it.
+    /// The proxy's URL.
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// From now on these faults, and no others.
+    /// Replaces the active fault rules.
     pub fn faults(&self, rules: &[Rule]) {
         self.shared.state().rules = rules.to_vec();
     }
@@ -159,17 +158,17 @@ impl Proxy {
         self.shared.weather.send_modify(|weather| weather.outage = outage);
     }
 
-    /// Cuts all connections that stand, in the middle of whatever they carry.
+    /// Cuts all open connections, even in the middle of a request.
     pub fn cut(&self) {
         self.shared.weather.send_modify(|weather| weather.cuts += 1);
     }
 
-    /// What came so far.
+    /// The request counts so far.
     pub fn counts(&self) -> Counts {
         self.shared.state().counts.clone()
     }
 
-    /// Which second of [`Counts::all`] it is.
+    /// The current second, as an index into [`Counts::all`].
     pub fn second(&self) -> usize {
         self.shared.started.elapsed().as_secs() as usize
     }
@@ -195,7 +194,7 @@ impl Shared {
         state.counts.all[second] += 1;
     }
 
-    /// The faults of one request.
+    /// Chooses the faults for one request.
     fn draw(&self, method: &Method, query: &str) -> Vec<Fault> {
         let is_watch = method == Method::GET && query.contains("watch=");
         let is_write = method != Method::GET;
@@ -236,7 +235,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-/// One connection, until its end or until the weather says so.
+/// Serves one connection until it ends, is cut, or is closed by an outage or by dropping the proxy.
 async fn serve(stream: TcpStream, shared: Arc<Shared>) {
     let mut weather = shared.weather.subscribe();
     let born = *weather.borrow_and_update();
@@ -250,7 +249,7 @@ async fn serve(stream: TcpStream, shared: Arc<Shared>) {
     let bad =
         weather.wait_for(|now| now.ended || now.cuts != born.cuts || now.outage == Some(Outage::Closed));
     tokio::select! {
-        // A client that goes away is no matter.
+        // A client disconnect is not an error.
         ended = connection => drop(ended),
         changed = bad => drop(changed),
     }
@@ -261,7 +260,7 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
     let silence = shared.clone();
     let quiet = async move {
         let mut weather = silence.weather.subscribe();
-        // The sender lives as long as this.
+        // Cannot fail: the sender outlives this future.
         drop(weather.wait_for(|weather| weather.outage != Some(Outage::Silent)).await);
     };
     quiet.await;
@@ -285,7 +284,7 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
         return Err(std::io::Error::other("lost by a test"));
     }
     let (mut parts, body) = response.into_parts();
-    // How it came is between the proxy and the server.
+    // Hop-by-hop headers apply only between the proxy and the server.
     parts.headers.remove(http::header::TRANSFER_ENCODING);
     parts.headers.remove(http::header::CONNECTION);
     let end = async move {
@@ -296,7 +295,7 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
     };
     let weather = shared.weather.subscribe();
     let frames = futures::stream::unfold(weather, |mut weather| async {
-        // Holds streams back while nothing is to be heard.
+        // Stalls streams during a silent outage.
         drop(weather.wait_for(|weather| weather.outage != Some(Outage::Silent)).await);
         Some((Ok::<(), Infallible>(()), weather))
     });
@@ -311,7 +310,7 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
     Ok(Response::from_parts(parts, StreamBody::new(stream).boxed_unsync()))
 }
 
-/// As an API server words it.
+/// An error response in the API server's `Status` format.
 fn refusal(code: u16, retry_after: Option<u32>) -> Answer {
     let reason = match code {
         409 => "Conflict",

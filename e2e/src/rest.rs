@@ -1,6 +1,6 @@
-//! A small client of API servers for tests: JSON in, JSON out, and the status code as it came.
+//! A small Kubernetes API client for tests: JSON in, JSON out, and the raw status code.
 //!
-//! Cheaper than `kubectl` where a test asks often. Knows paths of the kinds that tests touch; decides nothing.
+//! Cheaper than `kubectl` for frequent requests. Knows only the paths of the kinds that tests use.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -14,14 +14,14 @@ use kube::core::WatchEvent;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-/// Who the tests are when they apply.
+/// The tests' field manager for server-side apply.
 const MANAGER: &str = "tests";
 
 /// The runtime that everything asynchronous in the tests shares.
 pub fn runtime() -> &'static Runtime {
     static RUNTIME: OnceLock<Runtime> = OnceLock::new();
     RUNTIME.get_or_init(|| {
-        // Fails only where a provider is there already.
+        // Fails only if a provider is already installed.
         drop(rustls::crypto::ring::default_provider().install_default());
         tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -31,13 +31,13 @@ pub fn runtime() -> &'static Runtime {
     })
 }
 
-/// A client with the rights of one user.
+/// A client with the permissions of one user.
 #[derive(Clone)]
 pub struct Rest {
     client: kube::Client,
 }
 
-/// What a server said.
+/// A server's response.
 #[derive(Debug, Clone)]
 pub struct Answer {
     /// HTTP status.
@@ -47,15 +47,15 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The object, or an error with the server's words.
+    /// The object, or an error with the server's message.
     pub fn ok(self) -> anyhow::Result<Value> {
         anyhow::ensure!(self.code < 300, "{}: {}", self.code, self.body["message"]);
         Ok(self.body)
     }
 }
 
-/// Path of a collection, or of one object of it where `name` is not empty. `resource` is the plural, with the
-/// subresource behind a name: `("pods", "a", "b/status")`.
+/// Path of a collection, or of one object if `name` is not empty. `resource` is the plural; a subresource follows the name: `("pods", "a",
+/// "b/status")`.
 ///
 /// # Panics
 /// For a resource that no test has used before: add it here.
@@ -91,7 +91,7 @@ pub fn path(resource: &str, namespace: &str, name: &str) -> String {
 }
 
 impl Rest {
-    /// With a token, for a server whose root certificate is given as PEM.
+    /// A client that authenticates with `token`. `root` is the server's root certificate as PEM.
     pub fn new(url: &str, root: &[u8], token: &str) -> anyhow::Result<Self> {
         let mut config = upstream(url, root)?;
         config.auth_info.token = Some(token.to_owned().into());
@@ -99,7 +99,7 @@ impl Rest {
         Ok(Self { client: kube::Client::try_from(config)? })
     }
 
-    /// Any request; an error where the server could not be asked.
+    /// Sends any request. Fails on transport errors, but not on an error status.
     pub fn send(
         &self,
         method: &Method,
@@ -126,7 +126,7 @@ impl Rest {
             .with_context(|| format!("{method} {path}"))
     }
 
-    /// An object, or none.
+    /// Gets an object; `None` if it does not exist.
     pub fn get(&self, path: &str) -> anyhow::Result<Option<Value>> {
         let answer = self.send(&Method::GET, path, "application/json", None)?;
         if answer.code == 404 {
@@ -144,7 +144,7 @@ impl Rest {
         }
     }
 
-    /// Makes an object; `path` is that of its collection.
+    /// Creates an object; `path` is that of its collection.
     pub fn create(&self, path: &str, object: &Value) -> anyhow::Result<Answer> {
         self.send(&Method::POST, path, "application/json", Some(object))
     }
@@ -159,13 +159,13 @@ impl Rest {
         self.send(&Method::PATCH, path, "application/json-patch+json", Some(patch))
     }
 
-    /// Server-side apply by force.
+    /// Server-side apply with `force=true`.
     pub fn apply(&self, path: &str, object: &Value) -> anyhow::Result<Answer> {
         let path = format!("{path}?fieldManager={MANAGER}&force=true");
         self.send(&Method::PATCH, &path, "application/apply-patch+yaml", Some(object))
     }
 
-    /// Server-side apply of many objects by their paths, so many under way at a time; returns how long it took.
+    /// Server-side apply of many (path, object) pairs, `at_once` at a time. Returns how long it took.
     pub fn apply_all(&self, objects: &[(String, Value)], at_once: usize) -> anyhow::Result<Duration> {
         let begin = Instant::now();
         let apply = |(path, object): &(String, Value)| {
@@ -185,7 +185,7 @@ impl Rest {
         self.send(&Method::DELETE, path, "application/json", Some(options))
     }
 
-    /// What happens to a collection from a state on, until the server ends the watch.
+    /// Watches a collection from resource version `from`, until the server ends the watch or `each` returns false.
     pub(crate) async fn watch(
         &self,
         path: &str,
@@ -203,7 +203,7 @@ impl Rest {
     }
 }
 
-/// How a server is reached without being anybody: no retries, no deadlines of its own.
+/// A client configuration without credentials, retries or custom timeouts.
 pub(crate) fn upstream(url: &str, root: &[u8]) -> anyhow::Result<kube::Config> {
     let mut config = kube::Config::new(url.parse()?);
     let root = pem(root).context("a root certificate is PEM")?;

@@ -1,4 +1,4 @@
-//! What commands say, as a text that is the same every time: times, ids, ports and sizes are replaced by words.
+//! Reproducible transcripts of command output: times, ids, ports and sizes are replaced by placeholders.
 
 use std::fmt::Write as _;
 use std::process::Command;
@@ -7,7 +7,7 @@ use regex::Regex;
 
 use crate::programs::{self, Said};
 
-/// What differs from run to run, and the word that stands for it. In this order: what is longer first.
+/// Patterns that vary between runs, with their placeholders. Order matters: longer patterns come first.
 const CHANGING: [(&str, &str); 24] = [
     ("\\b[0-9]{16}\\b", "POSITION"),
     ("[0-9a-f]{64}", "ID"),
@@ -19,43 +19,43 @@ const CHANGING: [(&str, &str); 24] = [
     ("([0-9a-f]{2}:){15}[0-9a-f]{2}", "SERIAL"),
     ("(Sorcha CA [a-z.]+) [0-9a-f]{8}", "$1 ID"),
     ("(incarnation  +)[0-9]+", "$1 NUMBER"),
-    // A signature takes a byte more or less.
+    // A signature's length varies by a byte.
     ("which take [0-9]+ B", "which take SIZE"),
     ("/tmp/[A-Za-z0-9._/-]*sorcha-(e2e|solo)-[A-Za-z0-9]+", "DIR"),
     ("127[.][0-9]+[.][0-9]+[.][0-9]+:[0-9]+", "ADDRESS"),
     ("[0-9]+[.][0-9]+ [KMGT]iB", "SIZE"),
     ("[0-9.]+ (ms|s|min)", "SPAN"),
     ("[0-9]+ (d|h) [0-9]+ (h|min)", "SPAN"),
-    // Of a link, sent and received.
+    // A link's bytes sent and received.
     ("(SPAN  +SPAN  +)(SIZE|[0-9]+ [KMG]?i?B)  +(SIZE|[0-9]+ [KMG]?i?B)", "$1 SIZE  SIZE"),
-    // Who was first to bring a transaction, and whether anybody had to be asked.
+    // Which peer delivered a transaction first, and whether it had to be fetched.
     ("came  +from .*", "came  from PEER"),
     ("(peers-[0-9]+), ([0-9]+ hops?|asked for)", "PEER"),
     ("held by  +[0-9]+ others: .*", "held by  PEERS"),
     ("stream (in|out)", "stream WAY"),
     ("(stream  +)(this peer|the other)", "$1 SIDE"),
     ("[a-z]+-peers-[0-9]+(  +yes  )", "PEER$1"),
-    // Columns are as wide as what was in them.
+    // Column widths depend on the replaced values.
     ("   +", "  "),
 ];
 
-/// A text that grows by commands and their answers.
+/// A record of commands and their output.
 #[derive(Default)]
 pub struct Transcript {
     text: String,
 }
 
 impl Transcript {
-    /// Runs a command and writes down what it says; `shown` is how a person would have typed it.
+    /// Runs a command and records its output. `shown` is the command line as a user would type it.
     pub fn run(&mut self, shown: &str, command: &mut Command) -> anyhow::Result<Said> {
         let said = programs::run(command)?;
         self.add(shown, &said);
         Ok(said)
     }
 
-    /// Writes down what was said.
+    /// Records a command's output.
     pub fn add(&mut self, shown: &str, said: &Said) {
-        // Writing to a string does not fail; so below.
+        // Writing to a `String` cannot fail, here or below.
         let _ = writeln!(self.text, "$ {shown}");
         self.text.push_str(&stable(&said.text()));
         self.text.push_str(&stable(&said.err));
@@ -68,13 +68,13 @@ impl Transcript {
         self.text.push('\n');
     }
 
-    /// All of it.
+    /// The whole transcript.
     pub fn text(&self) -> &str {
         &self.text
     }
 }
 
-/// The text with words in place of what changes.
+/// Replaces the parts of `text` that vary between runs with placeholders.
 pub fn stable(text: &str) -> String {
     let mut text = text.to_owned();
     for (changing, word) in CHANGING {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// Asks `probe` every 20 ms until it answers, at most for `limit`; the error says what was waited for.
+/// Polls `probe` every 20 ms until it returns a value or `limit` passes. The timeout error names `what`.
 pub fn until<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
     let start = Instant::now();
     loop {

@@ -1,7 +1,7 @@
-//! A real Kubernetes with real pods: the test node of `cargo xtask cluster`, or a cluster that somebody named.
+//! A real Kubernetes cluster with real pods: the test node of `cargo xtask cluster`, or an external cluster.
 //!
-//! Knows how it is reached, how a peer in a pod is spoken to, and how a program of the test node is killed; what is
-//! done with a network is in `network.rs`, constant use of it in `traffic.rs`.
+//! This module connects to the cluster, runs commands against peers in pods, and kills programs of the test node. `network.rs` manages
+//! networks and `traffic.rs` generates continuous load.
 
 mod network;
 mod traffic;
@@ -23,19 +23,19 @@ use crate::network::kill;
 use crate::plain::{Answer, request};
 use crate::programs::{self, Said};
 
-/// Release of the chart, and its namespace.
+/// The Helm release name.
 pub const RELEASE: &str = "sorcha";
 /// Where the operator runs.
 pub const OPERATOR_NAMESPACE: &str = "sorcha-system";
-/// Name of the definition.
+/// Name of the CRD.
 const DEFINITION: &str = "sorchapeernetworks.sorcha.org";
-/// An earlier version of the chart; what it is, stands beside it.
+/// An earlier version of the chart, described in the directory that contains it.
 const CHART_BEFORE: &str = "e2e/fixtures/chart/sorcha-operator-0.1.0-before.tgz";
 
 /// A cluster to test on.
 pub struct Cluster {
     kubeconfig: PathBuf,
-    /// Directory of the test node; none on somebody else's cluster.
+    /// Directory of the test node; `None` for an external cluster.
     state: Option<PathBuf>,
 }
 
@@ -50,12 +50,12 @@ pub fn cluster() -> Result<&'static Cluster, &'static str> {
 }
 
 impl Cluster {
-    /// Whether it is the test node, of which everything can be seen and killed.
+    /// Whether this is the test node, whose processes tests can inspect and kill.
     pub fn is_own(&self) -> bool {
         self.state.is_some()
     }
 
-    /// A program of the test node's, else the one in PATH.
+    /// The path of a program of the test node; for an external cluster, its name for lookup in PATH.
     fn program(&self, name: &str) -> PathBuf {
         let own = self.state.as_ref().map(|state| state.join("bin").join(name));
         own.unwrap_or_else(|| PathBuf::from(name))
@@ -68,7 +68,7 @@ impl Cluster {
         command
     }
 
-    /// Runs `kubectl` to its end.
+    /// Runs `kubectl` to completion.
     pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<Said> {
         programs::run(&mut self.command("kubectl", args))
     }
@@ -94,12 +94,12 @@ impl Cluster {
         Ok(kubectl.wait_with_output()?.into())
     }
 
-    /// Runs `helm` to its end.
+    /// Runs `helm` to completion.
     pub fn helm(&self, args: &[&str]) -> anyhow::Result<Said> {
         programs::run(&mut self.command("helm", args))
     }
 
-    /// Installs the chart of this clone once for all tests of a program; how long that took.
+    /// Installs this checkout's chart once per test program and returns how long that took.
     pub fn install(&self) -> anyhow::Result<Duration> {
         static INSTALLED: OnceLock<Result<Duration, String>> = OnceLock::new();
         let outcome = INSTALLED.get_or_init(|| {
@@ -117,12 +117,12 @@ impl Cluster {
         self.deploy(&["upgrade", "--install", RELEASE, &chart(), "--reset-values"], set)
     }
 
-    /// Upgrades what is installed to the chart of this clone as its documentation says: values that were set stay.
+    /// Upgrades to this checkout's chart with the documented command, which keeps previously set values.
     pub fn upgrade_as_documented(&self) -> anyhow::Result<()> {
         self.deploy(&["upgrade", RELEASE, &chart(), "--reset-then-reuse-values"], &[])
     }
 
-    /// The chart of an earlier version in place of this one, its definition too: that takes every network with it.
+    /// Replaces the installed chart and CRD with an earlier version. This deletes every network.
     pub fn install_before(&self, set: &[&str]) -> anyhow::Result<()> {
         ensure!(self.is_own(), "this ends every network of the cluster: only the test node bears it");
         let end = ["uninstall", RELEASE, "-n", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"];
@@ -145,7 +145,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What the operator wrote last.
+    /// The end of the operator's log.
     pub fn operator_log(&self) -> anyhow::Result<String> {
         let select = "app.kubernetes.io/name=sorcha-operator";
         let args = ["logs", "-n", OPERATOR_NAMESPACE, "-l", select, "--tail", "60", "--prefix"];
@@ -153,8 +153,8 @@ impl Cluster {
         Ok(said.text() + &said.err)
     }
 
-    /// Runs `sorcha-peer ARGS` beside the peer of a pod: on the test node without the API server's help, so that it
-    /// works while that is down; else by `kubectl exec`.
+    /// Runs `sorcha-peer ARGS` in the network namespace of a pod's peer. On the test node it uses `nsenter`, which works while the API
+    /// server is down; otherwise it uses `kubectl exec`.
     pub fn beside_peer(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<Said> {
         if !self.is_own() {
             return self.exec(namespace, pod, args);
@@ -166,13 +166,13 @@ impl Cluster {
         programs::run(&mut command)
     }
 
-    /// Runs `sorcha-peer ARGS` in a pod, as a person would.
+    /// Runs `sorcha-peer ARGS` in a pod with `kubectl exec`.
     pub fn exec(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<Said> {
         let exec = ["exec", "-n", namespace, pod, "-c", "peer", "--", "/sorcha-peer"];
         self.kubectl(&[&exec, args].concat())
     }
 
-    /// Runs `kubectl sorcha ARGS` to its end.
+    /// Runs `kubectl sorcha ARGS` to completion.
     pub fn plugin(&self, namespace: &str, args: &[&str]) -> anyhow::Result<Said> {
         programs::run(&mut self.plugin_command(namespace, args))
     }
@@ -187,7 +187,7 @@ impl Cluster {
         command
     }
 
-    /// What is served at `path` while `kubectl sorcha dashboard` runs.
+    /// Starts `kubectl sorcha dashboard`, fetches `path` from it, and stops it.
     pub fn dashboard(&self, namespace: &str, path: &str) -> anyhow::Result<Answer> {
         let mut plugin = self.plugin_command(namespace, &["dashboard", "--port", "0"]);
         let mut plugin = plugin.stdout(Stdio::piped()).spawn()?;
@@ -205,7 +205,7 @@ impl Cluster {
         answer
     }
 
-    /// Kills a program of the test node, which starts it again.
+    /// Kills a program of the test node. The node restarts it.
     pub fn kill_program(&self, name: &str) -> anyhow::Result<()> {
         let state = self.state.as_deref().context("only the test node's programs can be killed")?;
         let program = state.join("bin").join(name);
@@ -214,7 +214,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Gives an image of the test node another name.
+    /// Adds a tag to an image on the test node.
     pub fn tag_image(&self, from: &str, to: &str) -> anyhow::Result<()> {
         let state = self.state.as_deref().context("only the test node's images can be named")?;
         let mut ctr = Command::new("ctr");
@@ -225,12 +225,12 @@ impl Cluster {
     }
 }
 
-/// The chart of this clone.
+/// The chart's directory in this checkout.
 pub fn chart() -> String {
     clone("charts/sorcha-operator")
 }
 
-/// A path in this clone.
+/// Resolves a path relative to the root of this checkout.
 pub fn clone(path: &str) -> String {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path).to_string_lossy().into_owned()
 }
@@ -241,7 +241,7 @@ pub fn kill_peer(pod: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The process of a pod's peer: its pod tells it its name.
+/// Finds the process of a pod's peer by its `SORCHA_NAME` variable.
 fn peer_process(pod: &str) -> Option<i32> {
     let wanted = format!("SORCHA_NAME={pod}");
     process(|pid, line| {
@@ -252,7 +252,7 @@ fn peer_process(pod: &str) -> Option<i32> {
     })
 }
 
-/// The first process that fits, by its id and command line.
+/// The first process whose id and command line match `fits`.
 fn process(fits: impl Fn(i32, &[String]) -> bool) -> Option<i32> {
     let pids = std::fs::read_dir("/proc").ok()?.flatten();
     let mut pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
@@ -264,7 +264,7 @@ fn process(fits: impl Fn(i32, &[String]) -> bool) -> Option<i32> {
     })
 }
 
-/// An error with the sentence, unless it holds.
+/// Fails with `sentence` unless `holds` is true.
 pub fn check(holds: bool, sentence: &str) -> anyhow::Result<()> {
     ensure!(holds, "{sentence}");
     Ok(())

@@ -1,6 +1,6 @@
-//! A network in a namespace of its own on a cluster, which goes with it.
+//! A network on a cluster, in its own namespace that is deleted with it.
 //!
-//! Knows the names that the operator gives to its objects; decides nothing about them.
+//! Relies on the names that the operator gives to its objects.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 use super::Cluster;
 use crate::wait;
 
-/// How long a network may take to become ready on a busy machine; the bar of 60 s is checked where it is measured.
+/// Timeout for a network to become ready on a busy machine. The test that measures startup checks the 60 s target.
 const READY: Duration = Duration::from_secs(240);
 
-/// How long transactions may take to be everywhere once all peers are back.
+/// Timeout for transactions to reach every peer once all peers are back.
 const HEALED: Duration = Duration::from_secs(120);
 
 /// A namespace in which only pods of the restricted Pod Security standard may run.
@@ -26,12 +26,12 @@ pub(super) fn namespace(name: &str) -> Value {
     }}})
 }
 
-/// What tests look at in a pod.
+/// The fields of a pod that tests check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pod {
     /// Also the peer's name.
     pub name: String,
-    /// Another one for a pod that was made again.
+    /// Changes when the pod is recreated.
     pub uid: String,
     /// Condition Ready.
     pub is_ready: bool,
@@ -39,24 +39,24 @@ pub struct Pod {
     pub is_terminating: bool,
     /// Label `controller-revision-hash`.
     pub revision: String,
-    /// Of all containers, by name.
+    /// The image of each container, by container name.
     pub images: BTreeMap<String, String>,
-    /// Starts after the first one, of all containers.
+    /// Restart count, summed over all containers.
     pub restarts: u64,
 }
 
-/// A network, and the namespace that it lies in. Dropping it deletes both, without waiting.
+/// A network and its namespace. Dropping it deletes both, without waiting.
 pub struct ClusterNetwork {
-    /// Where.
+    /// The cluster that the network runs on.
     pub cluster: &'static Cluster,
-    /// Of the namespace.
+    /// Name of the namespace.
     pub namespace: String,
-    /// Of the network.
+    /// Name of the network.
     pub name: String,
 }
 
 impl ClusterNetwork {
-    /// A namespace for a network, once an earlier one of that name has gone.
+    /// Creates the network's namespace, after deleting any earlier one of that name.
     pub fn new(cluster: &'static Cluster, name: &str) -> anyhow::Result<Self> {
         let namespace = format!("sorcha-{name}");
         cluster
@@ -66,7 +66,7 @@ impl ClusterNetwork {
         Ok(Self { cluster, namespace, name: name.to_owned() })
     }
 
-    /// With peers, ready.
+    /// Creates a network of `replicas` peers and waits until it is ready.
     pub fn start(cluster: &'static Cluster, name: &str, replicas: u32) -> anyhow::Result<Self> {
         let network = Self::new(cluster, name)?;
         network.apply(&json!({"replicas": replicas}))?;
@@ -93,7 +93,7 @@ impl ClusterNetwork {
         Ok(())
     }
 
-    /// Runs `kubectl` in its namespace; what it wrote.
+    /// Runs `kubectl` in the network's namespace and returns its output.
     pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<String> {
         Ok(self.cluster.kubectl(&[&["-n", &self.namespace], args].concat())?.ok()?.text())
     }
@@ -103,7 +103,7 @@ impl ClusterNetwork {
         self.cluster.json(&["-n", &self.namespace, "get", "spn", &self.name])
     }
 
-    /// Waits until the operator says that it is ready as it was asked for last; how long that took.
+    /// Waits until the operator reports Ready for the manifest's current generation.
     pub fn await_ready(&self) -> anyhow::Result<()> {
         let ready = wait::until(&format!("{} is ready", self.name), READY, || {
             let object = self.object().ok()?;
@@ -116,7 +116,7 @@ impl ClusterNetwork {
         ready.with_context(|| self.story())
     }
 
-    /// What went on, for whoever reads a failure.
+    /// Diagnostics for a failure message: objects, status, events and the operator's log.
     pub fn story(&self) -> String {
         let mut text = String::new();
         let asked: [&[&str]; 3] = [
@@ -131,7 +131,7 @@ impl ClusterNetwork {
         text + &self.cluster.operator_log().unwrap_or_else(|error| format!("{error:#}"))
     }
 
-    /// The peers' pods, by name.
+    /// The peers' pods, sorted by name.
     pub fn pods(&self) -> anyhow::Result<Vec<Pod>> {
         let select = format!("app.kubernetes.io/instance={},app.kubernetes.io/name=sorcha-peer", self.name);
         let list = self.cluster.json(&["-n", &self.namespace, "get", "pods", "-l", &select])?;
@@ -164,7 +164,7 @@ impl ClusterNetwork {
         Ok(pods)
     }
 
-    /// Waits until so many pods run and are ready, and of `before` none is left.
+    /// Waits until there are exactly `count` pods, all ready, and none of `without` remains.
     pub fn await_pods(&self, count: usize, without: &[Pod]) -> anyhow::Result<Vec<Pod>> {
         let what = format!("{count} pods of {} are ready, {} of them new", self.name, without.len());
         let pods = wait::until(&what, READY, || {
@@ -181,7 +181,7 @@ impl ClusterNetwork {
         (0..count).map(|ordinal| format!("{}-peers-{ordinal}", self.name)).collect()
     }
 
-    /// Submits a text at a peer; the id.
+    /// Submits a text at a peer and returns the transaction id.
     pub fn submit(&self, pod: &str, text: &str) -> anyhow::Result<String> {
         let args = ["submit", "--text", text, "-o", "json", "--timeout", "3s"];
         let said = self.cluster.beside_peer(&self.namespace, pod, &args)?.ok()?;
@@ -225,7 +225,7 @@ impl ClusterNetwork {
 
 impl Drop for ClusterNetwork {
     fn drop(&mut self) {
-        // A failed test's network is looked at by its story; the namespace goes either way.
+        // Failure messages include `story()`, so the namespace is deleted even after a failed test.
         drop(self.cluster.kubectl(&["delete", "namespace", &self.namespace, "--wait=false"]));
     }
 }

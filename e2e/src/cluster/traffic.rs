@@ -1,8 +1,8 @@
-//! Constant use of a network: at every peer somebody submits, one transaction after the other, and keeps what was
-//! acknowledged. A refusal or an answer that does not come is no acknowledgement; the next one is tried at once.
+//! Continuous load on a network: one client per peer submits transactions in sequence and records those acknowledged. After a refusal or a
+//! timeout, the client goes on to the next transaction.
 //!
-//! Somebody does the same at a network of one peer that nothing happens to: how long it waits there is the time that the
-//! clients and the machine take, and no peer's fault.
+//! A control client does the same on an undisturbed network of one peer. Its waits measure the delay caused by the clients and the machine,
+//! which is not counted against the peers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use super::{Cluster, ClusterNetwork};
 
-/// Between two submissions at one peer: some ten a second leave a small machine room for what is tested.
+/// Pause between two submissions at one peer. About ten per second leave a small machine enough CPU for the system under test.
 const PAUSE: Duration = Duration::from_millis(80);
 
-/// Acknowledged ids and when they were, by all users of a network.
+/// Acknowledged ids with their acknowledgement times, shared by all clients of a network.
 type Kept = Arc<Mutex<Vec<(Instant, String)>>>;
 
-/// Running use.
+/// A running load generator.
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     kept: Kept,
@@ -27,24 +27,23 @@ pub struct Traffic {
     began: Instant,
 }
 
-/// What came of it.
+/// The results of a load run.
 #[derive(Debug, Clone)]
 pub struct TrafficReport {
     /// Acknowledged ids.
     pub ids: Vec<String>,
-    /// How long it went on.
+    /// Duration of the run.
     pub lasted: Duration,
-    /// Between two acknowledgements by whichever peer, and from the beginning to the first, and from the last to the
-    /// end.
+    /// The longest time without an acknowledgement from any peer, including before the first and after the last.
     pub longest_gap: Duration,
-    /// The longest wait at the peer that nothing happened to.
+    /// The longest such time at the control peer.
     pub longest_control: Duration,
-    /// Whole seconds in which no peer acknowledged anything, and the peer that nothing happened to did.
+    /// Whole seconds in which the control peer acknowledged transactions but no peer under test did.
     pub seconds_without: u64,
 }
 
 impl Traffic {
-    /// Begins at these peers, and goes on until it is stopped.
+    /// Starts submitting at these peers and continues until stopped.
     pub fn start(network: &ClusterNetwork, pods: &[String]) -> anyhow::Result<Self> {
         let control = ClusterNetwork::start(network.cluster, &format!("{}-control", network.name), 1)?;
         let stop = Arc::new(AtomicBool::new(false));
@@ -59,12 +58,12 @@ impl Traffic {
         Ok(Self { stop, kept, control, kept_by_control, threads, began: Instant::now() })
     }
 
-    /// Acknowledged so far.
+    /// Number of transactions acknowledged so far.
     pub fn count(&self) -> usize {
         self.kept.lock().expect("no holder panics").len()
     }
 
-    /// Ends it.
+    /// Stops the clients and returns the results.
     pub fn stop(self) -> TrafficReport {
         let ended = Instant::now();
         self.stop.store(true, Ordering::Relaxed);
@@ -88,7 +87,7 @@ impl Traffic {
     }
 }
 
-/// From one acknowledgement to the next.
+/// The interval between two consecutive acknowledgements.
 #[derive(Debug, Clone, Copy)]
 struct Wait {
     from: Instant,
@@ -101,7 +100,7 @@ impl Wait {
     }
 }
 
-/// Between acknowledgements, and from the beginning to the first, and from the last to the end.
+/// The intervals between acknowledgements, including before the first and after the last.
 fn waits(began: Instant, kept: &[(Instant, String)], ended: Instant) -> Vec<Wait> {
     let mut times = vec![began];
     times.extend(kept.iter().map(|(when, _)| *when).filter(|when| *when < ended));
@@ -109,7 +108,7 @@ fn waits(began: Instant, kept: &[(Instant, String)], ended: Instant) -> Vec<Wait
     times.windows(2).map(|pair| Wait { from: pair[0], until: pair[1] }).collect()
 }
 
-/// Whole seconds of waiting, less what the control waited meanwhile.
+/// Sums the whole seconds of each wait, after subtracting the control's longest overlapping wait.
 fn seconds_without(waits: &[Wait], control: &[Wait]) -> u64 {
     let excused = |wait: &Wait| {
         let meanwhile = control.iter().filter(|it| it.from < wait.until && it.until > wait.from);

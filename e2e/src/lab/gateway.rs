@@ -1,4 +1,4 @@
-//! Routers between a network and another one: NAT for IPv4, and a firewall that lets in what was asked for.
+//! Routers between two networks: NAT for IPv4, and a stateful firewall that admits replies and forwarded ports.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -9,31 +9,31 @@ use anyhow::{Context as _, ensure};
 use super::namespace::Namespace;
 use super::net::{BRIDGE, Host, Net, Prefix, UPLINK};
 
-/// Which ports a NAT gives.
+/// How a NAT chooses external ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ports {
-    /// The ones that hosts use, while they are free: Linux's own way; the same for all destinations.
+    /// Keeps the host's source port if it is free, for all destinations. This is Linux's default.
     Kept,
-    /// One for each address that somebody speaks to.
+    /// One port per destination address.
     PerAddress,
-    /// Any, and another for each connection.
+    /// A random port for each connection.
     Random,
 }
 
-/// A router; what is behind it is on its `lan`.
+/// A router. The hosts behind it are on its `lan`.
 #[derive(Debug)]
 pub struct Gateway {
-    /// The router of the network that it stands in.
+    /// The router of the outer network.
     around: Arc<Namespace>,
-    /// As others outside see it. It stands in both networks.
+    /// The gateway as a host of the outer network. It has an interface in both networks.
     pub outside: Host,
     /// The network behind it.
     pub lan: Net,
 }
 
 impl Net {
-    /// A router on this network, with a new network behind it: 192.168.N.0/24 behind the public one, 10.N.0.0/24 behind that;
-    /// IPv6 without NAT behind the public one alone.
+    /// Adds a gateway with a new network behind it: 192.168.N.0/24 behind the public network, 10.N.0.0/24 one level deeper. Only the first
+    /// level has IPv6, without NAT.
     pub fn gateway(&self, ports: Ports) -> anyhow::Result<Gateway> {
         let outside = self.host()?;
         let number = self.gateways.fetch_add(1, Ordering::Relaxed);
@@ -47,7 +47,7 @@ impl Net {
         let lan = Net::around(outside.namespace.clone(), prefix)?;
         let to = match ports {
             Ports::Kept => "masquerade",
-            // A port from the destination and the source's port: the same where both are.
+            // The external port is a hash of the destination address and the source port.
             Ports::PerAddress => {
                 "meta l4proto { tcp, udp } masquerade to :jhash ip daddr . th sport mod 65536"
             }
@@ -81,8 +81,8 @@ impl Net {
 }
 
 impl Gateway {
-    /// Gives it another address outside, which all that it translates has from now on. miniupnpd refuses those of
-    /// documentation, and this one it takes for public; in the lab it leads here.
+    /// Adds an external address and uses it for all source NAT from now on. miniupnpd rejects documentation addresses but accepts this one
+    /// as public. Inside the lab it routes to this gateway.
     pub(super) fn take_address(&self) -> anyhow::Result<Ipv4Addr> {
         let [.., number] = self.outside.ipv4.octets();
         let address = Ipv4Addr::new(198, 97, 38, number);
@@ -93,7 +93,7 @@ impl Gateway {
         Ok(address)
     }
 
-    /// Forwards ports, TCP and UDP, to a host behind it, as people do by hand: `7450`, or `1024-65535` for all.
+    /// Adds a static TCP and UDP port forward to a host behind the gateway. `ports` is a port such as `7450`, or `1024-65535` for all.
     pub fn forward(&self, ports: &str, to: &Host) -> anyhow::Result<()> {
         let to = to.ipv4;
         self.outside.script(&format!(
@@ -101,7 +101,7 @@ impl Gateway {
         ))
     }
 
-    /// Address and port that others outside see of what a host sends, by the kernel's table; for the words of a failure.
+    /// The kernel's connection tracking table, which shows each host's external address and port. For failure messages.
     pub fn translations(&self) -> anyhow::Result<String> {
         let output = self.outside.command("cat").arg("/proc/net/nf_conntrack").output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -1,4 +1,4 @@
-//! Networks of real machines, as far as they see: network namespaces, with a public network and NATs before others.
+//! Simulated networks built from network namespaces: one public network, and private networks behind NATs.
 //!
 //! ```text
 //! let lab = Lab::new()?;                              // 203.0.113.0/24 and 2001:db8::/64
@@ -10,8 +10,8 @@
 //! alice.command("sorcha-peer").arg("run").spawn()?;
 //! ```
 //!
-//! Everything is gone when the lab is dropped, also what still runs there; what a killed test leaves, the next one removes. No
-//! packet leaves the machine.
+//! Dropping the lab removes its namespaces and kills their processes. The next test removes what a killed test left behind. No packet
+//! leaves the machine.
 
 mod gateway;
 mod namespace;
@@ -22,22 +22,22 @@ pub use gateway::{Gateway, Ports};
 pub use net::{Host, Net};
 pub use servers::{Running, dnsmasq, miniupnpd, squid, turnserver};
 
-/// A network of everybody's.
+/// A simulated internet.
 #[derive(Debug)]
 pub struct Lab {
-    /// Where addresses are public.
+    /// The network with public addresses.
     pub public: Net,
 }
 
 impl Lab {
-    /// Empty yet.
+    /// Creates a lab without hosts.
     pub fn new() -> anyhow::Result<Self> {
         namespace::sweep()?;
         Ok(Self { public: Net::public()? })
     }
 }
 
-/// Why there can be no lab here, or what else of these programs is missing; for `skip!`.
+/// The reason why a lab cannot run here, including any of `programs` that is missing; for `skip!`.
 pub fn lacks(programs: &[&str]) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("network namespaces need root".to_owned());

@@ -1,4 +1,4 @@
-//! Network namespaces as machines: made, entered, and gone with everything that runs in them.
+//! Network namespaces that act as machines: creating, entering and removing them with their processes.
 
 use std::os::fd::AsFd as _;
 use std::path::Path;
@@ -11,10 +11,10 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::network::kill;
 
-/// Names begin so; the number of the process that made them follows, and one that counts.
+/// Prefix of namespace names. The id of the creating process and a counter follow.
 const PREFIX: &str = "sorcha-lab-";
 
-/// Files here, below the name of a namespace, stand in for those of `/etc`.
+/// Files in a namespace's subdirectory here override those of `/etc`.
 const SETTINGS: &str = "/etc/netns";
 
 /// A namespace; dropping it kills what runs there and removes it.
@@ -29,7 +29,7 @@ impl Namespace {
         let name = format!("{PREFIX}{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         ip(&["netns", "add", &name])?;
         let namespace = Self { name };
-        // Nobody else has these addresses; to make sure would hold back what is forwarded for a second or two.
+        // Disable duplicate address detection: the addresses are unique, and it would delay forwarding by a second or two.
         namespace.script(
             "ip link set lo up; for all in all default; do echo 0 > /proc/sys/net/ipv6/conf/$all/accept_dad; done",
         )?;
@@ -40,26 +40,26 @@ impl Namespace {
         &self.name
     }
 
-    /// A program there, with its arguments still to come.
+    /// A command that runs `program` in this namespace. The caller adds the arguments.
     pub(super) fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).arg(program);
         command
     }
 
-    /// Runs lines of a shell there; the first that fails is the error.
+    /// Runs a shell script in this namespace and fails at the first failing command.
     pub(super) fn script(&self, lines: &str) -> anyhow::Result<()> {
         run(self.command("sh").args(["-ec", lines])).with_context(|| lines.to_owned())
     }
 
-    /// This is what programs there read as `/etc/resolv.conf`, as `ip netns exec` arranges it.
+    /// Sets the `/etc/resolv.conf` that programs started with `ip netns exec` see.
     pub(super) fn resolve_by(&self, settings: &str) -> anyhow::Result<()> {
         let directory = Path::new(SETTINGS).join(&self.name);
         std::fs::create_dir_all(&directory)?;
         Ok(std::fs::write(directory.join("resolv.conf"), settings)?)
     }
 
-    /// Runs `work` on a thread that is there: sockets that it opens stay there, whoever uses them.
+    /// Runs `work` on a thread in this namespace. Sockets that it opens stay in the namespace, whichever thread uses them.
     pub(super) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         let file = std::fs::File::open(Path::new("/run/netns").join(&self.name))?;
         let there = || {
@@ -72,18 +72,18 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        // Nobody is there to be told.
+        // `drop` cannot report an error.
         let _stays = remove(&self.name);
     }
 }
 
-/// Removes what tests that were killed have left.
+/// Removes namespaces left behind by killed tests.
 pub(super) fn sweep() -> anyhow::Result<()> {
     let output = Command::new("ip").args(["netns", "list"]).output().context("`ip` does not start")?;
     for name in String::from_utf8_lossy(&output.stdout).lines().filter_map(|line| line.split(' ').next()) {
         let maker = name.strip_prefix(PREFIX).and_then(|rest| rest.split('-').next());
         if maker.is_some_and(|pid| !Path::new("/proc").join(pid).exists()) {
-            // Another test that starts now sweeps too.
+            // A test that starts concurrently may have removed it already.
             let _gone_already = remove(name);
         }
     }

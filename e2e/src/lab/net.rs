@@ -1,4 +1,4 @@
-//! A network with hosts on it, and what a host can do.
+//! A lab network and its hosts.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::Command;
@@ -14,23 +14,23 @@ pub(super) const BRIDGE: &str = "lan";
 /// The only interface of a host, and the outer one of a gateway.
 pub(super) const UPLINK: &str = "wan";
 
-/// A network: a router with the addresses that end in 1, and others around it.
+/// A network: a router, whose addresses end in 1, and the hosts attached to it.
 #[derive(Debug)]
 pub struct Net {
     pub(super) router: Arc<Namespace>,
     prefix: Prefix,
     next: AtomicU8,
-    /// Hosts stay as long as their network, whoever has forgotten them.
+    /// Keeps the hosts' namespaces alive as long as the network, even if a `Host` is dropped.
     hosts: Mutex<Vec<Arc<Namespace>>>,
     pub(super) gateways: AtomicU8,
 }
 
-/// The first addresses of a network.
+/// The base addresses of a network.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Prefix {
-    /// Of a /24.
+    /// Base of a /24.
     pub(super) ipv4: Ipv4Addr,
-    /// Of a /64; `None` where there is only IPv4.
+    /// Base of a /64; `None` for an IPv4-only network.
     pub(super) ipv6: Option<Ipv6Addr>,
 }
 
@@ -55,7 +55,7 @@ impl Net {
         Self::around(Arc::new(Namespace::new()?), prefix)
     }
 
-    /// A network of which this namespace is the router.
+    /// Creates a network with this namespace as its router.
     pub(super) fn around(router: Arc<Namespace>, prefix: Prefix) -> anyhow::Result<Self> {
         router.script(&format!(
             "ip link add {BRIDGE} type bridge; ip addr add {}/24 dev {BRIDGE}; ip link set {BRIDGE} up
@@ -76,7 +76,7 @@ impl Net {
         })
     }
 
-    /// Another machine on it.
+    /// Adds a host to the network.
     pub fn host(&self) -> anyhow::Result<Host> {
         let namespace = Arc::new(Namespace::new()?);
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -99,7 +99,7 @@ impl Net {
         Ok(Host { namespace, ipv4, ipv6 })
     }
 
-    /// Another address for one of its hosts.
+    /// Adds another IPv4 address to a host of this network.
     pub fn another_address(&self, host: &Host) -> anyhow::Result<Ipv4Addr> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         ensure!(number < 255, "a network has room for 253 addresses");
@@ -108,7 +108,7 @@ impl Net {
         Ok(address)
     }
 
-    /// Gives one of its hosts another address in place of the one that it has, as happens to machines that move.
+    /// Replaces a host's IPv4 address with a new one, as when a machine moves.
     pub fn readdress(&self, host: &Host) -> anyhow::Result<Ipv4Addr> {
         let (before, address) = (host.ipv4, self.another_address(host)?);
         host.script(&format!(
@@ -122,19 +122,19 @@ impl Net {
 #[derive(Debug)]
 pub struct Host {
     pub(super) namespace: Arc<Namespace>,
-    /// Its address.
+    /// The IPv4 address.
     pub ipv4: Ipv4Addr,
-    /// Its other address; `None` behind two gateways.
+    /// The IPv6 address; `None` behind two gateways.
     pub ipv6: Option<Ipv6Addr>,
 }
 
 impl Host {
-    /// A program on this machine, with its arguments still to come. For one of ours take [`Self::run`].
+    /// A command that runs `program` on this host. For the programs under test, use [`Self::run`].
     pub fn command(&self, program: &str) -> Command {
         self.namespace.command(program)
     }
 
-    /// What [`crate::programs::command`] has prepared, on this machine.
+    /// Wraps a command from [`crate::programs::command`] so that it runs on this host.
     pub fn run(&self, prepared: &Command) -> Command {
         let mut command = self.namespace.command(prepared.get_program());
         command.args(prepared.get_args());
@@ -147,27 +147,27 @@ impl Host {
         command
     }
 
-    /// Runs lines of a shell there; the first that fails is the error.
+    /// Runs a shell script on this host and fails at the first failing command.
     pub fn script(&self, lines: &str) -> anyhow::Result<()> {
         self.namespace.script(lines)
     }
 
-    /// Runs `work` on a thread that is on this machine: sockets that it opens stay there, whoever uses them.
+    /// Runs `work` on a thread in this host's namespace. Sockets that it opens stay in the namespace, whichever thread uses them.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
         self.namespace.enter(work)
     }
 
-    /// Programs that start there from now on find this in `/etc/resolv.conf`.
+    /// Sets `/etc/resolv.conf` for programs that start on this host from now on.
     pub fn resolve_by(&self, settings: &str) -> anyhow::Result<()> {
         self.namespace.resolve_by(settings)
     }
 
-    /// Answers nothing from now on, not even that nothing listens.
+    /// Drops all incoming packets from now on, so that connections time out instead of being refused.
     pub fn fall_silent(&self) -> anyhow::Result<()> {
         self.script("nft add table inet silent; nft 'add chain inet silent in { type filter hook input priority 0; policy drop; }'")
     }
 
-    /// Takes its IPv4 address away.
+    /// Removes the host's IPv4 address.
     pub fn only_ipv6(&self) -> anyhow::Result<()> {
         self.script(&format!("ip -4 addr flush dev {UPLINK}"))
     }

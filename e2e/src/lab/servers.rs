@@ -86,7 +86,7 @@ pub fn turnserver(host: &Host, addresses: &[IpAddr]) -> anyhow::Result<Running> 
 /// firewall for IPv6. Returns the gateway's new external address.
 pub fn miniupnpd(gateway: &Gateway, with_pcp: bool) -> anyhow::Result<(Running, Ipv4Addr)> {
     let address = gateway.take_address()?;
-    // miniupnpd writes its rules to these chains. NAT chains lie in `filter`, its default table for them. Its filter chain has to lie in
+    // miniupnpd writes its rules to these chains. The NAT chains are in `filter`, its default table for them. Its filter chain must be in
     // the gateway's table `firewall`, because a rule can only jump to a chain of its own table.
     gateway.outside.script(
         "nft -f - <<'END'
