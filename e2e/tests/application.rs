@@ -1,4 +1,4 @@
-//! What an application developer meets, with real peers: acknowledgement levels, states, streams.
+//! The application-facing behaviour of real peers: acknowledgement levels, states, streams.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -22,7 +22,7 @@ fn a_submission_waits_for_holders_and_says_how_many_there_are() -> anyhow::Resul
     let said = json(&network.cli("peers-0", &submit)?.ok()?.out)?;
     assert_eq!((&said["holders"], &said["pending"]), (&2.into(), &false.into()));
 
-    // One of two others is gone: only one can hold it, and the submission is accepted all the same.
+    // One of the two other peers is frozen, so only one can hold the transaction. The submission is still accepted.
     let frozen = network.endpoint("-2")?;
     kill(frozen.pid, Signal::STOP);
     let submit = ["submit", "--text", "half", "--ack", "2", "--wait", "3s", "-o", "json"];
@@ -111,7 +111,7 @@ fn a_reader_with_a_cursor_goes_on_when_its_peer_is_restarted_and_prints_nothing_
             network.submit("1", &text)?;
             wanted += &text;
         }
-        // Printed: the reader has acknowledged it.
+        // The reader acknowledges a transaction after printing it.
         wait::until("the reader has got them", SOON, || {
             let cursors = json(&network.cli("0", &["cursors", "list", "-o", "json"]).ok()?.out).ok()?;
             let held = network.status("0").ok()?["transactions"].as_u64()?;

@@ -1,4 +1,4 @@
-//! Wrong surroundings of a peer: each ends in a sentence and a documented exit code, and loses nothing.
+//! Faults in a peer's environment: each gives a clear message and a documented exit code, and loses no data.
 
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +10,7 @@ use sorcha_e2e::network::kill;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{plain, programs, skip, wait};
 
-/// The peer refuses to start with this code, and says all of these.
+/// Checks that the peer fails to start with this exit code and logs all of `says`.
 fn check_refused(solo: &Solo, code: i32, says: &[&str]) -> anyhow::Result<()> {
     let (found, log) = solo.refused()?;
     assert_eq!(found, Some(code), "{log}");
@@ -79,7 +79,7 @@ fn a_state_directory_that_cannot_be_used_is_named() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A second peer on the same state directory, on other ports.
+/// Checks that a second peer, on other ports, cannot use the same state directory.
 fn check_refused_second(first: &Solo) -> anyhow::Result<()> {
     let second = Solo::prepare("state")?;
     let text = std::fs::read_to_string(second.config_file())?
@@ -129,7 +129,7 @@ fn fill_and_free(solo: &Solo) -> anyhow::Result<()> {
     let _running = solo.start()?;
     let before = solo.submit("before")?.ok()?.json()?["id"].clone();
     let ballast = solo.state().join("ballast");
-    // As much as there is room for.
+    // Fill the file system completely.
     drop(Command::new("dd").args(["if=/dev/zero", "bs=64k", &format!("of={}", ballast.display())]).output()?);
     let body = "x".repeat(100_000);
     let refused = wait::until("a refusal", Duration::from_secs(20), || {
@@ -170,7 +170,7 @@ fn nobody_at_the_api_is_unreachable() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whom the peer keeps out, by name.
+/// The names of the peers that this peer bans, separated by spaces.
 fn banned(solo: &Solo) -> anyhow::Result<String> {
     let bans = solo.cli(&["bans", "-o", "json"])?.ok()?.json()?;
     let names = bans["bans"].as_array().into_iter().flatten().filter_map(|ban| ban["who"].as_str());
@@ -237,7 +237,7 @@ fn the_configuration_is_checked_with_every_file_that_the_peer_reads() -> anyhow:
         preflight.text()
     );
 
-    // An older encoding in a remark, a byte-order mark and UTF-16 are no mistakes.
+    // A legacy encoding in a comment, a byte-order mark and UTF-16 are all accepted.
     std::fs::write(&denied, b"ban p0 # M\xfcller\n")?;
     std::fs::write(&token, "\u{feff}secret\r\n")?;
     std::fs::write(proxy.join("password"), "\u{feff}secret\r\n")?;
@@ -274,7 +274,7 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
         assert!(said.text().contains(&format!("its store is in {state}\n")), "{variable}: {}", said.text());
     }
 
-    // Where an earlier version has put it: below a folder whose name is a quotation mark.
+    // An earlier version kept the quotes, and so put the state below a directory named `"`.
     let variable = format!("\"{state}\"");
     let left = solo.path().join(&variable);
     std::fs::create_dir_all(left.parent().expect("it has some above it"))?;
@@ -301,7 +301,7 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
 fn a_peer_opens_as_many_files_as_the_system_grants_it() -> anyhow::Result<()> {
     let solo = Solo::prepare("alice")?;
     let (limited, program) = (solo.path().join("limited"), programs::directory().join("sorcha-peer"));
-    // As systemd and shells start programs, but lower: 1,024 may be the hard limit too.
+    // A low soft limit, as systemd and shells set. Lower than their 1,024, which may also be the hard limit.
     std::fs::write(&limited, format!("#!/bin/sh\nulimit -Sn 200\nexec '{}' \"$@\"\n", program.display()))?;
     std::fs::set_permissions(&limited, std::fs::Permissions::from_mode(0o755))?;
     let solo = solo.by(&limited);

@@ -1,4 +1,4 @@
-//! `links.uploadMax` and `links.downloadMax`: large bodies take their time, and the link stays.
+//! `links.uploadMax` and `links.downloadMax` throttle large bodies without breaking the link.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ const LIMIT: usize = 256 * 1024;
 /// Takes four seconds at the limit.
 const BYTES: usize = 4 * LIMIT;
 
-/// Cannot be compressed.
+/// An incompressible body.
 fn body() -> Vec<u8> {
     let mut state = 1_u64;
     let next = || {
@@ -20,7 +20,7 @@ fn body() -> Vec<u8> {
     std::iter::repeat_with(next).take(BYTES).collect()
 }
 
-/// Until another peer has the body, if one of the two is limited.
+/// How long a body takes to reach the other peer. `limits` is the extra configuration of the sender and of the receiver.
 fn transfer(limits: [&str; 2]) -> anyhow::Result<Duration> {
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;

@@ -1,4 +1,4 @@
-//! Faults under load, made to real processes: nothing that was acknowledged is lost, and all stores are equal in the end.
+//! Injects faults into real processes under load. No acknowledged transaction may be lost, and all stores must end up equal.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,10 +11,10 @@ use rustix::process::Signal;
 use sorcha_e2e::network::{Endpoint, Network, kill};
 use sorcha_e2e::{figure, load, plain, skip, wait};
 
-/// How long a debug build on a busy machine may take to bring everything everywhere.
+/// Timeout for all transactions to reach all peers, with a debug build on a busy machine.
 const HEALED: Duration = Duration::from_secs(180);
 
-/// More by `SORCHA_CHAOS_ROUNDS=100 cargo xtask test chaos`.
+/// Number of fault rounds. For more, run `SORCHA_CHAOS_ROUNDS=100 cargo xtask test chaos`.
 fn rounds() -> u32 {
     std::env::var("SORCHA_CHAOS_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(5)
 }
@@ -27,7 +27,7 @@ fn peer(network: &Network, name: &str) -> anyhow::Result<Endpoint> {
         .with_context(|| format!("there is no {name}"))
 }
 
-/// Submits at these peers while `faults` are made; answers what was acknowledged.
+/// Submits at these peers while `faults` runs, and returns the acknowledged ids.
 fn under_load(
     origins: &[Endpoint],
     faults: impl FnOnce() -> anyhow::Result<()>,
@@ -38,7 +38,7 @@ fn under_load(
     let outcome = std::thread::scope(|scope| {
         for origin in origins {
             let (acknowledged, stop) = (&acknowledged, &stop);
-            // A key that was used before would stand for the transaction of that time.
+            // Idempotency keys must differ between calls: a reused key would return the earlier transaction.
             let name = format!("{}-{stretch}", origin.name);
             scope.spawn(move || load::keep_submitting(&origin.api, &name, stop, acknowledged));
         }
@@ -50,7 +50,7 @@ fn under_load(
     Ok(acknowledged.into_inner().expect("no holder panics"))
 }
 
-/// Everything that was acknowledged is at every peer; all stores are whole and equal.
+/// Checks that every peer holds every acknowledged transaction, and that all stores are intact and equal.
 fn all_is_everywhere(test: &str, network: Network, ids: &[String]) -> anyhow::Result<()> {
     let healing = Instant::now();
     let held = network.await_equal(ids.len() as u64, HEALED)?;
@@ -85,7 +85,7 @@ fn sigkill_at_random_moments_loses_nothing_acknowledged() -> anyhow::Result<()> 
             moment = moment.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             std::thread::sleep(Duration::from_millis(300 + (moment >> 33) % 900));
             let peers = network.endpoints()?;
-            // Two at once, every fourth time.
+            // In about one round of four, kill two peers at once.
             for victim in 0..=usize::from((moment >> 50).is_multiple_of(4)) {
                 kill(peers[((moment >> 40) as usize + victim) % peers.len()].pid, Signal::KILL);
                 kills += 1;
@@ -107,7 +107,8 @@ fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
     let mut away = peer(&network, "peers-2")?;
     let origins = [peer(&network, "peers-0")?, peer(&network, "peers-1")?];
     let mut ids = Vec::new();
-    // Frozen: the machine answers nothing, connections stay. Then gone: it starts anew.
+    // The peer is frozen in both rounds, with its connections open. It is resumed after the first, and killed and restarted after the
+    // second.
     for signal in [Signal::STOP, Signal::KILL] {
         kill(away.pid, Signal::STOP);
         let lasts = if rounds() >= 50 { 60 } else { 20 };
@@ -135,7 +136,7 @@ fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
     all_is_everywhere(test, network, &ids)
 }
 
-/// A small file system of its own, until it is dropped.
+/// A small tmpfs, unmounted on drop.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
@@ -149,7 +150,7 @@ impl SmallDisk {
         mount.status().is_ok_and(|status| status.success()).then(|| Self(at.to_owned()))
     }
 
-    /// Fills it up but for about so many bytes.
+    /// Fills the file system until about `but` bytes are free.
     fn fill(&self, but: u64) -> anyhow::Result<PathBuf> {
         let file = self.0.join("filler");
         let free = rustix::fs::statvfs(&self.0)?;
@@ -174,7 +175,7 @@ fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
     let Some(disk) = SmallDisk::mount(&victim.directory.join("state"), 24) else {
         skip!(test, "mounting a tmpfs needs root");
     };
-    // It starts again, on the small disk, with nothing.
+    // The peer restarts on the small disk with an empty state.
     kill(victim.pid, Signal::KILL);
     let mut ids = vec![network.submit("peers-0", "before")?];
     wait::until("the peer runs on the small disk", HEALED, || {
@@ -198,7 +199,7 @@ fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
     let detail = refusal.json()["detail"].as_str().unwrap_or_default().to_owned();
     assert!(detail.contains("full"), "the refusal says why: {}", refusal.body);
 
-    // It reads on, and the others go on.
+    // The peer still serves reads, and the other peers keep working.
     let read = plain::ask(&api, &format!("/v1/transactions/{}", ids[0])).context("it answers")?;
     assert_eq!(read.0, 200, "{}", read.1);
     let meanwhile: Vec<String> = (0..20)

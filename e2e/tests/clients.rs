@@ -1,4 +1,4 @@
-//! What docs/guides/applications.md gives to application developers, as it stands there: its commands and its clients, with real peers.
+//! Runs the commands and clients of docs/guides/applications.md, unchanged, against real peers.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{programs, skip, wait};
 
-/// A client that tries again pauses for up to 30 s.
+/// A client's retry backoff is up to 30 s.
 const SOON: Duration = Duration::from_secs(60);
 
 fn guides(name: &str) -> PathBuf {
@@ -38,7 +38,7 @@ impl Follower {
         Ok(Self { client, printed })
     }
 
-    /// The first word of each line: ids.
+    /// The transaction ids printed so far: the first word of each line.
     fn ids(&self) -> Vec<String> {
         let text = std::fs::read_to_string(&self.printed).unwrap_or_default();
         text.lines().filter_map(|line| line.split(' ').next().map(str::to_owned)).collect()
@@ -55,7 +55,7 @@ impl Follower {
 
 impl Drop for Follower {
     fn drop(&mut self) {
-        // A shell's children too: one that was left would take what the next client waits for.
+        // Kill the shell's children too: a survivor would consume the transactions that the next client waits for.
         if let Some(group) = Pid::from_raw(self.client.id() as i32) {
             let _ended = kill_process_group(group, Signal::KILL);
         }
@@ -63,8 +63,8 @@ impl Drop for Follower {
     }
 }
 
-/// Says that positions 1 to 81 are gone, then gives one transaction, and refuses what comes after that; the requests that came, by
-/// their first lines.
+/// A mock peer that reports positions 1 to 81 as removed, delivers one transaction, and refuses the next read. Returns the request lines
+/// that it received.
 fn peer_that_has_removed_some(listener: &TcpListener) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
     for stream in listener.incoming() {
@@ -134,7 +134,7 @@ urllib.request.urlopen(f"http://{sys.argv[1]}/last").read()
     Ok(())
 }
 
-/// Each sends 16 MiB to the address in its last argument, 20 times, and prints the status of each answer.
+/// Clients that each send 16 MiB to the URL in their last argument, 20 times, and print each response's status.
 const SENDERS: [(&str, &[&str]); 4] = [
     ("python3", &["-c", "
 import sys, urllib.error, urllib.request

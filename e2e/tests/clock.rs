@@ -1,4 +1,4 @@
-//! A peer on a machine whose clock is wrong says so, and takes what it held back once the clock is set.
+//! A peer with a wrong clock reports it, and accepts the transactions that it held back once the clock is corrected.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use sorcha_e2e::clock::Clock;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{plain, wait};
 
-/// Some heartbeat intervals, on a busy machine.
+/// Several heartbeat intervals, with a margin for a busy machine.
 const SOON: Duration = Duration::from_secs(30);
 
 fn offset_seconds(peer: &Solo) -> Option<f64> {
@@ -30,7 +30,7 @@ fn a_peer_whose_clock_is_wrong_says_so_until_it_is_set() -> anyhow::Result<()> {
     for peer in [&first, &second, &late] {
         peer.configure(&settings)?;
     }
-    // By a clock that is behind, new certificates are not valid yet.
+    // Backdate the certificates: to a clock that is behind, new ones would not be valid yet.
     clock.set(-24 * 3600)?;
     clock.certify(&[&first, &second, &late])?;
     clock.set(-600)?;
@@ -62,7 +62,7 @@ fn a_peer_whose_clock_is_wrong_says_so_until_it_is_set() -> anyhow::Result<()> {
     wait::until("it has what it held back", SOON, || {
         late.cli(&["get", &id]).ok().filter(|said| said.code == Some(0)).map(drop)
     })?;
-    // The next Pong of each peer tells that the clocks agree.
+    // The next Pong from each peer shows that the clocks agree.
     wait::until("its status is in order again", SOON, || {
         late.status().ok().filter(|it| it["clockFault"] == "" && it["heldBack"] == 0)
     })?;

@@ -1,7 +1,7 @@
-//! Ten peers under Docker Compose, as `e2e/compose.yaml` says: started from nothing, used, ended.
+//! Starts ten peers from scratch with `e2e/compose.yaml`, uses them and stops them.
 //!
-//! Runs where a container engine answers, with Compose as its plugin or as `docker-compose`, and where
-//! `cargo xtask image peer` has been run; elsewhere it is skipped.
+//! Needs a container engine, Compose (as a plugin or as `docker-compose`), and the image from `cargo xtask image peer`. Otherwise the test
+//! is skipped.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -13,13 +13,13 @@ use sorcha_e2e::figure;
 use sorcha_e2e::programs::{self, Said};
 use sorcha_e2e::{image, skip, wait};
 
-/// Peers in the file.
+/// Number of peers in the Compose file.
 const PEERS: usize = 10;
 
-/// How long the ten may take on a busy machine.
+/// Timeout for the ten peers to link up on a busy machine.
 const LINKED: Duration = Duration::from_secs(120);
 
-/// A project of the test's own; dropping it removes containers, networks and volumes.
+/// The test's Compose project; dropping it removes containers, networks and volumes.
 struct Project {
     compose: Vec<&'static str>,
     name: String,
@@ -68,7 +68,7 @@ impl Drop for Project {
     }
 }
 
-/// How Compose is called here; an error says what is missing.
+/// The command that runs Compose on this machine. The error explains what is missing.
 fn compose() -> Result<Vec<&'static str>, &'static str> {
     let works = |words: &[&str]| {
         let mut command = Command::new(words[0]);
@@ -120,7 +120,7 @@ fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()
         anyhow::ensure!(read["id"] == id, "peer-{number} shows another transaction: {read}");
     }
 
-    // Again from what is there: certificates are kept, and so is what the peers hold.
+    // Restart with the existing volumes: certificates and transactions are kept.
     project.run(&["down", "--timeout", "10"])?;
     project.up()?;
     let held = wait::until("every peer has it after a new start", LINKED, || {

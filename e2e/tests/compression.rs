@@ -1,37 +1,37 @@
-//! Bodies that pack well take fewer bytes between real peers, and are read as they were submitted.
+//! Compressible bodies take fewer bytes between real peers, and are read back unchanged.
 
 use anyhow::Context as _;
 use sorcha_e2e::network::{Network, manifest};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::metric;
 
-/// One that is fetched in chunks, the last of them not whole, and one that travels within a push.
+/// Body sizes: `LONG` is fetched in chunks, the last of them partial; `SHORT` fits in a push.
 const LONG: usize = 2 * 1024 * 1024 + 5;
 const SHORT: usize = 4000;
 
-/// Lines such as a ledger's, each a little different.
+/// Ledger-like JSON records, each slightly different.
 fn ledger(bytes: usize) -> Vec<u8> {
     let line = |number: u64| {
         let (from, to) = (number % 7, number % 11);
-        // As good as random, so that it does not pack better than amounts do.
+        // Pseudo-random, so that it compresses no better than real amounts.
         let amount = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 44;
         format!(r#"{{"number":{number},"from":"account-{from}","to":"account-{to}","amount":{amount}}}"#)
     };
     (0..).flat_map(|number| line(number).into_bytes()).take(bytes).collect()
 }
 
-/// What the peers of a network have sent, all together.
+/// Bytes sent, summed over all peers of a network.
 #[derive(Debug, Default, Clone, Copy)]
 struct Sent {
-    /// Bytes of bodies, as they are.
+    /// Body bytes before compression.
     plain: u64,
-    /// As they were carried.
+    /// Body bytes after compression.
     carried: u64,
     /// Bytes of the frames that carry pushes and chunks.
     frames: u64,
 }
 
-/// A network with this setting takes both bodies at one peer; all others must have the same bytes.
+/// Submits both bodies at one peer of a network with this compression setting, and checks that the other peers read the same bytes.
 fn run(compression: &str) -> anyhow::Result<Sent> {
     let directory = tempfile::Builder::new().prefix("sorcha-e2e-").tempdir()?;
     let text = format!("{}  links:\n    compression: {compression}\n", manifest("packs", 3));

@@ -1,4 +1,4 @@
-//! Disks that change, lose or forget what was written to them: readers get what is true, and peers start by themselves.
+//! Disks that corrupt or lose data: readers still get correct data, and peers start without manual repair.
 
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn database(peer: &Endpoint) -> PathBuf {
     peer.directory.join("state/store.redb")
 }
 
-/// Changes one byte where `text` lies in a file, as a disk does: in place.
+/// Flips one bit of `text` in a file, in place, as disk corruption does.
 fn change(file: &Path, text: &[u8]) -> anyhow::Result<()> {
     let mut file = std::fs::File::options().read(true).write(true).open(file)?;
     let mut content = Vec::new();
@@ -26,7 +26,7 @@ fn change(file: &Path, text: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Long enough to lie outside the header's row, and no part like another.
+/// A body around `text` that is too long to be stored in the header's row and has no repeated parts.
 fn order(text: &[u8]) -> Vec<u8> {
     let filling = |from: u32| (from..from + 100_000).flat_map(u32::to_le_bytes);
     filling(0).chain(text.iter().copied()).chain(filling(100_000)).collect()
@@ -43,7 +43,7 @@ fn what_a_disk_has_changed_no_reader_gets_and_the_peer_fetches_it_again() -> any
     let id = id.split_whitespace().next().context("submit prints an id")?.to_owned();
     let other = network.submit("0", small)?;
     network.await_held("1", &[id.clone(), other.clone()], SOON)?;
-    // Its memory holds nothing of the disk after this.
+    // Restart the peer to empty its caches.
     let before = network.endpoint("-1")?;
     kill(before.pid, Signal::KILL);
     wait::until("it is back", SOON, || {

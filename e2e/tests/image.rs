@@ -1,7 +1,7 @@
-//! The images as they are written: nothing in them but a program, CA roots and the directory that it writes to, and the
-//! program runs there as nobody, with no other file of any system.
+//! Checks the built images. They contain only a program, CA roots and its writable directory, and the program runs there as a non-root user
+//! without any other system file.
 //!
-//! Needs root for the empty root; without it, or without images (`cargo xtask image`), the tests are skipped.
+//! Needs root for `chroot`. Without root, or without images (`cargo xtask image`), the tests are skipped.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,10 @@ use sorcha_e2e::{image, ports, skip, wait};
 /// User and group that the images name.
 const NOBODY: u32 = 65_532;
 
-/// A peer that is not ready by then never is.
+/// Timeout for the peer to start or to stop.
 const READY: Duration = Duration::from_secs(30);
 
-/// An image's files below a directory, and nothing else.
+/// A directory that contains only an image's files.
 struct Root {
     directory: tempfile::TempDir,
     config: Value,
@@ -41,7 +41,7 @@ impl Root {
             std::fs::create_dir(directory.path().join(below))?;
         }
         let config = image::unpack(&oci, &directory.path().join("archive"), &directory.path().join("root"))?;
-        // The temporary directory is its owner's alone, and another user walks through it.
+        // A temporary directory is accessible only to its owner, but the image's user must traverse it.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(directory.path(), open)?;
         Ok(Ok(Self { directory, config }))
@@ -51,7 +51,7 @@ impl Root {
         self.directory.path().join("root")
     }
 
-    /// A program in this root, as the user of the image and with no other group; its environment is the image's.
+    /// A command that runs the entrypoint in this root, with the image's user and environment and no supplementary groups.
     fn command(&self, args: &[&str]) -> anyhow::Result<Command> {
         let config = &self.config["config"];
         let words = |name: &str| config[name].as_array().into_iter().flatten().filter_map(Value::as_str);
@@ -59,7 +59,7 @@ impl Root {
         let mut command = Command::new("chroot");
         command.arg(format!("--userspec={user}")).arg("--groups=").arg(self.path()).args(words("Entrypoint"));
         command.args(args).env_clear().stdin(Stdio::null());
-        // `chroot` itself is found by the test's own path: the image's is told by `env` only where a program asks.
+        // Keep the test's PATH instead of the image's, because it is needed to find `chroot`.
         command
             .envs(words("Env").filter_map(|entry| entry.split_once('=')).filter(|(name, _)| *name != "PATH"));
         command.env("PATH", std::env::var_os("PATH").unwrap_or_default());
@@ -70,7 +70,7 @@ impl Root {
         programs::run(&mut self.command(args)?)
     }
 
-    /// Everything below it: path, owner, mode; directories end with `/`.
+    /// Lists the root's contents as (path, owner, mode). Directory paths end with `/`.
     fn listing(&self) -> anyhow::Result<Vec<(String, u32, u32)>> {
         fn walk(top: &Path, at: &Path, found: &mut Vec<(String, u32, u32)>) -> anyhow::Result<()> {
             for entry in std::fs::read_dir(at)? {
@@ -93,7 +93,7 @@ impl Root {
     }
 }
 
-/// The root of a program's image, or the test is skipped.
+/// Unpacks a program's image, or skips the test.
 macro_rules! root_or_skip {
     ($test:expr, $program:expr) => {
         match Root::unpack($program)? {
@@ -133,7 +133,7 @@ fn the_image_of_the_operator_holds_nothing_else_and_runs_as_nobody() -> anyhow::
     check_content(&root, "sorcha-operator", &[])?;
     let definition = root.run(&["crd"])?.ok()?.text();
     ensure!(definition.contains("kind: CustomResourceDefinition"), "it prints no definition");
-    // Without any cluster it says so: no panic over a machine that has nothing.
+    // Without a cluster it reports an error and does not panic, even in an empty root.
     let said = root.run(&["run"])?;
     ensure!(said.code == Some(2) && said.err.contains("cluster"), "{said:?}");
     Ok(())
@@ -156,7 +156,7 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     let own = [("var/", 0, 0o755), ("var/lib/", 0, 0o755), ("var/lib/sorcha/", NOBODY, 0o750)];
     check_content(&root, "sorcha-peer", &own)?;
 
-    // Certificates and configuration as an engine would mount them, made by the image itself.
+    // The image's own program makes the certificates. They and the configuration go where a container engine would mount them.
     let network = ["cert", "network", "--trust-domain", "image.example", "--network-id", "image"];
     root.run(&[&network[..], &["--out", "/var/lib/sorcha/tls", "peer-0"]].concat())?.ok()?;
     let [peer, api, admin] = ports::free_ports()?.map(|port| format!("127.0.0.1:{port}"));

@@ -1,4 +1,4 @@
-//! A whole network in local mode, as a newcomer meets it.
+//! A whole network in local mode, as a new user runs it.
 
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
@@ -96,7 +96,7 @@ fn a_peer_with_a_damaged_store_repairs_it_and_fetches_what_is_lost() -> anyhow::
         network.await_held(peer, &ids, SOON)?;
     }
     network.restart(|peers| {
-        // One is cut short, one is overwritten in its midst.
+        // Truncate one store and overwrite the middle of another.
         for (peer, cut) in peers.iter().zip([true, false]) {
             let file = std::fs::File::options().write(true).open(peer.directory.join("state/store.redb"))?;
             let half = file.metadata()?.len() / 2;
@@ -134,7 +134,7 @@ fn peers_scaled_away_behind_a_cut_stay_until_the_others_hold_what_they_accepted(
             .all(|peer| network.status(peer).is_ok_and(|it| it["peersLinked"] == 1))
             .then_some(())
     })?;
-    // Each holds what the other accepted: that must not count, for both leave.
+    // Each holds the other's transaction. That must not count as a handover, because both are leaving.
     let mut ids = Vec::new();
     for peer in ["3", "4"] {
         let said = network.cli(peer, &["submit", "--text", "pay Ann", "--ack", "1"])?.ok()?;
@@ -150,7 +150,7 @@ fn peers_scaled_away_behind_a_cut_stay_until_the_others_hold_what_they_accepted(
         assert_eq!(event["reason"], "no staying peer is linked", "{event}");
     }
     assert_eq!(network.events("removed"), Vec::<serde_json::Value>::new());
-    // Over a restart of the whole network, too.
+    // They keep waiting after a restart of the whole network.
     network.restart(|_| Ok(()))?;
     waiting(&network)?;
     for leaver in ["3", "4"] {

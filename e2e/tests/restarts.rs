@@ -1,4 +1,4 @@
-//! A peer that starts again when everything around it is out of order accepts transactions all the same.
+//! A restarted peer accepts transactions even if its network, DNS and certificate are all broken.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,10 +8,11 @@ use sorcha_e2e::lab::{self, Lab};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{programs, skip};
 
-/// To accept, and to stop again: far below the 5 s of a single question to a silent name server (resolv.conf(5)).
+/// Time limit to accept a transaction, and to stop. Well below the 5 s timeout of one query to an unresponsive name server
+/// (resolv.conf(5)).
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// The variable of every key, from the reference of the configuration.
+/// The environment variable of each configuration key, from `config reference`.
 fn variables_by_key() -> anyhow::Result<BTreeMap<String, String>> {
     let page = programs::peer(&["config", "reference"])?.ok()?.text();
     let row = |line: &str| {
@@ -22,7 +23,7 @@ fn variables_by_key() -> anyhow::Result<BTreeMap<String, String>> {
     Ok(page.lines().filter_map(row).collect())
 }
 
-/// Every setting in force, as the variables that would set it.
+/// Every effective setting, as the environment variable that would set it.
 fn all_variables(solo: &Solo) -> anyhow::Result<Vec<(String, String)>> {
     let variables = variables_by_key()?;
     let file = solo.config_file().display().to_string();
@@ -64,7 +65,7 @@ fn without_network_names_and_certificate_and_with_every_variable_quoted_it_accep
 
     solo.issue("ca", &["--not-before", "2020-01-01", "--not-after", "2020-02-01"])?;
     let variables = all_variables(&solo)?;
-    // Whatever is not understood of the variables is nowhere else.
+    // Empty the file, so that a variable that is not understood has no fallback there.
     std::fs::write(solo.config_file(), "configVersion: 1\n")?;
     let forms =
         [("", ""), ("\"", "\""), ("'", "'"), ("", "\n"), (" \"", "\" \r\n"), ("\u{201c}", "\u{201d}")];

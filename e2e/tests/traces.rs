@@ -1,4 +1,4 @@
-//! How a transaction travels, as an OpenTelemetry collector hears of it.
+//! The spans that an OpenTelemetry collector receives as a transaction spreads.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -15,8 +15,8 @@ const SOON: Duration = Duration::from_secs(30);
 
 type Told = Arc<Mutex<Vec<Value>>>;
 
-/// Takes spans like a collector, but for the first call of each network, which it is too busy for. One that `rejects` them says so in
-/// a success.
+/// Starts a mock collector that answers its first request with 503. With `rejects`, it reports all spans as rejected in a partial success
+/// response.
 fn collector(rejects: bool) -> anyhow::Result<(u16, Told)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let (port, told) = (listener.local_addr()?.port(), Told::default());
@@ -52,7 +52,7 @@ fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, told: &Told) -> an
     Ok(write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{answer}", answer.len())?)
 }
 
-/// Spans of a trace, by the peer that tells of them.
+/// The spans of a trace, keyed by the peer that exported them.
 fn spans(told: &Told, trace: &str) -> BTreeMap<String, Value> {
     let mut found = BTreeMap::new();
     for document in &*told.lock().expect("nobody panics while holding it") {
@@ -70,7 +70,7 @@ fn spans(told: &Told, trace: &str) -> BTreeMap<String, Value> {
     found
 }
 
-/// A network that tells this collector of every transaction.
+/// Starts a network that traces every transaction to the collector on `port`.
 fn traced(port: u16, peers: u32) -> anyhow::Result<Network> {
     let directory = tempfile::tempdir()?;
     let traces = format!("  traces: {{collector: \"http://127.0.0.1:{port}\", oneIn: 1}}\n");

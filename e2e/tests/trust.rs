@@ -1,4 +1,4 @@
-//! Who is let in by a token, and who is kept out: bans by a person, revoked certificates, and that both outlive a restart.
+//! Access control: joining with a token, manual bans, revoked certificates, and their persistence across restarts.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -8,9 +8,9 @@ use sorcha_e2e::network::{Network, manifest};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{plain, programs, wait};
 
-/// From a word to its effect on links that stand.
+/// Timeout for a ban or revocation to close existing links.
 const CUT: Duration = Duration::from_secs(5);
-/// Until a peer that is let in again is linked: it may be in the midst of a pause.
+/// Timeout for a readmitted peer to link again; it may be in the middle of a backoff.
 const BACK: Duration = Duration::from_secs(90);
 
 fn is_linked(peer: &Solo, other: &str) -> bool {
@@ -25,7 +25,7 @@ fn until_linked(peer: &Solo, other: &str, wanted: bool, within: Duration) -> any
     wait::until(&format!("the two {what}"), within, || (is_linked(peer, other) == wanted).then_some(()))
 }
 
-/// Bob, who knows alice, and has more in his configuration.
+/// Prepares alice and bob. Bob bootstraps from alice, and `more` is appended to his configuration.
 fn two(more: &str) -> anyhow::Result<(Solo, Solo)> {
     let alice = Solo::prepare("alice")?;
     let bob = alice.beside("bob")?;
@@ -83,7 +83,7 @@ fn revoked_on(rung: &str) -> anyhow::Result<()> {
     let peers = alice.cli(&["peers", "-o", "json"])?.ok()?.json()?;
     ensure!(peers["peers"][0]["transport"] == rung, "{peers}");
 
-    // The moment from which on certificates count; those of `cert issue` begin somewhat earlier than they are made.
+    // Revoke certificates issued before now. `cert issue` backdates its certificates slightly.
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs();
     let time = jiff::Timestamp::from_second(i64::try_from(now)?)?;
     std::fs::write(&denied, format!("revoke bob {time}\n"))?;
@@ -92,7 +92,7 @@ fn revoked_on(rung: &str) -> anyhow::Result<()> {
     ensure!(!is_linked(&alice, "bob"), "a handshake with it is refused");
     ensure!(alice.log().contains("was revoked"), "{}", alice.log());
 
-    // What is wrong with the file is said, and what was good stays in force.
+    // An invalid file is reported, and the previous rules stay in force.
     std::fs::write(&denied, "revoke\n")?;
     std::thread::sleep(Duration::from_secs(5));
     ensure!(!is_linked(&alice, "bob"));
@@ -102,7 +102,7 @@ fn revoked_on(rung: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Ended, not valid yet (as with a clock that is not set), and none at all while no operator answers.
+/// Covers three certificates: expired, not valid yet (as with an unset clock), and missing while the operator is unreachable.
 #[test]
 fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_it_has_one()
 -> anyhow::Result<()> {
@@ -151,7 +151,7 @@ fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_i
     for ((peer, _), name) in cases.into_iter().zip(["ended", "early", "new"]) {
         until_linked(&hub, name, true, BACK).with_context(|| peer.log())?;
     }
-    // They are signed again and published again a minute or two after the link.
+    // The peers re-sign and republish the transactions a minute or two after they link.
     for id in &ids {
         wait::until("another peer holds it", Duration::from_secs(240), || {
             hub.cli(&["get", id]).ok().filter(|said| said.out == b"accepted all the same")
@@ -211,7 +211,7 @@ fn nothing_weak_is_offered() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The port for peers is the only one of a peer that speaks TLS. Its certificate is not judged: that is no browser's affair.
+/// Scans the peer port, the only one that uses TLS. The certificate is not checked, because browser rules do not apply to it.
 #[test]
 fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
     const NAME: &str = "a_scanner_for_known_weaknesses_finds_none";
@@ -221,12 +221,12 @@ fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     let report = alice.path().join("testssl.json");
-    // Protocols, kinds of ciphers, forward secrecy, vulnerabilities; by address, so that no name is looked up.
+    // Checks protocols, cipher categories, forward secrecy and vulnerabilities. Uses the IP address, to avoid DNS lookups.
     let said = Command::new("testssl")
         .args(["--quiet", "--color", "0", "--warnings", "off", "--nodns", "none", "--openssl-timeout", "10"])
         .args(["--protocols", "--standard", "--pfs", "--vulnerable", "--jsonfile"])
         .args([report.as_os_str(), alice.peer_address().as_ref()])
-        // It would warn that OpenSSL has no engine for GOST, which is nothing about the peer.
+        // Suppresses a warning that OpenSSL has no GOST engine, which does not concern the peer.
         .env("NO_ENGINE", "true")
         .stdin(Stdio::null())
         .output()?;

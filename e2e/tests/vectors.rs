@@ -1,4 +1,4 @@
-//! The test vectors as somebody else reads them: another implementation of the protocol's arithmetic agrees with every value.
+//! An independent implementation of the protocol's computations agrees with every value of the test vectors.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,7 @@ use sorcha_e2e::{programs, skip};
 #[test]
 fn another_implementation_agrees_with_the_vectors() -> anyhow::Result<()> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/vectors/check.py");
-    // Big integers with an inverse modulo came with 3.8.
+    // The script needs modular inverses, which came with Python 3.8.
     let mut version = Command::new("python3");
     version.args(["-c", "import sys; sys.exit(sys.version_info < (3, 8))"]);
     if !programs::run(&mut version).is_ok_and(|said| said.code == Some(0)) {

@@ -1,4 +1,4 @@
-//! The definition as a whole: accepted, small, explained, shown in columns, scalable.
+//! The CRD as a whole: it is accepted, small, documented for `kubectl explain`, has printer columns and can be scaled.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,8 @@ use anyhow::Context as _;
 
 use crate::{Space, definition, manifest, on_every_server};
 
-/// Largest definition in bytes. `kubectl apply` without `--server-side` keeps a copy in an annotation of 256 KiB at
-/// most; less than half of that leaves room.
+/// Maximum size of the CRD in bytes. `kubectl apply` without `--server-side` stores a copy in an annotation of at most 256 KiB; staying
+/// below half of that leaves a margin.
 const DEFINITION_BYTES_MAX: usize = 100_000;
 
 #[test]
@@ -39,7 +39,7 @@ fn every_field_is_explained() -> anyhow::Result<()> {
             anyhow::ensure!(!said.contains("<no description>"), "a field has no description:\n{said}");
             let fields = said.split_once("FIELDS:").map_or("", |(_, fields)| fields);
             for line in fields.lines() {
-                // `  replicas\t<integer>`; descriptions stand deeper.
+                // A field line looks like `  replicas\t<integer>`; descriptions are indented further.
                 let Some((name, kind)) = line.strip_prefix("  ").and_then(|rest| rest.split_once('\t'))
                 else {
                     continue;

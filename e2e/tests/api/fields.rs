@@ -1,11 +1,11 @@
-//! What a server makes of the fields of a manifest: examples, defaults, what can change later and what cannot.
+//! How an API server handles a manifest's fields: examples, defaults, and which fields are immutable.
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use crate::{Space, manifest, on_every_server};
 
-/// The spec of a manifest that says nothing.
+/// The spec of an empty manifest after defaulting.
 fn defaults() -> Value {
     json!({
         "replicas": 3,
@@ -28,7 +28,7 @@ fn defaults() -> Value {
     })
 }
 
-/// The defaults with some fields of the top put in their place.
+/// The defaults with some top-level fields replaced.
 fn defaults_but(changes: Value) -> Value {
     let mut spec = defaults();
     if let (Value::Object(spec), Value::Object(changes)) = (&mut spec, changes) {
@@ -37,7 +37,7 @@ fn defaults_but(changes: Value) -> Value {
     spec
 }
 
-/// The manifest is taken, and its spec read back is this one.
+/// Checks that the manifest is accepted and that its spec reads back as `spec`.
 fn check_taken(space: &Space, name: &str, text: &str, spec: &Value) -> anyhow::Result<()> {
     let said = space.apply(text)?.ok()?;
     anyhow::ensure!(said.err.is_empty(), "the server warns: {}", said.err);
@@ -46,14 +46,14 @@ fn check_taken(space: &Space, name: &str, text: &str, spec: &Value) -> anyhow::R
     Ok(())
 }
 
-/// A server may keep a null where there is no default; to those who read it, it is left out.
+/// Removes nulls. A server may keep a null for a field without a default, and clients treat it as absent.
 fn without_nulls(value: &Value) -> Value {
     let Value::Object(fields) = value else { return value.clone() };
     let kept = fields.iter().filter(|(_, value)| !value.is_null());
     kept.map(|(name, value)| (name.clone(), without_nulls(value))).collect()
 }
 
-/// The spec of an example with the defaults of what it leaves out.
+/// The spec of an example, with defaults for the fields that it omits.
 fn with_defaults(space: &Space, text: &str) -> anyhow::Result<Value> {
     let args = ["create", "--dry-run=client", "-o", "json"];
     let written = space.server.kubectl_with(&args, text)?.ok()?.json()?;
@@ -72,7 +72,7 @@ fn with_defaults(space: &Space, text: &str) -> anyhow::Result<Value> {
     Ok(spec)
 }
 
-/// Groups field by field, anything else whole.
+/// Merges objects field by field and replaces any other value.
 fn overlay(base: &mut Value, over: &Value) {
     match (base, over) {
         (Value::Object(base), Value::Object(over)) => {
@@ -91,7 +91,7 @@ fn every_example_is_taken_and_reads_back_with_its_defaults() -> anyhow::Result<(
             let text = crate::example(&name)?;
             let document = text.split("\n---\n").find(|it| it.contains("kind: SorchaPeerNetwork"));
             let document = document.context("it holds a network")?;
-            // an example may name a namespace of its own; here all go into that of the test
+            // An example may name its own namespace; here all go into the test's.
             let lines = document.lines().filter(|line| !line.starts_with("  namespace: "));
             let document: String = lines.flat_map(|line| [line, "\n"]).collect();
             check_taken(space, &name, &document, &with_defaults(space, &document)?)?;
@@ -113,7 +113,7 @@ fn what_is_left_out_or_null_takes_its_default() -> anyhow::Result<()> {
         let spec = defaults_but(json!({"resources": {"requests": {}, "limits": {"cpu": 1}}}));
         let partly = "resources: {requests: {cpu: , memory: }, limits: {cpu: 1, memory: }}";
         check_taken(space, "partly-2", &manifest("partly-2", partly), &spec)?;
-        // a null that goes or comes is no change
+        // Adding or removing a null is not a change.
         for spec in ["", "networkId:\nstorage: {className: }", ""] {
             check_taken(space, "coming", &manifest("coming", spec), &defaults())?;
         }
@@ -124,7 +124,7 @@ fn what_is_left_out_or_null_takes_its_default() -> anyhow::Result<()> {
     })
 }
 
-/// A change that is refused, or is taken where nothing is said.
+/// Checks that a change is refused with all of `says` in the error, or accepted if `says` is empty.
 fn check_change(space: &Space, from: &str, to: &str, says: &[&str]) -> anyhow::Result<()> {
     space.kubectl(&["delete", "spn", "changed", "--ignore-not-found"])?.ok()?;
     space.apply(&manifest("changed", from))?.ok().with_context(|| format!("from {from}"))?;

@@ -1,5 +1,5 @@
-//! The definition of `SorchaPeerNetwork` and the objects made for it, judged by real API servers of the oldest and
-//! the newest supported Kubernetes. `cargo xtask assets` builds them; without them each test is skipped.
+//! Tests the `SorchaPeerNetwork` CRD and the rendered objects against real API servers of the oldest and the newest supported Kubernetes.
+//! `cargo xtask assets` builds the servers; without them each test is skipped.
 
 mod definition;
 mod fields;
@@ -15,8 +15,7 @@ use sorcha_e2e::apiserver::{self, ApiServer};
 use sorcha_e2e::programs::Said;
 use sorcha_e2e::wait;
 
-/// Checks on every server that there is, with the definition installed and a namespace of the test's own; skips the
-/// test where there is none.
+/// Runs `check` on every available server, with the CRD installed and a namespace for the test. Skips the test if there is no server.
 fn on_every_server(test: &str, check: impl Fn(&Space) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let servers = match servers_with_definition()? {
         Ok(servers) => servers,
@@ -35,7 +34,7 @@ fn crds(path: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../crds").join(path)
 }
 
-/// The committed definition, as text.
+/// The committed CRD, as text.
 fn definition() -> anyhow::Result<String> {
     Ok(std::fs::read_to_string(crds("generated/sorchapeernetworks.sorcha.org.yaml"))?)
 }
@@ -56,7 +55,7 @@ fn examples() -> anyhow::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The servers, the definition served by each.
+/// The servers, each with the CRD installed.
 fn servers_with_definition() -> anyhow::Result<Result<&'static [ApiServer], &'static str>> {
     static INSTALLED: OnceLock<Result<(), String>> = OnceLock::new();
     let servers = match apiserver::servers()? {
@@ -76,7 +75,7 @@ fn install(servers: &[ApiServer]) -> anyhow::Result<()> {
         server.kubectl_with(&["apply", "--server-side", "--validate=strict"], &definition)?.ok()?;
         let name = "crd/sorchapeernetworks.sorcha.org";
         server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", name])?.ok()?;
-        // Established, found by clients and explained to them are three things.
+        // After Established, discovery and the OpenAPI schema for `kubectl explain` each become available separately.
         wait::until("a server that lists and explains the kind", Duration::from_secs(30), || {
             let said = server.kubectl(&["api-resources", "--api-group=sorcha.org", "-o=name"]).ok()?;
             let listed = said.text().contains("sorchapeernetworks");
@@ -93,7 +92,7 @@ pub(crate) struct Space<'a> {
 }
 
 impl<'a> Space<'a> {
-    /// A new one, in which a pod that is not restricted leads to a warning.
+    /// Creates a namespace that warns about pods that violate the restricted Pod Security standard.
     fn create(server: &'a ApiServer, name: &str) -> anyhow::Result<Self> {
         let name: String = name.chars().take(63).collect::<String>().trim_end_matches('-').to_owned();
         server.kubectl(&["create", "namespace", &name])?.ok()?;
@@ -107,24 +106,24 @@ impl<'a> Space<'a> {
         self.server.kubectl(&[args, &["--namespace", &self.name]].concat())
     }
 
-    /// Applies a manifest as a person would who wants to be told of mistakes.
+    /// Applies a manifest server-side with strict validation.
     fn apply(&self, manifest: &str) -> anyhow::Result<Said> {
         self.apply_with(&[], manifest)
     }
 
-    /// The same with more options.
+    /// Like `apply`, with extra arguments.
     fn apply_with(&self, more: &[&str], manifest: &str) -> anyhow::Result<Said> {
         let args: &[&str] = &["apply", "--server-side", "--validate=strict", "--namespace", &self.name];
         self.server.kubectl_with(&[args, more].concat(), manifest)
     }
 
-    /// An object as the server holds it.
+    /// Gets an object from the server.
     fn get(&self, name: &str) -> anyhow::Result<serde_json::Value> {
         self.kubectl(&["get", name, "-o", "json"])?.ok()?.json()
     }
 }
 
-/// A manifest with these lines below `spec:`; their first may stand on its own line or in braces.
+/// A manifest with these lines indented below `spec:`. Without any lines the spec is `{}`.
 fn manifest(name: &str, spec: &str) -> String {
     let spec: String = spec.lines().flat_map(|line| ["  ", line, "\n"]).collect();
     let spec = if spec.is_empty() { " {}\n".to_owned() } else { format!("\n{spec}") };

@@ -1,4 +1,4 @@
-//! The objects that `sorcha-operator render` prints, as an API server takes them.
+//! API servers accept the objects that `sorcha-operator render` prints.
 
 use sorcha_e2e::programs;
 
@@ -10,7 +10,7 @@ fn rendered_objects_are_taken_in_a_restricted_namespace() -> anyhow::Result<()> 
         for example in crate::examples()? {
             let file = crds(&format!("examples/{example}.yaml"));
             let text = programs::operator(&["render", "-f", &file.to_string_lossy()])?.ok()?.text();
-            // An example may name a namespace of its own; here all go into that of the test.
+            // An example may name its own namespace; here all go into the test's.
             let text: String = text
                 .lines()
                 .map(|line| match line.strip_prefix("  namespace: ") {
@@ -23,7 +23,7 @@ fn rendered_objects_are_taken_in_a_restricted_namespace() -> anyhow::Result<()> 
             let objects = text.lines().filter(|line| line.starts_with("kind: ")).count();
             anyhow::ensure!(said.text().lines().count() == objects, "{example}: {}", said.text());
 
-            // Without --dry-run: a second time nothing is left to change.
+            // Without --dry-run: a second apply must change nothing.
             space.apply(&text)?.ok()?;
             let versions = |space: &Space| -> anyhow::Result<String> {
                 let columns = "-o=custom-columns=K:.kind,N:.metadata.name,V:.metadata.resourceVersion";

@@ -1,8 +1,8 @@
-//! Manifests that are wrong: an API server refuses each by itself, with words that name the field and the rule.
+//! The API server alone refuses invalid manifests, with a message that names the field and the rule.
 
 use crate::{Space, manifest, on_every_server};
 
-/// Lines below `spec:`, and what the server must say.
+/// Lines below `spec:`, and the phrases that the server's error must contain.
 const WRONG: &[(&str, &[&str])] = &[
     // numbers
     ("replicas: -1", &["spec.replicas", "greater than or equal to 0"]),
@@ -83,7 +83,7 @@ const WRONG: &[(&str, &[&str])] = &[
     ("bootstrap: {addresses: ['https://a:1']}", &["spec.bootstrap.addresses[0]"]),
     ("bootstrap: {addresses: ['a:1', 'b:1', 'a:1']}", &["spec.bootstrap.addresses[2]", "Duplicate"]),
     ("bootstrap: {addresses: a}", &["spec.bootstrap.addresses", "array"]),
-    // words
+    // strings
     ("networkId: Main_Ledger", &["spec.networkId", "Main_Ledger"]),
     ("networkId: ''", &["spec.networkId", "at least 1"]),
     ("site: New York", &["spec.site", "New York"]),
@@ -158,7 +158,7 @@ const WRONG: &[(&str, &[&str])] = &[
         &["externalTrafficPolicy", "Cluster", "Local"],
     ),
     ("expose: {annotations: {a: b}}", &["spec.expose", "annotations have no effect for type ClusterIP"]),
-    // what else the cluster has for a network
+    // monitoring, network policy and other settings
     ("monitoring: {interval: 2h}", &["spec.monitoring.interval must be between 5s and 1h."]),
     ("monitoring: {podMonitor: sometimes}", &["spec.monitoring.podMonitor", "boolean"]),
     (
@@ -179,14 +179,14 @@ const WRONG: &[(&str, &[&str])] = &[
     ("tls: {delivery: post}", &["spec.tls.delivery", "secret"]),
     ("podTemplate: [a]", &["spec.podTemplate", "object"]),
     ("paused: later", &["spec.paused", "boolean"]),
-    // fields that are none
+    // unknown fields and wrong types
     ("replica: 5", &["unknown field", "spec.replica"]),
     ("discovery: {refresh: 5m}", &["unknown field", "spec.discovery.refresh"]),
     ("limits: 3", &["spec.limits", "object"]),
 ];
 
 fn check(space: &Space, text: &str, says: &[&str]) -> anyhow::Result<()> {
-    // `create` leaves all judgement to the server; nothing is kept, whatever it says.
+    // `create` leaves all validation to the server, and the dry run stores nothing.
     let args = ["create", "--validate=strict", "--dry-run=server", "--namespace", &space.name];
     let said = space.server.kubectl_with(&args, text)?;
     anyhow::ensure!(said.code != Some(0), "taken, but wrong:\n{text}");

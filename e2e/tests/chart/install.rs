@@ -1,4 +1,4 @@
-//! The chart on real API servers: installed, upgraded, removed. No pod runs there; that is the cluster tier's matter.
+//! Installs, upgrades and removes the chart on real API servers. No pods run there; the cluster tests cover that.
 
 use std::sync::Mutex;
 
@@ -10,12 +10,12 @@ use sorcha_e2e::programs;
 
 use crate::{repository, with_every_helm};
 
-/// The definition is one for all releases of a server: one test at a time.
+/// All releases on a server share the CRD, so these tests run one at a time.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 const DEFINITION: &str = "crd/sorchapeernetworks.sorcha.org";
 
-/// Runs a check with each Helm on each server, and removes what it left.
+/// Runs a check with each Helm on each server, and cleans up after it.
 fn on_every_server(
     test: &str,
     check: impl Fn(&Helm, &ApiServer, &str) -> anyhow::Result<()>,
@@ -40,7 +40,7 @@ fn on_every_server(
     })
 }
 
-/// Runs a check on each server with the definition installed and a namespace of its own.
+/// Runs a check on each server, with the CRD installed and a namespace for the test.
 pub(crate) fn on_every_server_with_definition(
     test: &str,
     check: impl Fn(&ApiServer, &str) -> anyhow::Result<()>,
@@ -63,7 +63,7 @@ pub(crate) fn on_every_server_with_definition(
     Ok(())
 }
 
-/// `helm VERB sorcha-operator CHART`, with the caller's arguments behind.
+/// Runs `helm VERB sorcha-operator CHART` with `more` appended, and fails on warnings.
 fn helm_to(
     helm: &Helm,
     server: &ApiServer,
@@ -78,7 +78,7 @@ fn helm_to(
     Ok(())
 }
 
-/// A namespace in which a pod that is not restricted leads to a warning.
+/// Creates a namespace that enforces, and warns about, the restricted Pod Security standard.
 fn restricted(server: &ApiServer, namespace: &str) -> anyhow::Result<()> {
     server.kubectl(&["create", "namespace", namespace])?.ok()?;
     for mode in ["warn", "enforce"] {
@@ -113,7 +113,7 @@ fn it_is_installed_upgraded_and_removed_and_networks_stay() -> anyhow::Result<()
         let kept = server.kubectl(&["get", "spn", "kept", "-n", namespace, "-o", "name"])?.ok()?;
         ensure!(kept.text().contains("kept"), "the network went with the operator");
 
-        // A second installation finds the definition that the first has left.
+        // A second installation finds the CRD that the first left behind.
         helm_to(helm, server, &["install"], &chart(), namespace, &[])
     })
 }
@@ -121,7 +121,7 @@ fn it_is_installed_upgraded_and_removed_and_networks_stay() -> anyhow::Result<()
 #[test]
 fn a_definition_that_was_applied_by_hand_is_taken_over() -> anyhow::Result<()> {
     on_every_server("a_definition_applied_by_hand", |helm, server, _| {
-        // As docs/reference/operator.md and docs/start/kubernetes.md say it, one after the other.
+        // Follows docs/reference/operator.md and then docs/start/kubernetes.md.
         let definition = programs::operator(&["crd"])?.ok()?.text();
         server.kubectl_with(&["apply", "--server-side"], &definition)?.ok()?;
         let namespace = "sorcha-system";
@@ -158,7 +158,7 @@ fn the_definition_is_upgraded_with_the_chart() -> anyhow::Result<()> {
     })
 }
 
-/// The value with 1 for every 1.0, as servers write numbers.
+/// Converts whole floats to integers (1.0 to 1), as API servers do.
 fn whole(value: &Value) -> Value {
     match value {
         Value::Number(number) if number.is_f64() => {
@@ -170,7 +170,7 @@ fn whole(value: &Value) -> Value {
     }
 }
 
-/// What the operator's account may do (`yes`) and may not.
+/// Checks the operator's permissions against rows of (verb, resource, namespace, allowed).
 fn check_rights(
     server: &ApiServer,
     namespace: &str,

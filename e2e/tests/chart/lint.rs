@@ -1,4 +1,4 @@
-//! What Helm itself says of the chart.
+//! Helm's own checks of the chart: lint and version constraints.
 
 use anyhow::ensure;
 use sorcha_e2e::helm;
@@ -60,7 +60,7 @@ fn without_a_cluster_it_renders_what_can_be_applied() -> anyhow::Result<()> {
             let said = helm.run(&[&["template", "sorcha-operator", &*chart], more].concat())?.ok()?;
             helm::documents(&said.text())
         };
-        // Helm then assumes a Kubernetes of its own age, which may be older than ours.
+        // Without a cluster, Helm assumes the Kubernetes version it was built for, which may be older than the chart's minimum.
         let printed = objects(&[])?;
         ensure!(printed.iter().any(|object| object["kind"] == "Deployment"), "{} objects", printed.len());
         let hooks: Vec<_> =

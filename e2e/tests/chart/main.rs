@@ -1,6 +1,5 @@
-//! The Helm chart of the operator: linted, rendered by Helm 3 and 4 with every value, held against strict schemas, and
-//! installed, upgraded and removed on real API servers. `cargo xtask chart --prepare` fetches what that needs; each
-//! test is skipped without.
+//! The operator's Helm chart: linted, rendered by Helm 3 and 4 with every value, validated against strict schemas, and installed, upgraded
+//! and removed on real API servers. `cargo xtask chart --prepare` fetches the tools; without them each test is skipped.
 
 mod install;
 mod lint;
@@ -18,7 +17,7 @@ use sorcha_e2e::helm::{self, Helm};
 /// The oldest and newest Kubernetes that the chart is rendered for.
 const KUBERNETES: [&str; 2] = ["1.33.0", "1.37.0"];
 
-/// Runs a check with each Helm that there is; skips the test where there is none.
+/// Runs a check with each available Helm. Skips the test if there is none.
 fn with_every_helm(test: &str, check: impl Fn(&Helm) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let helms = match helm::helms()? {
         Ok(helms) => helms,
@@ -40,8 +39,8 @@ fn read(path: &str) -> anyhow::Result<String> {
     std::fs::read_to_string(repository(path)).with_context(|| format!("{path} cannot be read"))
 }
 
-/// Ways to set the values: the files that lie in the chart's `ci`, by name, and none at all. Together they set every
-/// value (`values.rs` sees to it).
+/// Named sets of Helm arguments: the defaults, and each values file in the chart's `ci` directory. Together they set every value, which
+/// `values.rs` checks.
 fn matrix() -> anyhow::Result<Vec<(String, Vec<String>)>> {
     let mut all = vec![("default".to_owned(), Vec::new())];
     let mut files = Vec::new();
@@ -56,7 +55,7 @@ fn matrix() -> anyhow::Result<Vec<(String, Vec<String>)>> {
     Ok(all)
 }
 
-/// The chart's objects for one way to set the values.
+/// Renders the chart's objects with one set of arguments.
 fn rendered(helm: &Helm, kubernetes: &str, more: &[String]) -> anyhow::Result<Vec<Value>> {
     helm.template(kubernetes, &more.iter().map(String::as_str).collect::<Vec<_>>())
 }

@@ -1,4 +1,4 @@
-//! What the chart renders, as far as its objects depend on one another.
+//! Checks that the chart's rendered objects are consistent with one another.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -23,7 +23,7 @@ fn one<'a>(objects: &'a [Value], kind: &str) -> anyhow::Result<&'a Value> {
 fn the_default_is_what_it_was() -> anyhow::Result<()> {
     with_every_helm("the_default_is_what_it_was", |helm| {
         let mut objects = rendered(helm, KUBERNETES[0], &[])?;
-        // The definition is locked by a test of its own crate.
+        // The CRD has a snapshot test in its own crate.
         objects.retain(|object| object["kind"] != "CustomResourceDefinition");
         let key = |object: &Value| format!("{} {}", object["kind"], object["metadata"]["name"]);
         objects.sort_by_key(key);
@@ -113,7 +113,7 @@ fn a_namespaced_installation_has_no_rights_elsewhere() -> anyhow::Result<()> {
         };
         let mut wanted = rules(&everywhere, "ClusterRole", None).context("a ClusterRole has the rights")?;
         let wanted = wanted.as_array_mut().context("rules are a list")?;
-        // What belongs to no namespace.
+        // Leave out the cluster-scoped resources.
         wanted
             .retain(|rule| !["storageclasses", "tokenreviews"].iter().any(|it| rule["resources"][0] == *it));
         ensure!(wanted.len() > 5, "{wanted:?}");

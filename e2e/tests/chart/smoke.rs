@@ -1,5 +1,4 @@
-//! `sorcha-operator smoke` where it cannot succeed: no operator runs here, and no pod. What it does with both is the
-//! cluster tier's matter.
+//! The failure cases of `sorcha-operator smoke`: no operator and no pods run here. The cluster tests cover the successful case.
 
 use anyhow::ensure;
 use sorcha_e2e::apiserver::ApiServer;

@@ -1,5 +1,5 @@
-//! Everything that we write for a cluster, against the strict schemas of the oldest and the newest Kubernetes: the chart
-//! with every value, the objects of every example; and the examples against our own definition.
+//! Validates the chart with every value, and the objects of every example, against the strict schemas of the oldest and the newest
+//! Kubernetes. Also validates the examples against our own CRD.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -12,23 +12,23 @@ use sorcha_e2e::{apiserver, helm};
 
 use crate::{KUBERNETES, matrix, read, rendered, repository, with_every_helm};
 
-/// Kinds of the Prometheus operator are not Kubernetes' own; a test of real objects would need its definitions.
+/// API versions that are not validated: the schemas of the Prometheus operator's kinds are not part of Kubernetes.
 const UNKNOWN: [&str; 1] = ["monitoring.coreos.com/v1"];
 
-/// Python with the schemas, as `cargo xtask chart --prepare` makes it.
+/// The Python environment with the schemas, made by `cargo xtask chart --prepare`.
 fn python() -> Option<PathBuf> {
     let directory = apiserver::built("schemas")?;
     directory.join(".stamp").is_file().then(|| directory.join("bin/python"))
 }
 
-/// Nothing is wrong with any of the objects, each given with where it is from.
+/// Checks that all objects are valid. Each comes with the name of its source.
 fn check(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<()> {
     let wrong = wrong(python, objects)?;
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
     Ok(())
 }
 
-/// What is wrong, a line each.
+/// The validation errors, one per line.
 fn wrong(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<Vec<String>> {
     let definition = helm::documents(&read("crds/generated/sorchapeernetworks.sorcha.org.yaml")?)?;
     let asked = json!({
@@ -44,7 +44,7 @@ fn wrong(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<Vec<St
         .stderr(Stdio::piped())
         .spawn()
         .context("Python does not start")?;
-    // It reads all before it writes anything.
+    // Cannot deadlock: the script reads all input before it writes.
     child.stdin.take().context("its input is piped")?.write_all(asked.to_string().as_bytes())?;
     let said = Said::from(child.wait_with_output()?).ok()?;
     let mut lines: Vec<String> = said.text().lines().map(str::to_owned).collect();

@@ -1,4 +1,4 @@
-//! `values.yaml`, its schema and the ways to set values that the tests render: none forgets a value of another.
+//! Checks that `values.yaml`, its schema and the values files in `ci` cover the same values.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use sorcha_e2e::helm;
 
 use crate::{KUBERNETES, matrix, read, with_every_helm};
 
-/// Helm's own, for charts that are parts of others.
+/// The key that Helm reserves for values shared with subcharts.
 const HELMS_OWN: &str = "global";
 
 fn yaml(path: &str) -> anyhow::Result<Value> {
@@ -19,15 +19,15 @@ fn schema() -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&read("charts/sorcha-operator/values.schema.json")?)?)
 }
 
-/// The fixed fields of a place in the schema; none where anything may stand.
+/// The properties of a schema node; `None` if it allows arbitrary content.
 fn fields(schema: &Value) -> Option<&serde_json::Map<String, Value>> {
     schema["properties"].as_object().filter(|_| schema["additionalProperties"] == false)
 }
 
-/// Sees a value: its path, what the schema says of it, what some files set there.
+/// Visitor of a value. Receives its path, its schema, and what each file sets it to.
 type See<'a> = &'a mut dyn FnMut(&str, &Value, &[Option<&Value>]);
 
-/// Calls with each value that the schema knows.
+/// Calls `see` for each value in the schema.
 fn each_value(path: &str, schema: &Value, files: &[Option<&Value>], see: See<'_>) {
     let Some(fields) = fields(schema) else { return see(path, schema, files) };
     for (name, below) in fields.iter().filter(|(name, _)| *name != HELMS_OWN) {
@@ -47,7 +47,7 @@ fn every_value_is_set_to_something_else_in_the_matrix() -> anyhow::Result<()> {
     let mut forgotten = Vec::new();
     each_value("", &schema()?, &files, &mut |path, _, set| {
         let is_set = set[1..].iter().flatten().any(|value| Some(*value) != set[0]);
-        // One of a few places that may stay empty; what stands in one of them is as good as in another.
+        // The kinds of affinity are handled alike, so they need not each be set.
         let is_a_sort_of_affinity = path.starts_with("affinity.");
         if !is_set && !is_a_sort_of_affinity {
             forgotten.push(path.to_owned());
@@ -70,7 +70,7 @@ fn values_and_schema_name_the_same() -> anyhow::Result<()> {
             wrong.insert(format!("{path} stands in the schema alone"));
         }
     });
-    // The other way round Helm itself looks: the schema refuses what it does not name.
+    // Helm also checks the reverse direction: the schema refuses values that it does not name.
     for (name, value) in values.as_object().into_iter().flatten() {
         if fields(&schema).is_none_or(|fields| !fields.contains_key(name)) {
             wrong.insert(format!("{name} ({value}) stands in values.yaml alone"));
@@ -93,7 +93,7 @@ fn the_schema_says_in_a_sentence_what_each_value_is() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Helm refuses these values, and names the one at fault.
+/// Checks that Helm refuses these values with an error that contains `names`.
 fn check_refused(helm: &helm::Helm, set: &[&str], names: &str) -> anyhow::Result<()> {
     let args: Vec<&str> = set.iter().flat_map(|one| ["--set-json", one]).collect();
     let Err(error) = helm.template(KUBERNETES[0], &args) else { anyhow::bail!("{set:?} is taken") };

@@ -1,5 +1,5 @@
-//! Under constant use, everything that happens to pods and to what runs them: nothing acknowledged is lost, and there
-//! is always a peer that accepts.
+//! Disrupts pods and the control plane under continuous load. No acknowledged transaction may be lost, and some peer must always accept
+//! submissions.
 
 use std::time::{Duration, Instant};
 
@@ -14,10 +14,10 @@ use crate::{cluster_or_skip, node_or_skip};
 /// Peers of each network.
 const PEERS: u32 = 3;
 
-/// Whatever is done is done within this.
+/// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(240);
 
-/// A network in constant use, something done to it, and the two promises checked.
+/// Runs `disturb` on a network under load, then checks that nothing was lost and that some peer always accepted.
 fn under_traffic(
     test: &str,
     cluster: &'static Cluster,
@@ -30,7 +30,7 @@ fn under_traffic(
     let traffic = Traffic::start(&network, &peers)?;
     let warm = wait::until("traffic flows", DONE_MAX, || (traffic.count() > 10).then_some(()));
     let done = warm.and_then(|()| disturb(&network));
-    // What comes after it must flow too.
+    // Traffic must also flow after the disruption.
     std::thread::sleep(Duration::from_secs(2));
     let report = traffic.stop();
     figure(test, &report.to_string())?;
@@ -40,7 +40,7 @@ fn under_traffic(
     check(report.seconds_without == 0, "there were seconds in which no peer accepted")
 }
 
-/// The second name that the image has on the test node.
+/// A second tag of the peer image on the test node.
 const NEXT_IMAGE: &str = "sorcha-peer:next";
 
 fn give_next_image(cluster: &Cluster) -> anyhow::Result<()> {
@@ -87,7 +87,7 @@ fn pods_are_evicted_one_at_a_time() -> anyhow::Result<()> {
     under_traffic(test, cluster, "evicted", |network| {
         let before = network.pods()?;
         let mut refused = 0_u32;
-        // All at once, as a drain of a node does: the disruption budget lets one go at a time.
+        // Evict all pods at once, as a node drain does. The disruption budget allows one at a time.
         let mut left: Vec<String> = before.iter().map(|pod| pod.name.clone()).collect();
         wait::until("every pod has been evicted", DONE_MAX, || {
             left.retain(|pod| match evict(network, pod) {
@@ -106,7 +106,7 @@ fn pods_are_evicted_one_at_a_time() -> anyhow::Result<()> {
     })
 }
 
-/// Whether it was taken; not while the disruption budget forbids it.
+/// Requests an eviction. Returns false if the disruption budget refuses it.
 fn evict(network: &ClusterNetwork, pod: &str) -> anyhow::Result<bool> {
     let eviction = json!({
         "apiVersion": "policy/v1",
@@ -128,7 +128,7 @@ fn killed_and_deleted_pods_come_back_with_what_they_had() -> anyhow::Result<()> 
     let cluster = cluster_or_skip!(test);
     under_traffic(test, cluster, "killed", |network| {
         for (at, pod) in network.pods()?.into_iter().enumerate() {
-            // A crash of the program on the test node; elsewhere, and at the last, the pod without a grace period.
+            // On the test node, crash the process. For the last pod, and on other clusters, delete the pod without a grace period.
             if cluster.is_own() && at + 1 < PEERS as usize {
                 kill_peer(&pod.name)?;
                 wait::until("the container is started again", DONE_MAX, || {
@@ -175,7 +175,7 @@ fn a_killed_api_server_disturbs_no_peer() -> anyhow::Result<()> {
         cluster.kill_program("kube-apiserver")?;
         let after = wait::until("the API server is back", DONE_MAX, || network.pods().ok())?;
         check(after == before, "pods changed while the API server was down")?;
-        // And the operator is well: it brings a change.
+        // The operator still works: it rolls out a change.
         network.change(&json!({"discovery": {"heartbeatInterval": "2s"}}))?;
         network.await_pods(PEERS as usize, &before)?;
         network.await_ready()

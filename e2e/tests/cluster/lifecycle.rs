@@ -1,4 +1,4 @@
-//! Growing, shrinking, an application beside its peer, the end of a namespace, what the namespace forbids.
+//! Scaling up and down, an application in its peer's pod, namespace deletion, and Pod Security.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use sorcha_e2e::wait;
 
 use crate::cluster_or_skip;
 
-/// Whatever is done is done within this.
+/// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(300);
 
 #[test]
@@ -32,7 +32,7 @@ fn growing_to_ten_and_back_restarts_no_other_pod() -> anyhow::Result<()> {
     let grew = began.elapsed();
     check(grown[..3] == first[..], "growing changed the pods that were there")?;
     network.await_held(&network.peers(10), &ids)?;
-    // Accepted by those that will leave.
+    // Submit at the peers that will be removed.
     for peer in &network.peers(10)[3..] {
         ids.push(network.submit(peer, &format!("at {peer}"))?);
     }
@@ -57,7 +57,7 @@ fn an_application_speaks_to_its_peer_on_loopback() -> anyhow::Result<()> {
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "application")?;
     let image = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION"));
-    // The program is only a client here: it reads what arrives at the peer beside it.
+    // The peer binary acts as a client here: it reads what arrives at the peer in its pod.
     let application = json!({
         "name": "application",
         "image": image,
@@ -70,7 +70,7 @@ fn an_application_speaks_to_its_peer_on_loopback() -> anyhow::Result<()> {
     });
     network.apply(&json!({"replicas": 2, "podTemplate": {"spec": {"containers": [application]}}}))?;
     network.await_ready()?;
-    // From inside one application's container, to its own peer; each application reads it at its own.
+    // One application submits to its own peer; each application then reads the transaction from its own peer.
     let began = Instant::now();
     let exec = ["exec", "application-peers-0", "-c", "application", "--", "/sorcha-peer"];
     let submit = ["submit", "--api", "127.0.0.1:7451", "--text", "for every application"];
@@ -99,7 +99,7 @@ fn an_application_that_ends_slowly_leaves_its_peer_time_to_end() -> anyhow::Resu
     let cluster = cluster_or_skip!(test);
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "slow")?;
-    // Longer than the peer's own deadline. Kubernetes signals the peer once the application has ended.
+    // The preStop sleep exceeds the peer's shutdown deadline. Kubernetes signals the peer only after the application has exited.
     let application = json!({
         "name": "application",
         "image": concat!("sorcha-peer:", env!("CARGO_PKG_VERSION")),
@@ -162,7 +162,7 @@ fn everything_runs_where_only_the_restricted_standard_is_allowed() -> anyhow::Re
     let cluster = cluster_or_skip!(test);
     cluster.install()?;
     let network = ClusterNetwork::start(cluster, "restricted", 1)?;
-    // The standard is truly enforced: what asks for more is refused, there and beside the operator.
+    // Confirm that the standard is enforced: a pod that violates it is refused in both namespaces.
     for namespace in [network.namespace.as_str(), OPERATOR_NAMESPACE] {
         let pod = json!({
             "apiVersion": "v1",

@@ -1,14 +1,14 @@
-//! Networks on a real Kubernetes with real pods: what people see who install the chart and apply a manifest.
+//! Networks on a real Kubernetes cluster with real pods, as seen by a user who installs the chart and applies a manifest.
 //!
-//! `cargo xtask cluster test` runs these, one after the other, on its own node or on the cluster of KUBECONFIG; without
-//! a cluster each is skipped. What the operator asks of API servers is judged in `tests/operator/`.
+//! `cargo xtask cluster test` runs these sequentially, on its own node or on the cluster of KUBECONFIG; without a cluster each is skipped.
+//! `tests/operator/` tests the operator's requests to API servers.
 
 mod disturbances;
 mod lifecycle;
 mod smoke;
 mod volumes;
 
-/// The cluster, or the test is skipped.
+/// Returns the cluster, or skips the test.
 macro_rules! cluster_or_skip {
     ($test:expr) => {
         match sorcha_e2e::cluster::cluster() {
@@ -18,7 +18,7 @@ macro_rules! cluster_or_skip {
     };
 }
 
-/// The test node, or the test is skipped: it does what nobody does to another's cluster.
+/// Returns the test node, or skips the test. For tests that are too invasive for an external cluster.
 macro_rules! node_or_skip {
     ($test:expr) => {{
         let cluster = cluster_or_skip!($test);

@@ -1,4 +1,4 @@
-//! The short ones: installation, the first network, `helm test`, an upgrade of the chart.
+//! Short tests: installation, the first network, `helm test`, an upgrade of the chart.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use sorcha_e2e::wait;
 
 use crate::{cluster_or_skip, node_or_skip};
 
-/// From `helm install` to a network that is Ready, images present (the bar).
+/// Target time from `helm install` to a Ready network, with the images already present.
 const READY_MAX: Duration = Duration::from_secs(60);
 
 #[test]
@@ -18,7 +18,7 @@ fn smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all
     let test = "smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all";
     let cluster = cluster_or_skip!(test);
     let installed = cluster.install()?;
-    // As people do it: the file as it is, in the namespace that they are in.
+    // Apply the unchanged file to the current namespace, as a user would.
     let network = ClusterNetwork::new(cluster, "quickstart")?;
     let began = Instant::now();
     network.kubectl(&["apply", "-f", &clone("crds/examples/quickstart.yaml")])?;
@@ -64,7 +64,7 @@ fn smoke_2_helm_test_passes() -> anyhow::Result<()> {
     let cluster = cluster_or_skip!(test);
     cluster.install()?;
     let began = Instant::now();
-    // No `--logs`: the chart removes a pod that has succeeded, and prints what it said itself.
+    // No `--logs`: Helm deletes the test pod when it succeeds.
     let said = cluster.helm(&["test", RELEASE, "-n", OPERATOR_NAMESPACE, "--timeout", "300s"])?;
     figure(test, &format!("helm test {:.1} s", began.elapsed().as_secs_f64()))?;
     said.ok().with_context(|| cluster.operator_log().unwrap_or_default())?;
@@ -79,14 +79,14 @@ fn smoke_3_an_upgrade_of_the_chart_keeps_every_pod_of_a_network() -> anyhow::Res
     let network = ClusterNetwork::start(cluster, "upgrade", 3)?;
     let before = network.pods()?;
     let operators = operator_pods(cluster)?;
-    // Everything that a new version of the chart may bring: other flags, and another image for new networks.
+    // The changes that a new chart version may bring: different flags, and a different image for new networks.
     cluster.upgrade(&["log.level=info\\,sorcha_operator=debug", "peerImage.tag=0.0.0-not-there"])?;
     let replaced = wait::until("the old operator has gone", Duration::from_secs(120), || {
         let now = operator_pods(cluster).ok()?;
         (!now.is_empty() && !now.iter().any(|pod| operators.contains(pod))).then_some(())
     });
     replaced?;
-    // It has looked at the network: it brings a change of the manifest.
+    // A change to the manifest proves that the new operator has reconciled the network.
     network.change(&json!({"replicas": 4}))?;
     let grown = wait::until("a fourth peer is made", Duration::from_secs(120), || {
         network.pods().ok().filter(|pods| pods.len() == 4 && pods.iter().all(|pod| pod.is_ready))
@@ -142,7 +142,7 @@ fn smoke_6_certificates_come_in_both_ways() -> anyhow::Result<()> {
     let secrets = network.kubectl(&["get", "secrets", "-o", "name"])?;
     check(secrets.trim() == "secret/enrol-ca", &format!("no key but the root's is in a Secret: {secrets}"))?;
 
-    // A peer that is made anew has its key on its volume.
+    // A recreated pod finds its key on its volume.
     let end = || {
         let said =
             cluster.exec(&network.namespace, "enrol-peers-1", &["status", "-o", "json"])?.ok()?.json()?;
@@ -159,7 +159,7 @@ fn smoke_4_an_upgrade_from_an_earlier_chart_keeps_every_pod_running() -> anyhow:
     let test = "smoke_4_an_upgrade_from_an_earlier_chart_keeps_every_pod_running";
     let cluster = node_or_skip!(test);
     let outcome = upgrade_from_before(test, cluster);
-    // Whatever happened, the tests after this one find the chart as it is.
+    // Restore the current chart for later tests, whatever the outcome.
     cluster.upgrade(&[])?;
     outcome
 }
@@ -168,7 +168,7 @@ fn upgrade_from_before(test: &str, cluster: &'static sorcha_e2e::cluster::Cluste
     cluster.install_before(&["replicas=2"])?;
     let network = ClusterNetwork::new(cluster, "earlier")?;
     network.apply(&json!({"replicas": 3}))?;
-    // The operator is that of today, and the earlier definition lacks much of what it says: pods are looked at.
+    // The operator is the current one, but the earlier CRD lacks many of its status fields, so check the pods instead.
     let before = network.await_pods(3, &[])?;
     let peers = network.peers(3);
     let operators = operator_pods(cluster)?;
@@ -205,7 +205,7 @@ fn upgrade_from_before(test: &str, cluster: &'static sorcha_e2e::cluster::Cluste
 fn operator_pods(cluster: &sorcha_e2e::cluster::Cluster) -> anyhow::Result<Vec<String>> {
     let select = "app.kubernetes.io/name=sorcha-operator";
     let names = "jsonpath={.items[*].metadata.name}";
-    // Not what `helm test` left.
+    // Excludes finished pods of `helm test`.
     let running = "--field-selector=status.phase=Running";
     let said =
         cluster.kubectl(&["get", "pods", "-n", OPERATOR_NAMESPACE, "-l", select, running, "-o", names])?;

@@ -1,5 +1,4 @@
-//! Volumes of peers: growing in place, never shrinking, staying or going with peers and networks as the manifest says, and
-//! repaired after damage.
+//! Peers' volumes: they grow in place, never shrink, are retained or deleted as the manifest says, and are repaired after damage.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,19 +12,19 @@ use sorcha_e2e::wait;
 
 use crate::{cluster_or_skip, node_or_skip};
 
-/// Whatever is done is done within this.
+/// Timeout for each step.
 const DONE_MAX: Duration = Duration::from_secs(240);
 
-/// What tests look at in a claim.
+/// The fields of a claim that tests check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Claim {
-    /// Another one for a claim that was made again.
+    /// Changes when the claim is recreated.
     uid: String,
     requested: String,
     capacity: String,
 }
 
-/// Claims of a network that are not on their way out, by name.
+/// The network's claims that are not being deleted, by name.
 fn claims(network: &ClusterNetwork) -> anyhow::Result<BTreeMap<String, Claim>> {
     let list = network.cluster.json(&["-n", &network.namespace, "get", "pvc"])?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -93,7 +92,7 @@ fn a_peer_whose_store_is_cut_in_half_repairs_it_without_help() -> anyhow::Result
 #[test]
 fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
     let test = "volumes_grow_under_running_peers_and_do_not_shrink";
-    // Not every class of somebody else's lets volumes grow, and few within a test's time.
+    // An external cluster's storage class may not support expansion, or be too slow for a test.
     let cluster = node_or_skip!(test);
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "grown")?;
@@ -116,7 +115,7 @@ fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
     check(network.pods()? == pods, "growing changed the pods")?;
     ids.push(network.submit("grown-peers-1", "after it has grown")?);
 
-    // The StatefulSet, which was made again, makes larger ones, and still owns the pods that are there.
+    // The recreated StatefulSet creates larger volumes, and still owns the existing pods.
     network.change(&json!({"replicas": 3}))?;
     let now = network.await_pods(3, &[])?;
     network.await_ready()?;
@@ -192,7 +191,7 @@ fn volumes_go_with_peers_and_networks_where_the_manifest_says_so() -> anyhow::Re
     let scaled = began.elapsed();
     check(left.iter().all(|(name, claim)| before.get(name) == Some(claim)), "another volume was touched")?;
     network.await_ready()?;
-    // Nothing is lost with it: it handed over what it held before it went.
+    // No data is lost with the volume: the peer handed over its transactions before it left.
     network.await_held(&network.peers(2), &[id])?;
 
     let began = Instant::now();

@@ -1,4 +1,4 @@
-//! Peers that reach others through squid, an HTTP proxy: with a password, and with TLS opened on the way.
+//! Peers that connect through squid, an HTTP proxy: with a password, and with TLS interception.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -12,17 +12,17 @@ use sorcha_e2e::{figure, skip, wait};
 use crate::proxies::{Proxy, is_missing, proxy};
 use crate::{await_rung, each_once, exchange, settle};
 
-/// The name that bob has to the proxy.
+/// The host name by which the proxy resolves bob.
 const BOB: &str = "bob.company.test";
 const SOON: Duration = Duration::from_secs(20);
 const PASSWORD: &str = "open: sesame";
 /// Where the helper programs of Debian's squid are.
 const HELPERS: &str = "/usr/lib/squid";
 
-/// Squid that lets CONNECT pass to those who know the password, and to nobody else; it listens as `listen` says.
+/// Starts squid, which allows only authenticated clients. `listen` is the configuration of its port.
 fn squid(directory: &Path, port: u16, listen: &str) -> anyhow::Result<Proxy> {
     let path = directory.display();
-    // What crypt(3) makes of the password.
+    // The password hash, in crypt(3) format.
     let hash = run(Command::new("openssl").args(["passwd", "-6", PASSWORD]))?;
     std::fs::write(directory.join("passwords"), format!("alice:{}\n", hash.trim()))?;
     std::fs::write(directory.join("hosts"), format!("127.0.0.1 {BOB}\n"))?;
@@ -47,7 +47,7 @@ fn squid(directory: &Path, port: u16, listen: &str) -> anyhow::Result<Proxy> {
     std::fs::write(&file, config)?;
     let file = file.to_str().context("a UTF-8 path")?;
     if rustix::process::geteuid().is_root() {
-        // Squid does not run as root: it becomes this user.
+        // Squid drops root and switches to this user.
         run(Command::new("chown").args(["-R", "proxy:"]).arg(directory))?;
     }
     // Its shared memory is named after the service.
@@ -60,7 +60,7 @@ fn run(command: &mut Command) -> anyhow::Result<String> {
     Ok(String::from_utf8(out.stdout)?)
 }
 
-/// Alice, who knows bob by a name that only the proxy knows.
+/// Prepares alice and bob. Alice reaches bob by a name that only the proxy resolves.
 fn behind(port: u16) -> anyhow::Result<(Solo, Solo)> {
     let bob = Solo::prepare("bob")?;
     let alice = bob.beside("alice")?;
@@ -95,7 +95,7 @@ fn a_proxy_that_asks_for_a_password_carries_streams() -> anyhow::Result<()> {
     let said = "it refuses the configured user name and password (407)";
     wait::until("the log says what the proxy says", SOON, || alice.log().contains(said).then_some(()))
         .with_context(|| alice.log())?;
-    // No restart.
+    // The peer picks up the new password without a restart.
     credentials(&alice, "alice", PASSWORD)?;
     let settled = await_rung(&alice, "stream")?;
     exchange(&alice, &bob, 0, 20)?;

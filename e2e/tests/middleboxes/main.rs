@@ -1,5 +1,4 @@
-//! Peers behind what companies put between them: real proxies, configured as people configure them, and middleboxes that do
-//! what some do.
+//! Peers behind corporate network equipment: real proxies with typical configurations, and simulated middleboxes.
 
 mod http_proxy;
 mod proxies;
@@ -14,17 +13,17 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::wait;
 
-/// A link settles on a rung that holds within this.
+/// Timeout for a link to settle on a working transport.
 const SETTLES: Duration = Duration::from_secs(20);
 
-/// The only link of a peer, where it has one.
+/// The peer's only link, if it has one.
 fn link(peer: &Solo) -> Option<Value> {
     let peers = peer.cli(&["peers", "-o", "json"]).ok()?.json().ok()?;
     let linked = |peer: &&Value| peer["transport"].as_str().is_some_and(|rung| !rung.is_empty());
     peers["peers"].as_array()?.iter().find(linked).cloned()
 }
 
-/// Alice and bob, who know no way to each other but through this port, and bob none to alice.
+/// Prepares alice and bob. Alice can reach bob only through the returned port, and bob cannot dial alice.
 fn apart() -> anyhow::Result<(Solo, Solo, u16)> {
     let bob = Solo::prepare("bob")?;
     let alice = bob.beside("alice")?;
@@ -36,7 +35,7 @@ fn apart() -> anyhow::Result<(Solo, Solo, u16)> {
     Ok((alice, bob, port))
 }
 
-/// How long it takes until a peer's link is on this rung.
+/// Waits until the peer's link uses this transport, and returns how long that took.
 fn await_rung_within(peer: &Solo, rung: &str, limit: Duration) -> anyhow::Result<Duration> {
     let began = Instant::now();
     wait::until(&format!("a link on the rung '{rung}'"), limit, || {
@@ -50,21 +49,21 @@ fn await_rung(peer: &Solo, rung: &str) -> anyhow::Result<Duration> {
     await_rung_within(peer, rung, SETTLES)
 }
 
-/// The same, and no longer than it may be until a link settles behind whatever is in the way.
+/// Like `await_rung`, but fails if the link takes 10 s or more to settle.
 fn settle(peer: &Solo, rung: &str) -> anyhow::Result<Duration> {
     let settled = await_rung(peer, rung)?;
     ensure!(settled < Duration::from_secs(10), "it took {settled:?}");
     Ok(settled)
 }
 
-/// The link of before stands, and has stood all the time.
+/// Checks that the link `before` has stayed up without reconnecting.
 fn still_stands(peer: &Solo, before: &Value) -> anyhow::Result<Value> {
     let now = link(peer).context("a link")?;
     ensure!(now["linkedSinceUnixMs"] == before["linkedSinceUnixMs"], "it is another: {before} {now}");
     Ok(now)
 }
 
-/// Each submits some, and both hold all of them.
+/// Each peer submits `count` transactions. Waits until both hold them all, in addition to the `before` earlier ones.
 fn exchange(alice: &Solo, bob: &Solo, before: u64, count: u64) -> anyhow::Result<()> {
     for number in 0..count {
         for peer in [alice, bob] {
@@ -81,7 +80,7 @@ fn exchange(alice: &Solo, bob: &Solo, before: u64, count: u64) -> anyhow::Result
     Ok(())
 }
 
-/// Each transaction that a peer holds stands once in what its subscribers get, and there are as many as were submitted.
+/// Checks that the peer holds exactly `count` transactions and delivers each to a subscriber once.
 fn each_once(peer: &Solo, count: u64) -> anyhow::Result<()> {
     let count_text = count.to_string();
     let tail = ["tail", "--from", "earliest", "--count", &count_text, "-o", "json", "--timeout", "30s"];

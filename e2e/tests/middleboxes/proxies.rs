@@ -1,4 +1,4 @@
-//! What stands before a peer: nginx that ends TLS, haproxy that passes TCP through.
+//! Reverse proxies in front of a peer: nginx terminates TLS, haproxy passes TCP through.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -9,12 +9,12 @@ use sorcha_e2e::{skip, wait};
 
 use crate::{apart, await_rung, exchange, link, settle, still_stands};
 
-/// A proxy; dropping it ends it.
+/// A proxy process; dropping it stops it.
 pub(crate) struct Proxy(Child);
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        // Squid leaves shared memory behind where it is killed.
+        // SIGTERM first: squid leaves shared memory behind if it is killed.
         sorcha_e2e::network::kill(self.0.id() as i32, rustix::process::Signal::TERM);
         let ended = || self.0.try_wait().is_ok_and(|status| status.is_some()).then_some(());
         let _in_time = wait::until("the proxy ends", Duration::from_secs(3), ended);
@@ -108,7 +108,7 @@ fn a_balancer_that_cuts_silent_connections_costs_no_link() -> anyhow::Result<()>
 
     let _bob = bob.start()?;
     let _alice = alice.start()?;
-    // The stream is cut once it has been silent for 3 s; calls are not, or are made anew.
+    // haproxy cuts the stream after 3 idle seconds. Unary calls are not cut, or are retried.
     await_rung(&alice, "exchange")?;
     let first = link(&alice).context("a link")?;
     exchange(&alice, &bob, 0, 5)?;

@@ -1,4 +1,4 @@
-//! Middleboxes that reset, cut or hold back what they do not like. In user space: what does that in companies cannot be bought here.
+//! Middleboxes that reset, cut or delay connections. They are simulated in user space, because real appliances are not available to tests.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use sorcha_e2e::{figure, wait};
 
 use crate::{apart, await_rung, await_rung_within, each_once, exchange, link, settle, still_stands};
 
-/// A link that may be better is better within this of the obstacle's end: `links.climbAfter` is 45 s by default.
+/// Timeout for a link to move to a better transport once the obstacle is gone. `links.climbAfter` is 45 s by default.
 const CLIMBS: Duration = Duration::from_secs(60);
 
 /// What a middlebox does.
@@ -19,14 +19,14 @@ const CLIMBS: Duration = Duration::from_secs(60);
 struct Rules {
     /// Connections whose ClientHello offers HTTP/2 are reset.
     no_h2: AtomicBool,
-    /// Connections are cut after so many ms; 0: never.
+    /// Connections are cut after this many ms; 0 means never.
     cut_after_ms: AtomicU64,
-    /// Bytes towards the peer pass every so many ms only; 0: at once.
+    /// Bytes towards the peer are released in bursts at this interval in ms; 0 means no delay.
     burst_every_ms: AtomicU64,
     connections: AtomicU64,
 }
 
-/// A middlebox between a port and an address, as long as the test runs.
+/// Starts a middlebox that forwards `port` to `to` until the test program exits.
 fn middlebox(port: u16, to: &str, rules: &Arc<Rules>) -> anyhow::Result<()> {
     let listener = TcpListener::bind(("127.0.0.1", port))?;
     let (to, rules): (SocketAddr, _) = (to.parse()?, Arc::clone(rules));
@@ -35,7 +35,7 @@ fn middlebox(port: u16, to: &str, rules: &Arc<Rules>) -> anyhow::Result<()> {
             let rules = Arc::clone(&rules);
             std::thread::spawn(move || {
                 rules.connections.fetch_add(1, Ordering::Relaxed);
-                // Where it fails the connection is over.
+                // An error just ends the connection.
                 let _over = pass(near, to, &rules);
             });
         }
@@ -48,7 +48,7 @@ fn pass(mut near: TcpStream, to: SocketAddr, rules: &Rules) -> std::io::Result<(
     let mut hello = vec![0; 4096];
     let length = near.read(&mut hello)?;
     let hello = &hello[..length];
-    // The list of ALPN (RFC 7301) begins with the length of "h2".
+    // In the ALPN list (RFC 7301), "h2" is preceded by its length.
     if rules.no_h2.load(Ordering::Relaxed) && hello.windows(3).any(|part| part == b"\x02h2") {
         return reset(&near);
     }
@@ -71,13 +71,13 @@ fn pass(mut near: TcpStream, to: SocketAddr, rules: &Rules) -> std::io::Result<(
     Ok(())
 }
 
-/// Closes with a reset.
+/// Makes the socket send a TCP reset when it is closed.
 fn reset(socket: &TcpStream) -> std::io::Result<()> {
     rustix::net::sockopt::set_socket_linger(socket, Some(Duration::ZERO))?;
     Ok(())
 }
 
-/// Passes bytes on until one side ends; in bursts where the rules say so.
+/// Forwards bytes until one side closes, in bursts if the rules say so.
 fn copy(mut from: TcpStream, mut to: TcpStream, rules: Option<&Rules>) {
     let mut bytes = vec![0; 64 * 1024];
     let began = Instant::now();

@@ -1,5 +1,5 @@
-//! A real Prometheus beside real peers: every panel shows something, nothing is reported while all is well, and what can
-//! be brought about in a minute is reported.
+//! A real Prometheus scrapes real peers. Every panel has data, no alert fires on a healthy network, and faults that can be caused within a
+//! minute fire their alerts.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::prometheus::{Prometheus, dashboard, is_installed, queries};
 use sorcha_e2e::{plain, skip, wait};
 
-/// An alert that waits for seconds, on a busy machine.
+/// Timeout for an alert to fire on a busy machine, with its `for` duration shortened to seconds.
 const FIRES: Duration = Duration::from_secs(90);
 
-/// The disk of a machine on which all this is built may be slow or full, and fill up as others write.
+/// Alerts that may rightly fire: a build machine's disk may be slow, nearly full, or filling up with other processes' files.
 const TRUE_OF_THIS_MACHINE: [&str; 3] =
     ["SorchaPeerStoreSlow", "SorchaPeerDiskNearlyFull", "SorchaPeerDiskFillsUp"];
 
@@ -49,7 +49,7 @@ fn dashboards_of_a_running_network_have_data_and_a_healthy_one_alarms_nobody() -
         firing.iter().filter(|it| !TRUE_OF_THIS_MACHINE.contains(&it.as_str())).collect();
     ensure!(wrong.is_empty(), "{wrong:?} fire though nothing is wrong");
 
-    // A process that stands still answers nobody.
+    // A stopped process does not answer scrapes.
     let stopped = &peers[2];
     kill(stopped.pid, Signal::STOP);
     let fired = prometheus.fires("SorchaPeerDown", "instance", &stopped.admin, FIRES);
@@ -101,7 +101,7 @@ fn what_is_wrong_with_peers_is_reported() -> anyhow::Result<()> {
     result
 }
 
-/// The peer knows nobody, though another of its network runs; then its disk is full.
+/// Starts a peer that is isolated from another running peer of its network, then fills its disk. Checks the alerts for both.
 fn full_disk(full: &Solo, prometheus: &Prometheus) -> anyhow::Result<()> {
     let _running = full.start()?;
     prometheus.fires("SorchaNetworkPartitionSuspected", "network", "solo", FIRES)?;

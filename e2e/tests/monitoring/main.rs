@@ -1,4 +1,4 @@
-//! Alerts, runbooks and dashboards: each against what the programs really show, and against a real Prometheus.
+//! Checks alerts, runbooks and dashboards against what the programs export, and against a real Prometheus.
 
 mod live;
 mod names;
@@ -18,7 +18,7 @@ fn read(path: &str) -> anyhow::Result<String> {
     std::fs::read_to_string(repository(path)).with_context(|| format!("{path} cannot be read"))
 }
 
-/// The groups of rules.
+/// The rules of all groups in the alerts file.
 fn rules() -> anyhow::Result<Vec<serde_json::Value>> {
     let text = std::fs::read_to_string(sorcha_e2e::prometheus::alerts_file())?;
     let file = sorcha_e2e::helm::documents(&text)?.remove(0);

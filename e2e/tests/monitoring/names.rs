@@ -1,4 +1,4 @@
-//! Every name that somebody is told is one that the programs know: figures, and commands of the runbooks.
+//! Every metric named in alerts, dashboards and docs, and every command in the runbooks, exists in the programs.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,10 +9,10 @@ use sorcha_e2e::prometheus::{dashboard, queries};
 
 use crate::{read, repository, rules};
 
-/// Names that a histogram's or Prometheus' own series have beside those of figures.
+/// Suffixes that a histogram's series add to the metric name.
 const PARTS: [&str; 3] = ["_bucket", "_sum", "_count"];
 
-/// What all programs list.
+/// The names of the metrics that the programs list.
 fn known() -> anyhow::Result<BTreeSet<String>> {
     let args = ["metrics", "-o", "json"];
     let mut known = BTreeSet::new();
@@ -26,7 +26,7 @@ fn known() -> anyhow::Result<BTreeSet<String>> {
     Ok(known)
 }
 
-/// The figures of our programs that a text names.
+/// The names of our programs' metrics that occur in a text.
 fn named(text: &str) -> BTreeSet<&str> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let ours = |word: &&str| {

@@ -1,4 +1,4 @@
-//! Behind each kind of NAT that Linux can be, coturn's two addresses tell which one it is.
+//! Detects each kind of NAT that Linux can implement, using coturn on two addresses.
 
 use std::net::IpAddr;
 
@@ -10,7 +10,7 @@ use sorcha_e2e::{figure, programs, skip};
 
 use crate::look;
 
-/// A lab with coturn on two addresses of each family, and how it is named.
+/// A lab with coturn on two addresses of each family. Also returns the server's primary IPv4 and IPv6 addresses.
 fn lab_with_server() -> anyhow::Result<(Lab, Running, [String; 2])> {
     let lab = Lab::new()?;
     let host = lab.public.host()?;

@@ -1,4 +1,4 @@
-//! STUN servers that are wrong, silent, slow, or lie: outvoted, or left behind in time.
+//! STUN servers that are wrong, silent, slow or lying are outvoted or time out.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use sorcha_e2e::{figure, skip};
 
 use crate::look;
 
-/// What a server does with a request from somewhere: how long it waits, and what it sends.
+/// A server's behaviour: maps a request and its source to a delay and a response.
 type Manner = fn(&[u8], SocketAddr) -> (Duration, Vec<u8>);
 
 /// A Binding success for a request (RFC 8489 § 14.2).
@@ -51,7 +51,7 @@ fn silent(_: &[u8], _: SocketAddr) -> (Duration, Vec<u8>) {
     (Duration::from_secs(60), Vec::new())
 }
 
-/// Serves on this machine until the test ends.
+/// Runs a STUN server on this host until the test ends, and returns its address.
 fn serve(host: &Host, manner: Manner) -> anyhow::Result<String> {
     let at = SocketAddr::from((host.ipv4, 3478));
     let socket = host.enter(|| UdpSocket::bind(at))??;

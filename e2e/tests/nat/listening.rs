@@ -1,4 +1,4 @@
-//! Where a peer listens whose configuration names no address.
+//! The addresses that a peer listens on if its configuration names none.
 
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -18,10 +18,10 @@ fn without_an_address_a_peer_listens_over_whatever_its_machine_has() -> anyhow::
     let all = "/proc/sys/net/ipv6";
     for (setting, listen, open) in [
         ("", "", [true, true]),
-        // Some distributions keep sockets of IPv6 to IPv6.
+        // Some distributions make IPv6 sockets IPv6-only by default.
         (&*format!("echo 1 > {all}/bindv6only"), "", [true, true]),
         (&*format!("echo 1 > {all}/conf/all/disable_ipv6"), "", [true, false]),
-        // An address that is named keeps its meaning.
+        // An explicit IPv4 address still means IPv4 only.
         ("", "peer: '0.0.0.0:7450', ", [true, false]),
     ] {
         let host = lab.public.host()?;

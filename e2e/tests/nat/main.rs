@@ -1,4 +1,4 @@
-//! What stands between a peer and others, found out in networks with real NATs and real servers.
+//! NAT detection and reachability, tested in networks with real NATs and real servers.
 
 mod kinds;
 mod liars;
@@ -14,10 +14,10 @@ use serde_json::Value;
 use sorcha_e2e::lab::Host;
 use sorcha_e2e::programs;
 
-/// A look ends before this, whatever the servers do.
+/// `sorcha-peer nat` must finish within this time, whatever the servers do.
 const LOOKS_WITHIN: Duration = Duration::from_secs(3);
 
-/// What `sorcha-peer nat` says on a machine, and how long that took.
+/// Runs `sorcha-peer nat` on a host. Returns its JSON output and how long it took.
 fn nat(host: &Host, args: &[&str]) -> anyhow::Result<(Value, Duration)> {
     let began = Instant::now();
     let said = programs::run(
@@ -28,7 +28,7 @@ fn nat(host: &Host, args: &[&str]) -> anyhow::Result<(Value, Duration)> {
     Ok((said.ok()?.json()?, took))
 }
 
-/// The same, for these servers.
+/// Runs `sorcha-peer nat` with these STUN servers.
 fn look(host: &Host, servers: &[String]) -> anyhow::Result<(Value, Duration)> {
     let args: Vec<&str> = servers.iter().flat_map(|server| ["--stun", server]).collect();
     nat(host, &args)

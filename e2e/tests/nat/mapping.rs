@@ -1,4 +1,4 @@
-//! A router with miniupnpd maps the port of who asks, for as long as it is asked.
+//! A router with miniupnpd maps a port on request, until the mapping is released.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -13,12 +13,12 @@ use sorcha_e2e::{figure, network, programs, skip, wait};
 const PORT: u16 = 7450;
 const SOON: Duration = Duration::from_secs(10);
 
-/// Whether somebody on this machine can connect there.
+/// Whether a TCP connection from this host to `to` succeeds.
 fn connects(from: &Host, to: SocketAddr) -> anyhow::Result<bool> {
     Ok(from.enter(|| TcpStream::connect_timeout(&to, Duration::from_secs(1)))?.is_ok())
 }
 
-/// Once more where it fails: a router that answers late on a busy machine is asked by the next protocol, as it should be.
+/// Retries once: on a busy machine the router may respond late, and the peer then correctly falls back to the next protocol.
 fn a_port_is_mapped_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     map_by(protocol, with_pcp, rules).or_else(|error| {
         figure("nat::mapping", &format!("{protocol}: tried again after: {error:#}"))?;
@@ -61,7 +61,7 @@ fn a_port_is_mapped_reached_and_given_back() -> anyhow::Result<()> {
         skip!("nat::mapping", reason);
     }
     a_port_is_mapped_by("PCP", true, "")?;
-    // A router that does not know version 2 of the same messages, which is PCP, and says nothing.
+    // Simulates a router without PCP: it silently drops version 2 messages. NAT-PMP uses the same port with an earlier version.
     let without_pcp = "nft -f - <<'END'
         table inet old {
             chain in {

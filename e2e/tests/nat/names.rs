@@ -1,4 +1,4 @@
-//! Peers that are found by name, with name servers and addresses of which some are dead.
+//! Bootstrap by DNS name, when some name servers and addresses do not respond.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use sorcha_e2e::lab::{self, Lab};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{figure, skip, wait};
 
-/// Two name servers that are silent take 10 s (resolv.conf(5), `timeout`).
+/// Two unresponsive name servers take 10 s (resolv.conf(5), `timeout`).
 const LINKED_WITHIN: Duration = Duration::from_secs(30);
 
 #[test]
@@ -32,7 +32,7 @@ fn dead_name_servers_and_dead_addresses_keep_no_peer_offline() -> anyhow::Result
     let cases = [
         ("one", "carol.lab.test:7450", format!("{down}{here}")),
         ("two", "carol.lab.test:7450", format!("{down}{down}{here}")),
-        // Each of the search domains is asked for first, which takes longer than one dial.
+        // The resolver tries each search domain first, which takes longer than one dial.
         (
             "search",
             "carol.lab.test:7450",

@@ -1,4 +1,4 @@
-//! Whole peers behind real NATs: what they find out about themselves, and that every transaction is everywhere.
+//! Real peers behind real NATs: they detect their own reachability, and every transaction reaches every peer.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -9,22 +9,22 @@ use sorcha_e2e::lab::{self, Host, Lab, Ports};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{figure, skip, wait};
 
-/// Nothing here takes longer on a machine that is not broken.
+/// Timeout for every wait; ample on a working machine.
 const SOON: Duration = Duration::from_secs(30);
 
 fn status(peer: &Solo) -> Option<Value> {
     peer.cli(&["status", "-o", "json"]).ok()?.ok().ok()?.json().ok()
 }
 
-/// The status, once a part of it is what is wanted.
+/// Waits until the peer's status satisfies `holds`, and returns it.
 fn await_status(peer: &Solo, what: &str, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
     wait::until(what, SOON, || status(peer).filter(&holds))
         .with_context(|| format!("{:#}\n{}", status(peer).unwrap_or_default(), peer.log()))
 }
 
-/// What a peer knows of the ways to it, once that is this.
+/// Waits until the peer's reachability is `state`, and returns the addresses that it advertises.
 fn await_reach(peer: &Solo, state: &str) -> anyhow::Result<Value> {
-    // Others are told a moment after it is found out.
+    // The advertised addresses change shortly after the state does.
     let is_told = |status: &Value| status["addresses"].as_array().is_some_and(|told| !told.is_empty());
     let found = await_status(peer, &format!("reach '{state}'"), |status| {
         status["reach"]["state"] == state && is_told(status) == (state == "reachable")
@@ -32,7 +32,7 @@ fn await_reach(peer: &Solo, state: &str) -> anyhow::Result<Value> {
     Ok(found["addresses"].clone())
 }
 
-/// A public peer, and others that begin with it at `address`.
+/// Prepares the peer carol on `first`, and other peers that bootstrap from `address`.
 fn network(first: Host, address: &str, others: Vec<(&str, Host)>) -> anyhow::Result<Vec<Solo>> {
     let mut peers = vec![Solo::prepare("carol")?.on(first)?];
     for (name, host) in others {
@@ -43,7 +43,7 @@ fn network(first: Host, address: &str, others: Vec<(&str, Host)>) -> anyhow::Res
     Ok(peers)
 }
 
-/// Each submits some; all of them hold all, within the time that is answered.
+/// Each peer submits ten transactions. Returns how long it then takes until all peers hold them all.
 fn exchange(peers: &[Solo]) -> anyhow::Result<Duration> {
     const EACH: usize = 10;
     for number in 0..EACH {
@@ -139,7 +139,7 @@ fn the_name_of_a_service_leads_to_its_peers() -> anyhow::Result<()> {
         "--srv-host=_sorcha._tcp.lab.test,alice.lab.test,7450,10".to_owned(),
         "--srv-host=_sorcha._tcp.lab.test,carol.lab.test,7450,20".to_owned(),
         format!("--host-record=carol.lab.test,{}", first.ipv4),
-        // That is alice herself: the next one is tried.
+        // This is alice's own address, so she tries the next record.
         format!("--host-record=alice.lab.test,{}", second.ipv4),
     ];
     let _names = lab::dnsmasq(&second, &records)?;
@@ -188,7 +188,7 @@ fn a_router_that_maps_ports_lets_others_in_as_long_as_the_peer_runs() -> anyhow:
     let let_in = || home.outside.command("nft").args(["list", "ruleset"]).output();
     let mapped = |rules: &std::process::Output| String::from_utf8_lossy(&rules.stdout).contains("dnat ip to");
     ensure!(mapped(&let_in()?), "the router says that it lets others in");
-    // A crash: the router keeps the port for whoever shows the number of before.
+    // After a crash, the router keeps the mapping for a client that presents the same PCP nonce.
     drop(alice);
     ensure!(mapped(&let_in()?), "nothing has given it back");
     let alice = peers[1].start()?;
@@ -216,7 +216,7 @@ fn a_router_lets_others_in_over_ipv6_where_the_peer_asks_for_it() -> anyhow::Res
     let alice = Solo::prepare("alice")?.on(behind)?;
     for (setting, lets_in) in [("", false), ("nat: {portMapping: true}\n", true)] {
         alice.configure(setting)?;
-        // The second time after a crash, which the router knows nothing of.
+        // The second run follows a crash that the router has not noticed.
         for run in 1..=2 {
             let _running = alice.start()?;
             let told = || alice.log().matches("opened its IPv6 firewall").count();
@@ -262,7 +262,7 @@ fn calls_and_a_proxy_carry_links_over_ipv6_alone() -> anyhow::Result<()> {
     let [first, exchange_host, rest_host, dave, proxy]: [Host; 5] =
         hosts.try_into().map_err(|_| anyhow::anyhow!("five hosts"))?;
     let (carol, squid) = (first.ipv6.context("IPv6")?, proxy.ipv6.context("IPv6")?);
-    // Whoever is behind the proxy reaches nobody else.
+    // Dave can reach other peers only through the proxy.
     dave.script(
         "nft add table inet own; nft 'add chain inet own out { type filter hook output priority 0; }'
          nft add rule inet own out tcp dport 7450 ip6 daddr != ::1 reject",

@@ -1,7 +1,7 @@
-//! The certificate authority of a network in use is changed, and all certificates are renewed: nobody loses a link that has no successor,
-//! whoever comes later can check what was signed before, and whoever has only the old root stays out. The operator is killed in every stage.
+//! Rotates the CA and renews all certificates of a network under load. No link closes without a replacement, a later peer can verify
+//! earlier transactions, and a certificate of the old root is refused. The operator is killed at every stage.
 //!
-//! As a measurement, with nothing beside it:
+//! To measure latency, run it on an otherwise idle machine:
 //! `SORCHA_MEASURE=1 SORCHA_BIN_DIR=target/release cargo test --workspace --test operator stay_linked -- --nocapture`.
 
 use std::path::{Path, PathBuf};
@@ -22,25 +22,25 @@ use crate::peers::{await_all_held, cli, names, network, status};
 use crate::quiet::say;
 use crate::space::{SOON, Space, on_newest_server};
 
-/// A whole change: three operators that die, each of which is followed after its Lease of 15 s.
+/// Timeout for a whole rotation, including three operator kills that each wait out the 15 s Lease.
 const DONE: Duration = Duration::from_secs(240);
-/// How long the network is used before, for comparison.
+/// Duration of the baseline load that precedes the change.
 const CONTROL: Duration = Duration::from_secs(10);
-/// The same, where it is a measurement.
+/// Duration of the baseline load in a measurement run.
 const CONTROL_MEASURED: Duration = Duration::from_secs(60);
-/// What the slowest of a thousand submissions may take meanwhile, of what it took before, where it is a measurement.
+/// In a measurement run, the maximum ratio of the p99.9 submission latency during the change to the baseline.
 const SLOWER_MAX: f64 = 2.0;
-/// Between two submissions at a peer.
+/// Pause between two submissions at a peer.
 const PAUSE: Duration = Duration::from_millis(20);
-/// An answer that takes longer counts as none.
+/// Timeout of a submission.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
 
-/// Submits until two others hold it durably, and watches the links.
+/// Submits transactions that wait for two other durable holders, and monitors the peers' link counts.
 #[derive(Default)]
 struct Load {
     stop: AtomicBool,
     ids: Mutex<Vec<String>>,
-    /// With the time of day at which it was over.
+    /// Latency and completion time of each submission.
     took: Mutex<Vec<(Duration, jiff::Timestamp)>>,
     /// Fewest links that a peer ever had.
     links_least: Mutex<Option<u64>>,
@@ -73,7 +73,7 @@ impl Load {
         }
     }
 
-    /// Median and p99.9, and when the slowest were over.
+    /// Median and p99.9 latency, and the five slowest submissions with their completion times.
     fn figures(&self) -> (Duration, Duration, Vec<String>) {
         let mut took = self.took.lock().expect("nobody panics").clone();
         took.sort_unstable();
@@ -83,7 +83,7 @@ impl Load {
         (of(took.len() / 2), of(took.len() * 999 / 1000), slowest)
     }
 
-    /// Everything was taken, over links that were never fewer.
+    /// Checks that every submission was accepted and that every peer always had both links.
     fn lost_nothing(&self) -> anyhow::Result<()> {
         let failed = self.failed.lock().expect("nobody panics");
         ensure!(failed.is_empty(), "{} submissions failed, such as {}", failed.len(), failed[0]);
@@ -93,7 +93,7 @@ impl Load {
     }
 }
 
-/// Under load while something is done.
+/// Runs `act` while the peers are under load.
 fn under_load<T>(
     space: &Space<'_>,
     pods: &[String],
@@ -126,7 +126,7 @@ fn under_load<T>(
     Ok((load, outcome?))
 }
 
-/// Where all peers have other certificates than before, and links that stand on them.
+/// Forces a renewal by deleting the certificates from the Secret, and waits until all peers use new ones.
 fn renew_all(space: &Space<'_>, pods: &[String]) -> anyhow::Result<()> {
     let ends = || -> Option<Vec<Value>> {
         pods.iter().map(|pod| Some(status(space, pod)?["certificateNotAfterUnixMs"].clone())).collect()
@@ -148,14 +148,14 @@ fn secret_has(space: &Space<'_>, key: &str) -> anyhow::Result<()> {
     })
 }
 
-/// Another operator takes over from one that is killed.
+/// Kills the operator and starts another to take over.
 fn succeed(space: &Space<'_>, operator: Operator) -> anyhow::Result<Operator> {
     operator.signal(Signal::KILL);
     drop(operator);
     space.operator()
 }
 
-/// Certificate and key of a peer, put aside.
+/// Copies a peer's certificate and key to a separate directory.
 fn keep_files(space: &Space<'_>, pod: &str, name: &str) -> anyhow::Result<PathBuf> {
     let aside = files(space, name);
     std::fs::create_dir_all(&aside)?;
@@ -165,7 +165,7 @@ fn keep_files(space: &Space<'_>, pod: &str, name: &str) -> anyhow::Result<PathBu
     Ok(aside)
 }
 
-/// Whether a peer lets in whoever shows this certificate.
+/// Whether the peer `at` accepts a client with the certificate in `shown`.
 fn is_let_in(space: &Space<'_>, shown: &Path, at: &str) -> anyhow::Result<bool> {
     let url = format!("https://{}:7450/v1/identity", address_of(&space.name, at));
     let mut curl = Command::new("curl");
@@ -184,7 +184,7 @@ fn is_let_in(space: &Space<'_>, shown: &Path, at: &str) -> anyhow::Result<bool> 
     Ok(said.stdout == b"200")
 }
 
-/// Whether this run is a measurement: only then does it fail when submissions become slow, since other tests slow them too.
+/// Whether this is a measurement run. Only then do slow submissions fail the test, because concurrent tests also slow them.
 fn is_measured() -> bool {
     std::env::var_os("SORCHA_MEASURE").is_some()
 }
@@ -193,7 +193,7 @@ fn control() -> Duration {
     if is_measured() { CONTROL_MEASURED } else { CONTROL }
 }
 
-/// Under load, and nothing else happens.
+/// Runs the baseline load, without any change to the network.
 fn at_rest(space: &Space<'_>, pods: &[String]) -> anyhow::Result<Load> {
     let wait = || {
         std::thread::sleep(control());
@@ -202,7 +202,7 @@ fn at_rest(space: &Space<'_>, pods: &[String]) -> anyhow::Result<Load> {
     Ok(under_load(space, pods, wait)?.0)
 }
 
-/// Says how long submissions took, and fails where they took too long in a measurement.
+/// Prints the submission latencies. In a measurement run, fails if they grew too much.
 fn not_much_slower(before: &Load, meanwhile: &Load) -> anyhow::Result<()> {
     let (before, meanwhile) = (before.figures(), meanwhile.figures());
     say(&format!(
@@ -248,7 +248,7 @@ fn peers_stay_linked_while_their_root_changes() -> anyhow::Result<()> {
         let new = keep_files(space, "a-peers-0", "new")?;
         ensure!(is_let_in(space, &new, "a-peers-1")?);
 
-        // Whoever comes now has never trusted the root under which most was signed.
+        // A peer that joins now has never trusted the root under which most transactions were signed.
         space.change("a", &json!({ "replicas": 4 }))?;
         space.await_ready("a").with_context(|| operator.last_words())?;
         let ids = [&before, &load].map(|load| load.ids.lock().expect("nobody panics").clone()).concat();
@@ -268,7 +268,7 @@ fn peers_stay_linked_while_their_root_changes() -> anyhow::Result<()> {
 fn peers_stay_linked_while_their_certificates_are_renewed() -> anyhow::Result<()> {
     on_newest_server("peers_stay_linked_while_their_certificates_are_renewed", |space| {
         let _operator = space.operator()?;
-        // Those in a Secret can be renewed at any time.
+        // Certificates delivered in a Secret can be renewed at any time.
         network(space, 3, &json!({ "tls": { "delivery": "secret" } }))?;
         let pods = names(3);
         let before = at_rest(space, &pods)?;

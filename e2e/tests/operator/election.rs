@@ -1,4 +1,4 @@
-//! Two operators, one Lease: exactly one writes, the other takes over, and an old one never writes again.
+//! Leader election with two operators: only the leader writes, the standby takes over, and a deposed leader stops writing.
 
 use std::time::{Duration, Instant};
 
@@ -13,10 +13,10 @@ use sorcha_e2e::wait;
 use crate::quiet::say;
 use crate::space::{SOON, Space, lines, on_newest_server};
 
-/// The Lease holds for 15 s; after this much one that died must have been followed.
+/// Maximum time for the standby to take over from a dead leader. The Lease lasts 15 s.
 const TAKEOVER_MAX: Duration = Duration::from_secs(30);
 
-/// An operator with the number of its token.
+/// An operator and the id of its token.
 struct Replica {
     id: String,
     operator: Operator,
@@ -33,7 +33,7 @@ fn writes(space: &Space<'_>, replica: &Replica, since: Timestamp) -> Vec<Request
     writes
 }
 
-/// Makes work for whoever leads, and waits until it is done.
+/// Changes the manifest and waits until the leader has reconciled it.
 fn work(space: &Space<'_>, level: &str) -> anyhow::Result<()> {
     space.change("a", &json!({ "log": { "level": level } }))?;
     space
@@ -43,7 +43,7 @@ fn work(space: &Space<'_>, level: &str) -> anyhow::Result<()> {
         .map(drop)
 }
 
-/// Two operators of which the first leads, with a network that is ready.
+/// Starts two operators, of which the first leads, and a ready network.
 fn two(space: &Space<'_>) -> anyhow::Result<[Replica; 2]> {
     space.network("a", &json!({ "replicas": 1 }))?;
     let first = replica(space, "operator-0")?;
@@ -75,7 +75,7 @@ fn of_two_operators_one_writes_and_the_other_takes_over() -> anyhow::Result<()> 
         say(&format!("takeover after a kill: {:.1} s with a Lease of 15 s", took.as_secs_f32()));
         anyhow::ensure!(took <= TAKEOVER_MAX, "it took {took:?}");
 
-        // One that ends in order gives the Lease back.
+        // An operator that shuts down gracefully releases the Lease.
         let third = replica(space, "operator-2")?;
         wait::until("a third operator", SOON, || {
             third.operator.ask("/readyz").filter(|(code, _)| *code == 200)
@@ -96,7 +96,7 @@ fn an_operator_that_was_frozen_writes_no_more() -> anyhow::Result<()> {
             let (leads, follows) = if round % 2 == 0 { (&first, &second) } else { (&second, &first) };
             leads.operator.signal(Signal::STOP);
             let frozen = Timestamp::now();
-            // What it has been told of when it wakes is work that another one has done or is doing.
+            // When the frozen leader resumes, it receives events for work that the new leader has done or is doing.
             work(space, level).with_context(|| follows.operator.last_words())?;
             for name in ["a-trust", "a-peers"] {
                 space.world.rest.delete(&space.path("configmaps", name), &json!({}))?.ok()?;
@@ -108,7 +108,7 @@ fn an_operator_that_was_frozen_writes_no_more() -> anyhow::Result<()> {
             let late = writes(space, leads, woken);
             anyhow::ensure!(late.is_empty(), "after its Lease had ended:\n{}", lines(&late));
             anyhow::ensure!(!writes(space, follows, frozen).is_empty());
-            // It is not the end of it: it stands by again.
+            // The former leader keeps running as a standby.
             wait::until("the woken one stands by", SOON, || {
                 leads.operator.ask("/healthz").filter(|(code, _)| *code == 200)
             })

@@ -1,5 +1,5 @@
-//! Who gets a certificate from the operator, and who does not: with real tokens of real pods, at an operator that acts for
-//! one namespace and knows tokens by the issuer's keys, and at one that stands by for all and has them reviewed.
+//! Which callers get a certificate from the operator, tested with real tokens of real pods. One operator watches a single namespace and
+//! verifies tokens with the issuer's keys; another, a standby for all namespaces, uses TokenReview.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ const EXHAUSTED: u8 = 8;
 const UNAUTHENTICATED: u8 = 16;
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
-/// A token of an account, for an audience, bound to a pod where one is given.
+/// A service account token for an audience, optionally bound to a pod.
 fn token(space: &Space<'_>, account: &str, audience: &str, pod: Option<&Value>) -> anyhow::Result<String> {
     let bound = pod.map(|pod| {
         let metadata = &pod["metadata"];
@@ -44,7 +44,7 @@ fn token(space: &Space<'_>, account: &str, audience: &str, pod: Option<&Value>) 
     Ok(given["status"]["token"].as_str().context("a token is given")?.to_owned())
 }
 
-/// The same token, but ended an hour ago, signed with a key.
+/// A copy of the token that expired an hour ago, signed with `key`.
 fn aged(token: &str, key: &KeyPair) -> anyhow::Result<String> {
     let parts: Vec<&str> = token.split('.').collect();
     let mut claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(parts[1])?)?;
@@ -55,7 +55,7 @@ fn aged(token: &str, key: &KeyPair) -> anyhow::Result<String> {
     resigned(parts[0], &claims, key)
 }
 
-/// RFC 7518 § 3.4: both numbers of the signature in 32 bytes each, not as ASN.1 has them.
+/// Signs a JWT. RFC 7518 § 3.4 encodes the signature's two integers in 32 bytes each, not in ASN.1.
 fn resigned(header: &str, claims: &Value, key: &KeyPair) -> anyhow::Result<String> {
     let signed = format!("{header}.{}", URL_SAFE_NO_PAD.encode(claims.to_string()));
     let der = key.sign(signed.as_bytes())?;
@@ -81,7 +81,7 @@ fn ask(space: &Space<'_>, peer: &str, proof: Proof) -> anyhow::Result<Ask> {
     Ok(Ask { place, uri: uri(peer), request: good_request()?, proof })
 }
 
-/// The authority of network `a`, as a directory that `sorcha-peer cert` takes.
+/// Writes the CA of network `a` to a directory that `sorcha-peer cert` accepts.
 pub(crate) fn authority(space: &Space<'_>, name: &str) -> anyhow::Result<PathBuf> {
     let secret = space.held("secrets", "a-ca")?;
     let directory = space.world.server.directory().join("authorities").join(&space.name).join(name);
@@ -93,7 +93,7 @@ pub(crate) fn authority(space: &Space<'_>, name: &str) -> anyhow::Result<PathBuf
     Ok(directory)
 }
 
-/// A certificate that ended so many days ago, after a life of 30.
+/// Issues a 30-day certificate that expired `days` days ago; if negative, it is still valid.
 pub(crate) fn ended(authority: &Path, peer: &str, days: i32) -> anyhow::Result<PathBuf> {
     let out = authority.join(format!("{peer}-{days}"));
     let end = Timestamp::now() - days * DAY;
@@ -113,8 +113,8 @@ pub(crate) fn join_token(space: &Space<'_>, peer: &str, valid_for: &str) -> anyh
     Ok(said.text().trim().to_owned())
 }
 
-/// Gives network `a` an authority that began a year ago, before there is an operator: what is issued today can then have
-/// been issued weeks ago. It is of the form that `sorcha-peer cert create-ca` makes.
+/// Gives network `a` a CA that has been valid for a year, so that tests can backdate certificates by weeks. Call it before the operator
+/// starts. The CA has the form that `sorcha-peer cert create-ca` makes.
 pub(crate) fn bring_authority(space: &Space<'_>) -> anyhow::Result<()> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
@@ -134,7 +134,7 @@ pub(crate) fn bring_authority(space: &Space<'_>) -> anyhow::Result<()> {
     space.world.rest.create(&space.path("secrets", ""), &secret)?.ok().map(drop)
 }
 
-/// A network `a` of two pods, and one `b` beside it.
+/// Creates network `a` with two pods and network `b` with one.
 fn networks(space: &Space<'_>) -> anyhow::Result<()> {
     for (name, replicas) in [("a", 2), ("b", 1)] {
         space.network(name, &json!({ "replicas": replicas, "image": "sorcha-peer:1" }))?;
@@ -145,7 +145,7 @@ fn networks(space: &Space<'_>) -> anyhow::Result<()> {
     space.await_held("configmaps", "a-trust", |_| true).map(drop)
 }
 
-/// An operator for all namespaces that never acts: somebody else holds its Lease.
+/// An operator for all namespaces that stays on standby, because its Lease has another holder.
 fn standby<'a>(space: &Space<'a>) -> anyhow::Result<(Space<'a>, Operator)> {
     let name = format!("{}-all", space.name);
     let all = Space::create_with(space.world, &name, &[])?;
@@ -158,7 +158,7 @@ fn standby<'a>(space: &Space<'a>) -> anyhow::Result<(Space<'a>, Operator)> {
     Ok((all, operator))
 }
 
-/// Who is asked, and how many were refused for their reason.
+/// The enrolment port under test, and a count of the requests refused for the expected reason.
 struct Court<'a> {
     port: u16,
     refused: &'a mut usize,
@@ -242,7 +242,7 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     court.refuses("no signing request", &wrong(b"hello".to_vec())?, INVALID, "cannot be read")?;
     court.refuses("a large request", &wrong(vec![0x30; 40_000])?, INVALID, "at most 16384 are accepted")?;
     court.refuses("no proof", &ask(space, "a-peers-0", Proof::None)?, UNAUTHENTICATED, "carries no proof")?;
-    // Made anew, it has the same name and is another.
+    // The recreated pod has the same name but a new UID, so the old token is invalid.
     space.world.rest.delete(&space.path("pods", "a-peers-0"), &json!({}))?.ok()?;
     space.await_held("pods", "a-peers-0", |held| held["metadata"]["uid"] != pod["metadata"]["uid"])?;
     let Answer { code, message, .. } = send(court.port, &with(&good)?)?;
@@ -250,7 +250,7 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     ensure!(code == UNAUTHENTICATED && says, "a pod that is gone: {code} {message}");
     *court.refused += 1;
 
-    // Everybody may ask, but nobody without end.
+    // Requests are rate-limited per source address.
     let many = with("a.b")?;
     let told = wait::until("somebody is told to wait", SOON, || {
         let answer = send_from("127.254.0.1", court.port, &many).ok()?;
@@ -261,7 +261,7 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     court.grants(&with(&token(space, "a", "sorcha-enrol", Some(&fresh))?)?).context("others are served")
 }
 
-/// The token of a pod that somebody has made by hand under the account of the peers.
+/// The token of a hand-made pod that uses the peers' service account but has no StatefulSet.
 fn of_nobody(space: &Space<'_>) -> anyhow::Result<String> {
     if space.get("pods", "a-peers-9")?.is_none() {
         let mut pod = space.held("pods", "a-peers-1")?;
@@ -313,7 +313,7 @@ fn a_join_token_lets_one_peer_in_once() -> anyhow::Result<()> {
             let said = programs::run(command.arg("--kubeconfig").arg(&kubeconfig))?;
             ensure!(said.code == Some(2) && said.err.contains(part), "{said:?}");
         }
-        // Many at once: one of them alone gets through.
+        // Of several concurrent requests with one token, only one succeeds.
         let token = join_token(space, "laptop-5", "1h")?;
         let asks: Vec<Ask> = (0..4)
             .map(|_| ask(space, "laptop-5", Proof::Join(token.clone())))
@@ -386,7 +386,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
         let token = join_token(space, "laptop-6", "1h")?;
         court.grants(&ask(space, "laptop-6", Proof::Join(token))?).context("with a new one it is welcome")?;
 
-        // The root changes while laptop-1 is away.
+        // The root is rotated while laptop-1 is offline.
         let annotations = json!({
             "sorcha.org/rotate-authority": "1", "sorcha.org/rotate-authority-without": "a-peers-0,a-peers-1",
         });
@@ -395,7 +395,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
         space.await_held("secrets", "a-ca", |held| held["data"]["retired.crt"].is_string())?;
         ensure!(authority(space, "new")?.join("ca.crt").exists());
         court.grants(&by(&old, "laptop-1", 15)?).context("of the former root")?;
-        // Issued now by whoever has kept that root's key.
+        // A certificate issued after the rotation, with a retained key of the old root.
         std::thread::sleep(Duration::from_secs(2));
         let late = ended(&old, "laptop-9", -30)?;
         court.refuses(
@@ -409,7 +409,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
     })
 }
 
-/// Network `a` whose peers got certificates from a Secret, and get their own now.
+/// Starts network `a` with certificates from a Secret, then switches it to enrolment.
 pub(crate) fn enrolled(space: &Space<'_>) -> anyhow::Result<Operator> {
     let operator = space.operator()?;
     let before = json!({ "tls": { "delivery": "secret" } });
@@ -485,7 +485,7 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
             began.elapsed().as_secs_f32()
         ));
 
-        // Without an operator a peer starts with what it has.
+        // Without an operator, a peer restarts with its stored certificate.
         drop(operator);
         let processes = programs::processes_in(&files(space, "a-peers-1"));
         kill(processes[0].0, Signal::KILL);
@@ -496,7 +496,7 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
         })?;
         let operator = space.operator()?;
 
-        // The way back: keys in a Secret again.
+        // Switch back to keys in a Secret.
         space.change("a", &json!({ "tls": { "delivery": "secret" } }))?;
         space.await_ready("a").with_context(|| operator.last_words())?;
         await_all_held(space, "a-peers-2", &[id])

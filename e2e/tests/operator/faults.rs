@@ -1,4 +1,4 @@
-//! Between operator and API server things go wrong: it converges all the same, and asks no faster for it.
+//! Faults between the operator and the API server: the operator still converges, without raising its request rate.
 
 use std::time::{Duration, Instant};
 
@@ -10,13 +10,13 @@ use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 use crate::quiet::say;
 use crate::space::{Space, on_newest_server, operator_from};
 
-/// Most requests in one second while something fails: those of starting up (a list and a watch for each kind, twice)
-/// or of a network made at once, not those of a loop.
+/// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice) or for creating a network,
+/// but not for a hot loop.
 const PEAK_MAX: u32 = 100;
-/// Most requests a second over a whole outage, the Lease's among them.
+/// Maximum mean requests per second during an outage, including those for the Lease.
 const OUTAGE_MEAN_MAX: f64 = 10.0;
 
-/// How long nothing gets through: five minutes are meant; `SORCHA_E2E_OUTAGE_SECONDS` says another time.
+/// Duration of an outage: `SORCHA_E2E_OUTAGE_SECONDS`, or 20 s. The requirement is five minutes; set the variable to test that.
 fn outage() -> Duration {
     let given = std::env::var("SORCHA_E2E_OUTAGE_SECONDS").ok().and_then(|text| text.parse().ok());
     Duration::from_secs(given.unwrap_or(20))
@@ -60,7 +60,8 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
             proxy.cut();
             let (begin, second) = (Instant::now(), proxy.second());
             space.network(name, &json!({ "replicas": 1 }))?;
-            // The operator waits longer after each failed attempt, and a fifth of the requests fails: rarely, many attempts in a row do.
+            // Wait twice: the operator backs off after each failure, and with a fifth of requests failing, a long run of failures is
+            // possible.
             let ready = space.await_ready(name).or_else(|_| space.await_ready(name));
             ready.with_context(|| format!("through {name}\n{}", operator.last_words()))?;
             let (total, peak) = proxy.counts().since(second);
@@ -123,7 +124,7 @@ fn an_outage_is_made_good_afterwards() -> anyhow::Result<()> {
     })
 }
 
-/// What others do while the operator sees nothing.
+/// Deletes one object and corrupts another while the operator is cut off.
 fn meanwhile(space: &Space<'_>) -> anyhow::Result<()> {
     let rest = &space.world.rest;
     rest.delete(&space.path("networkpolicies", "a"), &json!({}))?.ok()?;

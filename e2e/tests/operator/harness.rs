@@ -1,4 +1,4 @@
-//! What the other tests stand on: the log of requests, the node, the proxy.
+//! Tests of the test harness: the audit log, the simulated node and the fault proxy.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ fn every_request_of_an_account_is_known() -> anyhow::Result<()> {
         anyhow::ensure!(refused.code == 403, "it has no rights elsewhere: {refused:?}");
         client.create(&space.path("configmaps", ""), &config_map("a"))?.ok()?;
         client.get(&space.path("configmaps", "a"))?.context("it is there")?;
-        // What others do is not its doing.
+        // Another user's requests are not attributed to the operator's account.
         space.world.rest.create(&space.path("configmaps", ""), &config_map("b"))?.ok()?;
         let asked = wait::until("the log is written", SOON, || {
             let asked = space.world.audit.since(&space.user(), began);
@@ -151,7 +151,7 @@ fn a_proxy_does_what_networks_do() -> anyhow::Result<()> {
 
         let counts = proxy.counts();
         let (total, peak) = counts.since(0);
-        // The one during the outage may not even be taken.
+        // The request during the outage may not have been counted.
         anyhow::ensure!(total >= 11 && peak <= total && counts.faulty >= 6, "{counts:?}");
         anyhow::ensure!(path("pods", "a", "b") == "/api/v1/namespaces/a/pods/b");
         Ok(())

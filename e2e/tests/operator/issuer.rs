@@ -1,5 +1,4 @@
-//! The certificate authority of a network is signed by an issuer of cert-manager: its own controllers and definitions, its own issuer,
-//! real peers that trust what comes of it.
+//! A cert-manager issuer signs a network's CA, using cert-manager's real controllers and CRDs. Real peers trust the result.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -13,7 +12,7 @@ use crate::peers::{names, status};
 use crate::quiet::say;
 use crate::space::{SOON, Space, on_newest_server};
 
-/// The company: an authority whose key peers could not even check.
+/// Manifests of a company's CA. It has an RSA key, whose signatures peers cannot verify themselves.
 const COMPANY: &str = "
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -56,14 +55,14 @@ impl Drop for CertManager {
     }
 }
 
-/// What a Secret says of an authority, PEM.
+/// The certificate in a Secret, as PEM.
 fn certificate(space: &Space<'_>, secret: &str) -> anyhow::Result<String> {
     let held = space.held("secrets", secret)?;
     let certificate: k8s_openapi::ByteString = serde_json::from_value(held["data"]["tls.crt"].clone())?;
     Ok(String::from_utf8(certificate.0)?)
 }
 
-/// Whether the company has signed the root that signs now; the root.
+/// Verifies that the company's CA signed the network's current root, and returns that root.
 fn signed_by_company(space: &Space<'_>) -> anyhow::Result<String> {
     let directory = tempfile::tempdir()?;
     let file = |secret: &str| {

@@ -1,5 +1,5 @@
-//! What must outlive mistakes and other tools: a manifest that cannot be read harms no other, and what stays when its network
-//! goes is marked for tools that prune.
+//! Protection against mistakes and other tools. An unreadable manifest does not affect other networks, and objects that outlive their
+//! network are annotated against pruning.
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
@@ -7,8 +7,8 @@ use sorcha_e2e::wait;
 
 use crate::space::{SOON, Space, World, assets, define, on_every_server};
 
-/// The objects that Argo CD takes for extraneous parts of an Application of this name: they carry its label, have no owner, and are not
-/// in Git. Of those it deletes what no option keeps.
+/// The objects that Argo CD would prune from an Application of this name: they carry its label, have no owner, are not in Git, and have no
+/// sync option that protects them.
 fn pruned_by_argo_cd(space: &Space<'_>, application: &str) -> anyhow::Result<Vec<String>> {
     let mut pruned = Vec::new();
     for resource in ["secrets", "persistentvolumeclaims", "configmaps", "services", "statefulsets"] {
@@ -36,7 +36,7 @@ fn tools_that_prune_leave_authority_and_volumes_alone() -> anyhow::Result<()> {
         space.await_ready("a").with_context(|| operator.last_words())?;
         let nothing = || pruned_by_argo_cd(space, "a").ok()?.is_empty().then_some(());
         wait::until("everything without an owner is marked", SOON, nothing)?;
-        // As an earlier version has left them.
+        // Remove the annotations, as in objects created by an earlier version.
         let bare = json!({ "metadata": { "annotations": {
             "argocd.argoproj.io/sync-options": null, "kustomize.toolkit.fluxcd.io/prune": null,
         }}});
@@ -76,7 +76,7 @@ fn the_authority_goes_with_the_network_only_while_the_manifest_says_so() -> anyh
 #[test]
 fn a_manifest_that_cannot_be_read_stops_its_own_network_alone() -> anyhow::Result<()> {
     let test = "a_manifest_that_cannot_be_read_stops_its_own_network_alone";
-    // A server of its own: the definition is everybody's.
+    // Needs its own server, because it changes the cluster-wide CRD.
     let assets = match assets() {
         Ok(assets) => assets,
         Err(reason) => sorcha_e2e::skip!(test, reason),
@@ -91,7 +91,7 @@ fn a_manifest_that_cannot_be_read_stops_its_own_network_alone() -> anyhow::Resul
         space.network("later", &json!({ "replicas": 1, "links": { "compression": "zstd" } })).ok()
     })?;
     define(&world.server)?;
-    // One that is there before the operator starts, and one that comes while it watches.
+    // One network exists before the operator starts, and another is created while it watches.
     space.network("a", &json!({ "replicas": 1 }))?;
     let operator = space.operator()?;
     space.await_ready("a").with_context(|| operator.last_words())?;

@@ -1,6 +1,5 @@
-//! `sorcha-operator run` against real API servers of the oldest and the newest supported Kubernetes, with their real
-//! controllers, a stand-in for the node, and the rights that the chart gives. `cargo xtask assets` builds the servers;
-//! without them each test is skipped.
+//! Tests `sorcha-operator run` against real API servers of the oldest and the newest supported Kubernetes, with real controllers, a
+//! simulated node, and the chart's permissions. `cargo xtask assets` builds the servers; without them each test is skipped.
 
 mod authority;
 mod election;

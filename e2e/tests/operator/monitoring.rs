@@ -1,4 +1,4 @@
-//! What Prometheus makes of operator and peer: the real one, where it is installed.
+//! A real Prometheus, if installed, scrapes the operator and a peer.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use sorcha_e2e::{plain, skip, wait};
 
 use crate::space::{SOON, on_newest_server};
 
-/// Fails where promtool finds anything to say.
+/// Fails if `promtool check metrics` reports anything.
 fn is_clean(whose: &str, metrics: &str) -> anyhow::Result<()> {
     let mut promtool = Command::new("promtool")
         .args(["check", "metrics"])
@@ -49,7 +49,7 @@ fn prometheus_scrapes_operator_and_peer() -> anyhow::Result<()> {
         prometheus.finds("sorcha_operator_networks", "1")?;
         prometheus.finds("sorcha_operator_leader", "1")?;
         prometheus.finds("sorcha_operator_network_peers_ready{network=\"a\"}", "1")?;
-        // alone in its network: nobody else holds what it took
+        // The peer is alone in its network, so the transaction stays in its outbox.
         prometheus.finds("sorcha_peer_outbox_transactions", "1")?;
 
         let (_, metrics) = wait::until("the operator answers", SOON, || operator.ask("/metrics"))?;
@@ -66,7 +66,7 @@ fn the_operators_dashboard_has_data_and_its_alerts_fire() -> anyhow::Result<()> 
         skip!(test, "no prometheus and promtool here (Debian: prometheus)");
     }
     on_newest_server(test, |space| {
-        // No peer runs in these pods to tell of its certificate.
+        // Use Secret delivery: no peer runs in these pods to report its certificate.
         space.network("a", &json!({ "replicas": 1, "tls": { "delivery": "secret" } }))?;
         let operator = space.operator()?;
         space.await_ready("a")?;
@@ -74,7 +74,7 @@ fn the_operators_dashboard_has_data_and_its_alerts_fire() -> anyhow::Result<()> 
         for (title, query) in queries(&dashboard("operator")?, &[("operator", "operator")]) {
             prometheus.has_data(&query).with_context(|| title)?;
         }
-        // While a network comes up it may be degraded for longer than these alerts wait here.
+        // A starting network may be degraded for longer than the shortened `for` durations of these alerts.
         wait::until("no alert fires", SOON, || prometheus.firing().ok()?.is_empty().then_some(()))
             .with_context(|| format!("{:?}", prometheus.firing()))?;
 

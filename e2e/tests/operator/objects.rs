@@ -1,5 +1,5 @@
-//! The objects of a network: made, put back when they are touched, removed when they are not asked for any more, and
-//! nobody else's ever changed.
+//! The operator creates a network's objects, restores them after edits and removes those no longer needed. It never changes objects that it
+//! does not own.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,8 +13,8 @@ use sorcha_e2e::{helm, programs, rest, wait};
 use crate::quiet::say;
 use crate::space::{SOON, Space, condition, create_namespace, lines, on_every_server};
 
-/// Every object of the network `a` of one pool that is put back when it is touched, with an edit that spoils it.
-/// The CA Secret is not among them: it is made once and never written over.
+/// Every object of the single-pool network `a` that the operator restores, each with a patch that breaks it. The CA Secret is excluded: it
+/// is created once and never overwritten.
 fn owned() -> Vec<(&'static str, &'static str, Value)> {
     let replace = |at: &str, value: Value| json!([{ "op": "replace", "path": at, "value": value }]);
     vec![
@@ -30,12 +30,12 @@ fn owned() -> Vec<(&'static str, &'static str, Value)> {
     ]
 }
 
-/// Of a network that has each of them.
+/// The spec of a network that has every object in `owned`.
 fn spec(replicas: u32) -> Value {
     json!({ "replicas": replicas, "tls": { "delivery": "secret" } })
 }
 
-/// What an object is meant to be: without what the server or a controller keeps in it.
+/// An object's desired state: without the fields that the server or a controller maintains.
 fn meant(held: &Value) -> Value {
     let mut held = held.clone();
     for name in ["uid", "resourceVersion", "generation", "creationTimestamp", "managedFields"] {
@@ -43,7 +43,7 @@ fn meant(held: &Value) -> Value {
     }
     held["status"].take();
     for name in ["clusterIP", "clusterIPs"] {
-        // A Service that is made again gets another address.
+        // A recreated Service gets a new cluster IP.
         if held["spec"][name].as_str() != Some("None") && held["kind"] == "Service" {
             held["spec"][name].take();
         }
@@ -66,7 +66,7 @@ fn await_meant(
     .with_context(|| difference("", wanted, &last))
 }
 
-/// Where two values differ, a line each.
+/// The differences between two values, one per line.
 fn difference(at: &str, wanted: &Value, found: &Value) -> String {
     let (Value::Object(left), Value::Object(right)) = (wanted, found) else {
         let brief = |value: &Value| value.to_string().chars().take(300).collect::<String>();
@@ -103,7 +103,7 @@ fn every_example_yields_its_objects() -> anyhow::Result<()> {
                     continue;
                 }
                 network["metadata"]["namespace"] = json!(space.name);
-                // No cert-manager runs here to answer it: `issuer.rs` tests that.
+                // No cert-manager runs here; `issuer.rs` tests issuers.
                 if let Some(tls) = network["spec"]["tls"].as_object_mut() {
                     tls.remove("issuer");
                 }
@@ -187,7 +187,7 @@ fn what_is_deleted_or_edited_by_hand_is_put_back() -> anyhow::Result<()> {
             rest.json_patch(&at, &edit)?.ok().with_context(|| format!("{resource} {name}: {edit}"))?;
             await_meant(space, resource, name, &wanted, "an edit")?;
 
-            // Without its labels it is out of every watch that selects by them.
+            // Without its labels, the object drops out of every watch with a label selector.
             let none = json!({ "metadata": { "labels": null } });
             rest.merge(&at, &none)?.ok()?;
             await_meant(space, resource, name, &wanted, "the loss of its labels")?;
@@ -197,7 +197,7 @@ fn what_is_deleted_or_edited_by_hand_is_put_back() -> anyhow::Result<()> {
 
             rest.delete(&at, &json!({ "propagationPolicy": "Background" }))?.ok()?;
             if resource == "secrets" {
-                // New certificates are other certificates.
+                // Reissued certificates differ, so compare only the Secret's keys and labels.
                 space.await_held(resource, name, |held| {
                     let keys = |object: &Value| -> BTreeSet<String> {
                         object["data"].as_object().into_iter().flatten().map(|(key, _)| key.clone()).collect()
@@ -236,14 +236,14 @@ fn fields_of_others_are_left_alone() -> anyhow::Result<()> {
         for (resource, name, _) in owned() {
             rest.merge(&space.path(resource, name), &mine)?.ok()?;
         }
-        // A field of the same object that the operator has no opinion on.
+        // A field that the operator does not manage.
         let affinity = json!({ "spec": { "sessionAffinity": "ClientIP" } });
         rest.merge(&space.path("services", "a"), &affinity)?.ok()?;
         space.await_rest()?;
         let writes = space.writes(since);
         anyhow::ensure!(writes.is_empty(), "writes because of others' fields:\n{}", lines(&writes));
 
-        // Nor are they lost when the operator has to write.
+        // These fields also survive the operator's own writes.
         space.change("a", &json!({ "log": { "level": "debug" } }))?;
         space.await_held("configmaps", "a-peers", |held| {
             held["data"]["peer.yaml"].as_str().is_some_and(|text| text.contains("debug"))
@@ -284,7 +284,7 @@ fn foreign_objects_in_the_way_are_reported_and_left_alone() -> anyhow::Result<()
         anyhow::ensure!(space.held("configmaps", "a-peers")?["data"]["peer.yaml"] == "somebody else's");
         anyhow::ensure!(space.held("services", "b")?["spec"]["ports"][0]["port"] == 80);
         crate::quiet::is_bounded(space, "with foreign objects in the way")?;
-        // Once it is gone, the network goes on by itself.
+        // Once the conflicting object is deleted, the network recovers automatically.
         rest.delete(&space.path("configmaps", "a-peers"), &json!({}))?.ok()?;
         space.await_ready("a")?;
         let held = space.held("sorchapeernetworks", "a")?;
@@ -401,7 +401,7 @@ fn a_deleted_network_leaves_its_authority_and_its_volumes() -> anyhow::Result<()
         let operator = space.operator()?;
         space.await_ready("a")?;
         let authority = space.held("secrets", "a-ca")?["data"].clone();
-        // The operator is not needed for the end.
+        // Deletion works without the operator.
         operator.stop()?;
         space.world.rest.delete(&space.path("sorchapeernetworks", "a"), &json!({}))?.ok()?;
         wait::until("its objects go with it", SOON, || {
@@ -412,7 +412,7 @@ fn a_deleted_network_leaves_its_authority_and_its_volumes() -> anyhow::Result<()
         })?;
         anyhow::ensure!(space.held("secrets", "a-ca")?["data"] == authority);
         space.held("persistentvolumeclaims", "state-a-peers-0")?;
-        // A network of the same name takes both again: its peers keep their identities and data.
+        // A network of the same name reuses the CA and the volumes, so its peers keep their identities and data.
         space.network("a", &spec(1))?;
         let operator = space.operator()?;
         space.await_ready("a")?;

@@ -7,7 +7,7 @@ use sorcha_e2e::wait;
 
 use crate::space::{SOON, Space, World, assets};
 
-/// The definition of SecurityContextConstraints, as far as API discovery shows it.
+/// A minimal CRD for SecurityContextConstraints, enough for API discovery.
 fn constraints() -> Value {
     json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
@@ -37,7 +37,7 @@ fn pods_leave_user_and_group_ids_to_openshift() -> anyhow::Result<()> {
         Ok(assets) => assets,
         Err(reason) => sorcha_e2e::skip!("pods_leave_user_and_group_ids_to_openshift", reason),
     };
-    // A server of its own: API groups are visible to every operator.
+    // Needs its own server, because every operator would see the API group.
     let world = World::start(assets.last().context("there are assets")?)?;
     world.rest.create(&path("customresourcedefinitions", "", ""), &constraints())?.ok()?;
     wait::until("the group is served", SOON, || {

@@ -1,5 +1,5 @@
-//! Replacing and removing peers, with a real `sorcha-peer` behind every pod: their own answers decide when a pod goes,
-//! and nothing that was acknowledged is lost.
+//! Replacing and removing peers, with a real `sorcha-peer` in every pod. The peers' reported status decides when a pod is deleted, and no
+//! acknowledged transaction is lost.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -18,30 +18,30 @@ use sorcha_e2e::{plain, wait};
 use crate::quiet::{idle, is_bounded, say};
 use crate::space::{SOON, Space, condition, on_newest_server};
 
-/// A rollout takes a few times what a single step takes.
+/// Timeout for a rollout, which takes several steps.
 const DONE: Duration = Duration::from_secs(240);
-/// How often peers are asked how they are; an operator's knowledge is up to two seconds old.
+/// Interval between status samples. The operator's own view is up to two seconds old.
 const SAMPLE: Duration = Duration::from_millis(100);
-/// A sample says how it was when a pod was deleted, if it is not older than this.
+/// Maximum age of a sample that counts as the state at the time of a pod's deletion.
 const SAMPLE_AGE_MAX: SignedDuration = SignedDuration::from_secs(5);
 
 pub(crate) fn names(count: u32) -> Vec<String> {
     (0..count).map(|ordinal| format!("a-peers-{ordinal}")).collect()
 }
 
-/// `sorcha-peer ARGS` at the peer of a pod.
+/// Runs `sorcha-peer ARGS` against the peer of a pod.
 pub(crate) fn cli(space: &Space<'_>, pod: &str, args: &[&str]) -> anyhow::Result<Said> {
     let api = format!("{}:7451", address_of(&space.name, pod));
     programs::run(programs::command("sorcha-peer").args(["--api", &api]).args(args))
 }
 
-/// The id of a transaction that the peer acknowledged.
+/// Submits a text and returns the id of the acknowledged transaction.
 fn submit(space: &Space<'_>, pod: &str, text: &str) -> anyhow::Result<String> {
     let said = cli(space, pod, &["submit", "--text", text, "-o", "json", "--timeout", "2s"])?.ok()?;
     Ok(said.json()?["id"].as_str().context("submit prints an id")?.to_owned())
 }
 
-/// Waits until a peer holds all of these.
+/// Waits until a peer holds all of these transactions.
 pub(crate) fn await_all_held(space: &Space<'_>, pod: &str, ids: &[String]) -> anyhow::Result<()> {
     let held = || -> anyhow::Result<BTreeSet<String>> {
         let count = status(space, pod).context("it answers")?["transactions"].to_string();
@@ -60,13 +60,13 @@ pub(crate) fn await_all_held(space: &Space<'_>, pod: &str, ids: &[String]) -> an
     .with_context(|| format!("{missing} of {} are missing at {pod}", ids.len()))
 }
 
-/// What a peer says of itself.
+/// A peer's status from `/v1/status`.
 pub(crate) fn status(space: &Space<'_>, pod: &str) -> Option<Value> {
     let (code, body) = plain::ask(&format!("{}:7451", address_of(&space.name, pod)), "/v1/status")?;
     (code == 200).then(|| serde_json::from_str(&body).ok()).flatten()
 }
 
-/// A process behind a pod that stands still until this is dropped: a stopped one would outlive its test.
+/// A pod's process, stopped with SIGSTOP. Dropping this resumes it, because a stopped process would outlive the test.
 struct Frozen(i32);
 
 impl Frozen {
@@ -85,7 +85,7 @@ impl Drop for Frozen {
     }
 }
 
-/// Waits until `Degraded` says all of these words; returns its sentence.
+/// Waits until the message of `Degraded` contains all of `words`, and returns it.
 fn await_told(space: &Space<'_>, words: &[&str]) -> anyhow::Result<String> {
     let message = |held: &Value| condition(held, "Degraded").map_or(Value::Null, |it| it["message"].clone());
     let held = space.await_held("sorchapeernetworks", "a", |held| {
@@ -95,20 +95,20 @@ fn await_told(space: &Space<'_>, words: &[&str]) -> anyhow::Result<String> {
     Ok(message(&held).as_str().unwrap_or_default().to_owned())
 }
 
-/// When the operator deleted which pod, in order.
+/// The operator's pod deletions with their times, in order.
 fn deleted(space: &Space<'_>, since: Timestamp) -> Vec<(Timestamp, String)> {
     let writes = space.writes(since).into_iter();
     let pods = writes.filter(|write| write.verb == "delete" && write.resource == "pods" && write.code == 200);
     pods.map(|write| (write.received, write.name)).collect()
 }
 
-/// What every peer said of itself at a time.
+/// The status of every peer at one time.
 struct Sample {
     when: Timestamp,
     of: Vec<Option<Value>>,
 }
 
-/// Use of a network while something is done to it.
+/// The acknowledgements and status samples collected during a load run.
 #[derive(Default)]
 struct Use {
     acknowledged: Mutex<Vec<(Instant, String, String)>>,
@@ -117,13 +117,13 @@ struct Use {
 }
 
 impl Use {
-    /// Everything that a peer acknowledged, or all peers did.
+    /// The ids acknowledged by the peer `of`, or by all peers.
     fn ids(&self, of: Option<&str>) -> Vec<String> {
         let all = self.acknowledged.lock().expect("no user panics");
         all.iter().filter(|it| of.is_none_or(|pod| it.1 == pod)).map(|it| it.2.clone()).collect()
     }
 
-    /// Longest time without an acknowledgement by anybody.
+    /// Longest time without an acknowledgement from any peer.
     fn longest_gap(&self) -> Duration {
         let mut times: Vec<Instant> =
             self.acknowledged.lock().expect("no user panics").iter().map(|it| it.0).collect();
@@ -131,7 +131,7 @@ impl Use {
         times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    /// The last samples before a time, one at least.
+    /// The samples taken shortly before `when`. Fails if there are none.
     fn before(&self, when: Timestamp) -> anyhow::Result<Vec<Vec<Option<Value>>>> {
         let samples = self.samples.lock().expect("no user panics");
         let fits = |it: &&Sample| it.when <= when && when.duration_since(it.when) < SAMPLE_AGE_MAX;
@@ -141,7 +141,7 @@ impl Use {
     }
 }
 
-/// Submits at each of the peers and samples them while something is done.
+/// Submits at each peer and samples their status while `act` runs.
 fn in_use(
     space: &Space<'_>,
     pods: &[String],
@@ -181,7 +181,7 @@ fn in_use(
     outcome.map(|()| used)
 }
 
-/// A network of so many peers that are ready and linked to one another.
+/// Creates network `a` and waits until its peers are ready and linked.
 pub(crate) fn network(space: &Space<'_>, replicas: u32, spec: &Value) -> anyhow::Result<()> {
     let mut whole = json!({ "replicas": replicas, "image": "sorcha-peer:1" });
     if let (Some(whole), Some(spec)) = (whole.as_object_mut(), spec.as_object()) {
@@ -221,7 +221,7 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         let began = Instant::now();
         let used = in_use(space, &pods, |_| {
             space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
-            // Whoever waits for `Ready`, as `kubectl wait` does, finds the change made everywhere.
+            // `Ready`, which `kubectl wait` uses, must mean that the rollout is complete.
             space.await_ready("a").with_context(|| operator.last_words())?;
             anyhow::ensure!(
                 all_run(space, &pods, "sorcha-peer:2"),
@@ -234,7 +234,7 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         let told: Vec<&str> = order.iter().map(|(_, pod)| pod.as_str()).collect();
         anyhow::ensure!(told == ["a-peers-2", "a-peers-1", "a-peers-0"], "deleted: {told:?}");
         for (when, pod) in &order {
-            // The answers that the operator went by are among these; a later one than the deletion is not.
+            // These samples cover the status on which the operator based its decision, and none is later than the deletion.
             let samples = used.before(*when)?;
             let whole = samples.iter().any(|of| of.iter().all(|status| is_whole(status.as_ref(), 2)));
             anyhow::ensure!(whole, "{pod} was deleted while its peers were not whole: {samples:?}");
@@ -275,7 +275,7 @@ fn peers_at_rest_cost_no_write() -> anyhow::Result<()> {
 fn peers_that_do_not_answer_stop_a_rollout() -> anyhow::Result<()> {
     on_newest_server("peers_that_do_not_answer_stop_a_rollout", |space| {
         let operator = space.operator()?;
-        // In the cluster's eyes they stay ready, whatever happens to them.
+        // Kubernetes sees these pods as Ready, whatever happens to their peers.
         network(
             space,
             3,
@@ -307,7 +307,7 @@ fn peers_that_do_not_start_stop_a_rollout() -> anyhow::Result<()> {
             (Timestamp::now(), [space.held("pods", "a-peers-0")?, space.held("pods", "a-peers-1")?]);
         let used = in_use(space, &names(2), |_| {
             space.change("a", &json!({ "image": "sorcha-peer:broken" }))?;
-            // With the peer's own words.
+            // The message quotes the peer's own error.
             let words = ["The rollout has stopped after 1 of 3", "a-peers-2 does not run", "log level"];
             let told = await_told(space, &words).with_context(|| operator.last_words())?;
             say(&format!("a peer that does not start: {told}"));
@@ -353,7 +353,7 @@ fn peers_hand_over_before_they_leave() -> anyhow::Result<()> {
             space.await_ready("a")
         })?;
         let took = began.elapsed();
-        // The StatefulSet shrank only after each of those that leave had said that it accepts nothing any more.
+        // The StatefulSet was scaled down only after each leaving peer had reported that it was drained.
         let shrunk = space.writes(since).into_iter().find(|write| {
             write.verb == "patch" && write.resource == "statefulsets" && !write.uri.contains("dryRun")
         });

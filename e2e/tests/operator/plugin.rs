@@ -1,4 +1,4 @@
-//! `kubectl sorcha` against a real API server, which leads it to real peers by a real forwarding of ports.
+//! `kubectl sorcha` against a real API server, which port-forwards to real peers.
 
 use std::process::Command;
 
@@ -16,7 +16,7 @@ fn command(space: &Space<'_>, args: &[&str]) -> Command {
     command
 }
 
-/// Runs a verb and writes it down.
+/// Runs a subcommand and records it in the transcript.
 fn run(space: &Space<'_>, transcript: &mut Transcript, args: &[&str]) -> anyhow::Result<Said> {
     let shown = stable(&args.join(" "));
     transcript.run(&format!("kubectl sorcha {}", shown.trim_end()), &mut command(space, args))
@@ -49,7 +49,7 @@ fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
         run(space, &mut told, &["trace", id.trim(), "--all"])?.ok()?;
         run(space, &mut told, &["certificates"])?.ok()?;
 
-        // What somebody else applies stays theirs.
+        // A ban applied by another field manager is left alone.
         let theirs = json!({
             "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaPeerNetwork", "metadata": { "name": "a" },
             "spec": { "bans": ["192.0.2.7"] },
@@ -79,7 +79,7 @@ fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
         let asked = space.held("sorchapeernetworks", "a")?["metadata"]["annotations"].take();
         ensure!(asked == rotated["metadata"]["annotations"], "nothing more was asked for: {asked}");
 
-        // A token is like no other: it is no part of the transcript.
+        // Tokens are random, so this is not part of the transcript.
         let token =
             programs::run(&mut command(space, &["join-token", "laptop-1", "-o", "json"]))?.ok()?.json()?;
         ensure!(token["uri"].as_str().is_some_and(|uri| uri.ends_with("/laptop-1")), "{token}");

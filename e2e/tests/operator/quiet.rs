@@ -1,4 +1,4 @@
-//! Nothing is written when nothing has changed, and nothing is asked for in a hot loop.
+//! The operator writes nothing when nothing has changed, and never sends requests in a hot loop.
 
 use std::time::Duration;
 
@@ -9,17 +9,16 @@ use sorcha_e2e::audit::{self, Rate};
 
 use crate::space::{Space, on_every_server, operator_from};
 
-/// How long an operator is watched at rest: a minute is meant; `SORCHA_E2E_IDLE_SECONDS` says another time.
+/// How long an idle operator is observed: `SORCHA_E2E_IDLE_SECONDS`, or 20 s. The requirement is a minute; set the variable to test that.
 pub(crate) fn idle() -> Duration {
     let given = std::env::var("SORCHA_E2E_IDLE_SECONDS").ok().and_then(|text| text.parse().ok());
     Duration::from_secs(given.unwrap_or(20))
 }
 
-/// Requests that an operator may make in 20 s while something is wrong and stays so: the backoff of a few networks,
-/// twice a network and second at the very most.
+/// Maximum requests in 20 s during a persistent fault. Allows for the retries of a few networks, at most two per network and second.
 const TROUBLED_REQUESTS_MAX: usize = 60;
 
-/// Fails where the operator asks for more in 20 s than backoff explains.
+/// Fails if the operator sends more requests in 20 s than retries with backoff explain.
 pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> {
     let since = Timestamp::now();
     std::thread::sleep(Duration::from_secs(20));
@@ -35,13 +34,13 @@ pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> 
     Ok(rate)
 }
 
-/// A figure for whoever reads the output; past the harness's capture.
+/// Prints a measurement, bypassing the harness's output capture.
 pub(crate) fn say(line: &str) {
     use std::io::Write as _;
     drop(std::io::stderr().write_all(format!("FIGURE: {line}\n").as_bytes()));
 }
 
-/// Manifests that use much of what there is.
+/// Creates two networks that cover many manifest features.
 fn networks(space: &Space<'_>) -> anyhow::Result<()> {
     space.network("a", &json!({ "replicas": 3 }))?;
     space.network(
@@ -76,7 +75,7 @@ fn an_operator_at_rest_writes_nothing() -> anyhow::Result<()> {
             asked.len() - leases
         ));
 
-        // Looked at again, because an object was touched without being changed.
+        // Trigger reconciliation with an annotation that does not affect the desired state.
         let since = Timestamp::now();
         for (resource, name) in
             [("sorchapeernetworks", "a"), ("configmaps", "a-peers"), ("statefulsets", "b-peers")]
@@ -122,7 +121,7 @@ fn a_new_operator_changes_no_pod_template() -> anyhow::Result<()> {
         space.await_rest()?;
         operator.stop()?;
 
-        // What an earlier version would have rendered: another template and file from the same manifest.
+        // Simulate an earlier version, which rendered a different template and configuration from the same manifest.
         let mut set = space.held("statefulsets", "a-peers")?;
         let pinned = set["metadata"]["annotations"]["sorcha.org/rendered"].as_str().unwrap_or_default();
         let mut rendered: Value = serde_json::from_str(pinned)?;
@@ -158,7 +157,7 @@ fn a_new_operator_changes_no_pod_template() -> anyhow::Result<()> {
         let text = space.held("configmaps", "a-peers")?["data"]["peer.yaml"].clone();
         anyhow::ensure!(text == rendered["config"], "{text}");
 
-        // With a change that the user makes everything is rendered anew, but for the image.
+        // A user's change re-renders everything except the image.
         space.change("a", &json!({ "log": { "level": "debug" } }))?;
         let set = space.await_held("statefulsets", "a-peers", |set| {
             set["metadata"]["generation"] != before["metadata"]["generation"]

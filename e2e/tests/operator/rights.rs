@@ -1,4 +1,4 @@
-//! The role of the chart holds exactly what the operator asks for: nothing is missing, nothing is too much.
+//! The chart's roles grant exactly the permissions that the operator uses.
 
 use std::collections::BTreeSet;
 
@@ -16,15 +16,15 @@ use crate::space::{SOON, Space, World, assets, create_namespace};
 /// (verb, group, resource).
 type Right = (String, String, String);
 
-/// Rights that no call shows, each with its reason.
+/// Permissions that no request of this test uses, each with its reason.
 const UNSEEN: [(&str, &str, &str); 2] = [
-    // Asked for by an admission plugin where owners are to be held up, not by the operator.
+    // An admission plugin requires it for owner references with `blockOwnerDeletion`; the operator never sends this request.
     ("update", "sorcha.org", "sorchapeernetworks/finalizers"),
-    // A request to an issuer that was not signed for an hour is made anew.
+    // The operator recreates a request that the issuer has not signed within an hour.
     ("delete", "cert-manager.io", "certificaterequests"),
 ];
 
-/// All rights that the chart gives the operator's account.
+/// All permissions that the chart grants to the operator's service account.
 fn given(space: &Space<'_>) -> anyhow::Result<BTreeSet<Right>> {
     let rest = &space.world.rest;
     let mut roles = rest.list(&path("clusterroles", "", ""))?;
@@ -50,7 +50,7 @@ fn given(space: &Space<'_>) -> anyhow::Result<BTreeSet<Right>> {
     Ok(rights)
 }
 
-/// A kind of somebody else's operator, as little of it as networks need.
+/// Installs a minimal CRD for a kind of another operator.
 fn install(world: &World, kind: &str, group: &str) -> anyhow::Result<()> {
     let singular = kind.to_ascii_lowercase();
     let plural = format!("{singular}s");
@@ -74,7 +74,7 @@ fn install(world: &World, kind: &str, group: &str) -> anyhow::Result<()> {
     })
 }
 
-/// A namespace in which networks of the operator live.
+/// A namespace with networks that the operator manages.
 struct Team<'a> {
     space: &'a Space<'a>,
     name: String,
@@ -133,7 +133,7 @@ fn the_role_holds_exactly_what_is_asked_for() -> anyhow::Result<()> {
         Ok(assets) => assets,
         Err(reason) => sorcha_e2e::skip!("the_role_holds_exactly_what_is_asked_for", reason),
     };
-    // For all namespaces, so at a server without other operators.
+    // This operator watches all namespaces, so it needs a server without other operators.
     let world = World::start(assets.last().context("there are servers")?)?;
     install(&world, "PodMonitor", "monitoring.coreos.com")?;
     install(&world, "CertificateRequest", "cert-manager.io")?;
@@ -148,7 +148,7 @@ fn the_role_holds_exactly_what_is_asked_for() -> anyhow::Result<()> {
     let denied: Vec<_> = asked.iter().filter(|request| request.is_denied).cloned().collect();
     anyhow::ensure!(denied.is_empty(), "rights are missing:\n{}", crate::space::lines(&denied));
     let mut used = audit::used(&asked);
-    // To apply what is not there yet takes the right to create it.
+    // Applying an object that does not exist yet also needs the `create` permission.
     let made = asked.iter().filter(|request| request.verb == "patch" && request.code == 201);
     used.extend(made.map(|request| ("create".to_owned(), request.group.clone(), request.resource.clone())));
     let given = given(&space)?;
@@ -164,7 +164,7 @@ fn owned((verb, group, resource): (&&str, &&str, &&str)) -> Right {
     ((*verb).to_owned(), (*group).to_owned(), (*resource).to_owned())
 }
 
-/// A network's life with everything in it that makes the operator ask for something.
+/// Takes networks through every operation that makes the operator send a request.
 fn live(space: &Space<'_>) -> anyhow::Result<()> {
     let world = space.world;
     let team = Team { space, name: format!("{WITH_PEERS}team") };
@@ -177,7 +177,7 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         }),
     )?;
     team.await_ready("a")?;
-    // Put back what is deleted, and what is edited.
+    // The operator restores edited and deleted objects.
     for (resource, name) in [
         ("serviceaccounts", "a"),
         ("configmaps", "a-trust"),
@@ -200,7 +200,7 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
     team.await_held("it is made again", "podmonitors", "a", |held| {
         held.is_some_and(|held| held["metadata"]["uid"] != uid)
     })?;
-    // What another version has left behind goes.
+    // It deletes objects left behind by another version.
     for resource in ["serviceaccounts", "poddisruptionbudgets"] {
         let mut left = world.rest.get(&team.at(resource, "a"))?.context("it is there")?;
         let metadata = &left["metadata"];
@@ -222,7 +222,7 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         held.is_some_and(|held| held["status"]["capacity"]["storage"] == "2Gi")
     })?;
     team.await_ready("a")?;
-    // Peers come for certificates of their own.
+    // Peers enrol for their own certificates.
     team.change("a", &json!({ "tls": { "delivery": "enrol" } }))?;
     for pod in ["a-peers-0", "a-peers-1", "a-edge-0"] {
         team.await_held(&format!("{pod} gets its own"), "pods", pod, |held| {
@@ -230,7 +230,7 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         })?;
     }
     team.await_ready("a")?;
-    // What is not asked for any more goes.
+    // It deletes objects that the manifest no longer asks for.
     team.change(
         "a",
         &json!({
@@ -247,12 +247,12 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
     ] {
         team.await_held(&format!("{resource} {name} goes"), resource, name, |held| held.is_none())?;
     }
-    // An issuer is asked for the authority, and nobody answers.
+    // It requests the CA from an issuer that never responds.
     team.network("c", &json!({ "replicas": 1, "tls": { "issuer": { "name": "company" } } }))?;
     team.await_held("the issuer is waited for", "sorchapeernetworks", "c", |held| {
         held.is_some_and(|held| held["status"].to_string().contains("is cert-manager running"))
     })?;
-    // Why a StatefulSet makes no pods stands in Events.
+    // It reads Events to find out why a StatefulSet creates no pods.
     let poor = Team { space, name: "poor".to_owned() };
     create_namespace(world, &poor.name)?;
     let quota = json!({

@@ -1,4 +1,4 @@
-//! Servers that the tests share, and namespaces of their own with an operator's account.
+//! API servers shared by the tests, and per-test namespaces with a service account for the operator.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -19,13 +19,13 @@ use sorcha_e2e::proxy::Proxy;
 use sorcha_e2e::rest::{Rest, path};
 use sorcha_e2e::wait;
 
-/// How long anything may take that takes a second on an idle machine.
+/// Generous timeout for steps that take a second on an idle machine.
 pub(crate) const SOON: Duration = Duration::from_secs(120);
 
-/// Name of the operator's account and of its Lease.
+/// Name of the operator's service account and of its Lease.
 pub(crate) const ACCOUNT: &str = chart::RELEASE;
 
-/// A server with the definition, controllers, a node and a log of requests.
+/// An API server with the CRD, controllers, a simulated node and an audit log.
 pub(crate) struct World {
     pub(crate) server: ApiServer,
     pub(crate) rest: Rest,
@@ -34,7 +34,7 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// A new one, from programs in a directory.
+    /// Starts a server from the programs in `assets`.
     pub(crate) fn start(assets: &std::path::Path) -> anyhow::Result<Self> {
         let server = ApiServer::start(assets, With { audit: true, controllers: true })?;
         let rest = server.rest()?;
@@ -55,7 +55,7 @@ impl World {
     }
 }
 
-/// Applies the definition.
+/// Applies the CRD.
 pub(crate) fn define(server: &ApiServer) -> anyhow::Result<()> {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("../crds/generated/sorchapeernetworks.sorcha.org.yaml");
@@ -87,7 +87,7 @@ fn worlds() -> anyhow::Result<Result<&'static [World], String>> {
     }
 }
 
-/// Checks on every server at once, in a namespace of the test's own; skips the test where there is none.
+/// Runs `check` on all servers concurrently, in a namespace for the test. Skips the test if there is no server.
 pub(crate) fn on_every_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
@@ -99,7 +99,7 @@ pub(crate) fn on_every_server(
     on(worlds, test, check)
 }
 
-/// The same on the newest alone, for what is slow and has nothing to do with the server's age.
+/// Runs `check` on the newest server only. For slow tests that do not depend on the Kubernetes version.
 pub(crate) fn on_newest_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
@@ -131,27 +131,27 @@ fn on(
     })
 }
 
-/// A namespace in which an operator has an account with exactly the rights that the chart gives it.
+/// A namespace with a service account that has exactly the permissions that the chart grants to the operator.
 pub(crate) struct Space<'a> {
     pub(crate) world: &'a World,
     pub(crate) name: String,
     token: String,
     start: Start,
-    /// Where peers look for an operator that gives them certificates.
+    /// The enrolment port that peers connect to.
     enrolment: u16,
     began: Timestamp,
     lacks_rights: AtomicBool,
 }
 
 impl<'a> Space<'a> {
-    /// A new one, in which only restricted pods are let in and an operator may look after its own networks alone.
+    /// Creates a namespace that admits only restricted pods. Its operator watches only this namespace.
     pub(crate) fn create(world: &'a World, name: &str) -> anyhow::Result<Self> {
         let name: String = name.chars().take(40).collect::<String>().trim_end_matches('-').to_owned();
         let watched = format!("watchNamespaces=[{name:?}]");
         Self::create_with(world, &name, &[&watched])
     }
 
-    /// The same with values of the chart.
+    /// Like `create`, with these chart values.
     pub(crate) fn create_with(world: &'a World, name: &str, values: &[&str]) -> anyhow::Result<Self> {
         create_namespace(world, name)?;
         let objects = chart::render(world.server.version(), name, values)?;
@@ -166,7 +166,7 @@ impl<'a> Space<'a> {
             };
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             let metadata = &object["metadata"];
-            // The smoke test's account has rights of its own.
+            // Skip the smoke test's service account and roles.
             if metadata["annotations"]["helm.sh/hook"].is_string() {
                 continue;
             }
@@ -186,12 +186,13 @@ impl<'a> Space<'a> {
         })
     }
 
-    /// Says that the operator of this test is meant to lack rights.
+    /// Declares that this test's operator is expected to lack permissions.
     pub(crate) fn expect_denials(&self) {
         self.lacks_rights.store(true, Ordering::Relaxed);
     }
 
-    /// A second operator's way to start, known by another token of the same account: that token's `jti` and the way.
+    /// The setup of a second operator, with its own token of the same account. Also returns the token's `jti`, which identifies its
+    /// requests.
     pub(crate) fn another(&self, pod: &str) -> anyhow::Result<(String, Setup)> {
         let token = token(self.world, &self.name)?;
         let claims = token.split('.').nth(1).context("a token has three parts")?;
@@ -201,12 +202,12 @@ impl<'a> Space<'a> {
         Ok((id, Setup { token, pod: pod.to_owned(), ..self.setup() }))
     }
 
-    /// As whom the operator is known.
+    /// The operator's user name.
     pub(crate) fn user(&self) -> String {
         format!("system:serviceaccount:{}:{ACCOUNT}", self.name)
     }
 
-    /// A client with the operator's rights.
+    /// A client with the operator's permissions.
     pub(crate) fn as_operator(&self, url: &str) -> anyhow::Result<Rest> {
         Rest::new(url, &std::fs::read(self.world.server.root_file())?, &self.token)
     }
@@ -216,7 +217,7 @@ impl<'a> Space<'a> {
         Proxy::start(self.world.server.url(), &std::fs::read(self.world.server.root_file())?)
     }
 
-    /// How an operator is started here.
+    /// The default setup of an operator in this namespace.
     pub(crate) fn setup(&self) -> Setup {
         Setup {
             url: self.world.server.url().to_owned(),
@@ -231,27 +232,27 @@ impl<'a> Space<'a> {
         }
     }
 
-    /// An operator that is ready.
+    /// Starts an operator and waits until it is ready.
     pub(crate) fn operator(&self) -> anyhow::Result<Operator> {
         operator_from(&self.setup())
     }
 
-    /// Path of an object in it, or of a collection.
+    /// Path of an object or collection in this namespace.
     pub(crate) fn path(&self, resource: &str, name: &str) -> String {
         path(resource, &self.name, name)
     }
 
-    /// An object, or none.
+    /// Gets an object; `None` if it does not exist.
     pub(crate) fn get(&self, resource: &str, name: &str) -> anyhow::Result<Option<Value>> {
         self.world.rest.get(&self.path(resource, name))
     }
 
-    /// An object that must be there.
+    /// Gets an object that must exist.
     pub(crate) fn held(&self, resource: &str, name: &str) -> anyhow::Result<Value> {
         self.get(resource, name)?.with_context(|| format!("{resource} {name} is not there"))
     }
 
-    /// Waits for an object that a condition holds for.
+    /// Waits until an object exists and satisfies `holds`.
     pub(crate) fn await_held(
         &self,
         resource: &str,
@@ -281,7 +282,7 @@ impl<'a> Space<'a> {
         self.world.rest.merge(&self.path("sorchapeernetworks", name), &patch)?.ok().map(drop)
     }
 
-    /// Waits until a condition of a network has a status and, where one is given, a reason; returns its message.
+    /// Waits until a network's condition has this status and, if given, this reason. Returns its message.
     pub(crate) fn await_condition(
         &self,
         network: &str,
@@ -299,8 +300,8 @@ impl<'a> Space<'a> {
         self.await_condition(network, "Ready", "True", None).map(drop)
     }
 
-    /// Waits until the operator has said of a network whose pods run no peers that none of them answers. Nothing is left to
-    /// be told after that; it takes half a minute, and pods made in different seconds are told of one after the other.
+    /// For a network whose pods run no peers: waits until the operator reports all of them as unresponsive, which is its last status
+    /// change. This takes half a minute, and pods created in different seconds are reported one after the other.
     pub(crate) fn await_silence(&self, network: &str) -> anyhow::Result<()> {
         self.await_held("sorchapeernetworks", network, |held| {
             let all = format!("{} peer", held["spec"]["replicas"]);
@@ -310,7 +311,7 @@ impl<'a> Space<'a> {
         .map(drop)
     }
 
-    /// The operator's writes since a time, Leases apart.
+    /// The operator's writes since a time, excluding Leases.
     pub(crate) fn writes(&self, since: Timestamp) -> Vec<Request> {
         self.world.audit.writes(&self.user(), since)
     }
@@ -325,7 +326,7 @@ impl<'a> Space<'a> {
         .with_context(|| lines(&self.writes(Timestamp::now() - jiff::SignedDuration::from_secs(3))))
     }
 
-    /// Fails where the operator writes in the given time.
+    /// Fails if the operator writes during the given time.
     pub(crate) fn stays_quiet(&self, time: Duration) -> anyhow::Result<()> {
         let since = Timestamp::now();
         std::thread::sleep(time);
@@ -334,11 +335,11 @@ impl<'a> Space<'a> {
         Ok(())
     }
 
-    /// Fails where the operator was refused something for want of a right.
+    /// Fails if one of the operator's requests was denied for lack of a permission.
     pub(crate) fn was_allowed(&self) -> anyhow::Result<()> {
         let user = self.user();
         let refused = self.world.audit.select(|request| {
-            // A test of the log itself asks elsewhere for what it may not have.
+            // The audit log's own test deliberately sends a forbidden request to `default`.
             let asked = request.user == user && request.namespace != "default";
             asked && request.received >= self.began && request.is_denied
         });
@@ -350,7 +351,7 @@ impl<'a> Space<'a> {
     }
 }
 
-/// An operator that is ready, started in a way of its own.
+/// Starts an operator with a custom setup and waits until it is ready.
 pub(crate) fn operator_from(setup: &Setup) -> anyhow::Result<Operator> {
     let mut operator = Operator::start(setup)?;
     wait::until("an operator that is ready", SOON, || {
@@ -373,7 +374,7 @@ fn token(world: &World, namespace: &str) -> anyhow::Result<String> {
     Ok(given["status"]["token"].as_str().context("a token is given")?.to_owned())
 }
 
-/// A namespace in which only restricted pods are let in.
+/// Creates a namespace that enforces the restricted Pod Security standard.
 pub(crate) fn create_namespace(world: &World, name: &str) -> anyhow::Result<()> {
     let namespace = json!({
         "apiVersion": "v1", "kind": "Namespace",
@@ -387,7 +388,7 @@ pub(crate) fn condition<'a>(held: &'a Value, kind: &str) -> Option<&'a Value> {
     held["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
 }
 
-/// Message of a condition that has a status and, where one is given, a reason, told of the spec as it is now.
+/// The message of a condition, if it has this status and (if given) this reason, and the status is of the current generation.
 fn told<'a>(held: &'a Value, kind: &str, status: &str, reason: Option<&str>) -> Option<&'a str> {
     let found = condition(held, kind)?;
     let is_now = held["status"]["observedGeneration"] == held["metadata"]["generation"];
@@ -395,12 +396,12 @@ fn told<'a>(held: &'a Value, kind: &str, status: &str, reason: Option<&str>) -> 
         .then(|| found["message"].as_str().unwrap_or_default())
 }
 
-/// Requests as a report.
+/// Formats requests, one per line.
 pub(crate) fn lines(requests: &[Request]) -> String {
     requests.iter().map(Request::line).collect::<Vec<_>>().join("\n")
 }
 
-/// An object without what servers add for themselves, as one line.
+/// An object without its managed fields, as one line of at most 4000 characters.
 fn brief(held: &Value) -> String {
     let mut held = held.clone();
     held["metadata"]["managedFields"].take();

@@ -1,4 +1,4 @@
-//! What only the operator can see becomes a condition with a reason and a sentence; it neither ends nor runs hot.
+//! Problems that only the operator can detect become conditions with a reason and a message. The operator neither exits nor hot-loops.
 
 use anyhow::Context as _;
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::quiet::is_bounded;
 use crate::space::{Space, World, assets, condition, define, on_every_server, on_newest_server};
 
-/// Waits until a network tells of trouble in words, and stays patient.
+/// Waits until a condition has this status and its message contains `words`. Checks the form of its reason and message.
 fn tells(space: &Space<'_>, network: &str, kind: &str, status: &str, words: &[&str]) -> anyhow::Result<()> {
     let held = space.await_held("sorchapeernetworks", network, |held| {
         condition(held, kind).is_some_and(|found| {
@@ -38,7 +38,7 @@ fn an_authority_that_cannot_be_used_is_reported_and_kept() -> anyhow::Result<()>
         is_bounded(space, "with a broken authority")?;
         let held = space.held("secrets", "a-ca")?;
         anyhow::ensure!(held["data"]["tls.crt"] == "bm8gY2VydGlmaWNhdGU=", "it was written over: {held}");
-        // Out of the way, a new one is made.
+        // Once the broken Secret is deleted, the operator creates a new CA.
         space.world.rest.delete(&space.path("secrets", "a-ca"), &json!({}))?.ok()?;
         space.await_ready("a")?;
         drop(operator);
@@ -54,7 +54,7 @@ fn a_lost_authority_is_reported_and_not_made_anew() -> anyhow::Result<()> {
         space.await_ready("a")?;
         let mut kept = space.held("secrets", "a-ca")?;
         space.world.rest.delete(&space.path("secrets", "a-ca"), &json!({}))?.ok()?;
-        // Another root would cut every peer off from the others.
+        // The operator must not create a new root: it would cut the peers off from one another.
         tells(space, "a", "CertificatesReady", "False", &["a-ca"])?;
         space.await_condition("a", "Degraded", "True", Some("AuthorityMissing"))?;
         is_bounded(space, "without its authority")?;
@@ -139,7 +139,7 @@ fn an_image_that_cannot_be_had_is_reported() -> anyhow::Result<()> {
         let operator = space.operator()?;
         tells(space, "a", "Degraded", "True", &["image"])?;
         is_bounded(space, "with an image that cannot be had")?;
-        // The way out is taken by itself.
+        // After the image is corrected, the network recovers automatically.
         space.change("a", &json!({ "image": "example.org/there:1" }))?;
         space.await_ready("a")?;
         drop(operator);
@@ -162,7 +162,7 @@ fn a_volume_that_never_binds_is_reported() -> anyhow::Result<()> {
 #[test]
 fn a_contradiction_that_only_the_operator_sees_is_reported() -> anyhow::Result<()> {
     on_newest_server("a_contradiction_that_only_the_operator_sees_is_reported", |space| {
-        // A word that could be a filter passes the API server.
+        // The API server accepts any word that could be a log filter.
         space.network("a", &json!({ "replicas": 1, "log": { "level": "loud" } }))?;
         let operator = space.operator()?;
         for kind in ["Ready", "Progressing"] {
@@ -173,7 +173,7 @@ fn a_contradiction_that_only_the_operator_sees_is_reported() -> anyhow::Result<(
         anyhow::ensure!(space.get("statefulsets", "a-peers")?.is_none(), "nothing is made of it");
         space.change("a", &json!({ "log": { "level": "debug" } }))?;
         space.await_ready("a")?;
-        // Later on it leaves everything as it is.
+        // If the manifest of a running network becomes invalid, its objects are left unchanged.
         let before = space.held("statefulsets", "a-peers")?;
         space.change("a", &json!({ "log": { "level": "quiet" } }))?;
         tells(space, "a", "Degraded", "True", &["spec.log.level", "'quiet'"])?;
@@ -198,7 +198,7 @@ fn a_pod_template_that_no_server_takes_is_reported() -> anyhow::Result<()> {
             .iter()
             .filter(|resource| matches!(space.get(resource, "a-peers"), Ok(Some(_))))
             .collect();
-        // Servers of some versions look at a template's ports only when its pods are made, and take the StatefulSet.
+        // Some server versions accept the StatefulSet and validate the template's ports only when its pods are created.
         let is_taken = space.get("statefulsets", "a-peers")?.is_some();
         anyhow::ensure!(left.is_empty() || is_taken, "nothing of it is put in place: {left:?}");
         space.change("a", &json!({ "podTemplate": beside(json!([{ "containerPort": 7000 }])) }))?;
@@ -236,7 +236,7 @@ fn a_secret_that_is_missing_is_reported() -> anyhow::Result<()> {
 #[test]
 fn an_earlier_definition_is_told_and_what_it_knows_is_written() -> anyhow::Result<()> {
     let test = "an_earlier_definition_is_told_and_what_it_knows_is_written";
-    // A server of its own: the definition is everybody's.
+    // Needs its own server, because it changes the cluster-wide CRD.
     let assets = match assets() {
         Ok(assets) => assets,
         Err(reason) => sorcha_e2e::skip!(test, reason),
@@ -267,7 +267,7 @@ fn an_earlier_definition_is_told_and_what_it_knows_is_written() -> anyhow::Resul
     space.await_rest()?;
     space.stays_quiet(std::time::Duration::from_secs(5))?;
 
-    // Brought up to date, everything is told again.
+    // After the CRD is upgraded, the operator writes all status fields again.
     define(&world.server)?;
     space.change("a", &json!({ "replicas": 2 }))?;
     space.await_held("sorchapeernetworks", "a", |held| held["status"]["peers"] == 2)?;

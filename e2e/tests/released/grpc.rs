@@ -1,4 +1,4 @@
-//! Messages and calls on the wire: between peers of both versions, and of applications with released descriptors.
+//! Wire compatibility of gRPC messages and calls: between peers of both versions, and for applications with released descriptors.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +20,7 @@ fn every_released_call_and_field_keeps_its_number_and_type() -> anyhow::Result<(
     Ok(())
 }
 
-/// `Message.field = 3 repeated string`, and `Service/Call(Request) -> stream Answer`.
+/// Lists a file's definitions as lines such as `Message.field = 3 repeated string` and `Service/Call(Request) -> stream Answer`.
 fn listed(file: &FileDescriptorProto) -> Vec<String> {
     let mut lines = Vec::new();
     for message in &file.message_type {

@@ -80,7 +80,7 @@ fn definition(program: &Path) -> anyhow::Result<Value> {
     Ok(version["schema"]["openAPIV3Schema"].clone())
 }
 
-/// What a schema takes, and what it asks for.
+/// The fields and values that a schema accepts (`offers`), and the fields that it requires (`demands`).
 #[derive(Default)]
 pub(crate) struct Schema {
     pub(crate) offers: BTreeSet<String>,
@@ -88,7 +88,7 @@ pub(crate) struct Schema {
 }
 
 impl Schema {
-    /// Reads a schema and all below it; `path` is its place.
+    /// Reads a schema recursively; `path` is its location.
     pub(crate) fn read(&mut self, path: &str, schema: &Value) {
         if let Some(kind) = schema["type"].as_str() {
             self.offers.insert(format!("{path}: {kind}"));

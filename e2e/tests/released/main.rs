@@ -1,8 +1,8 @@
-//! What was released keeps working: its programs beside today's, what they stored, and every name that a script, a
-//! dashboard or an application may have written down.
+//! Backward compatibility with the release: its programs work with the current ones, its stored data opens, and every name that a script,
+//! dashboard or application may use still exists.
 //!
-//! `e2e/released/` holds the released programs and a store that they left; each program says itself what it offers, so
-//! the two are compared without a list kept by hand.
+//! `e2e/released/` holds the released programs and a store that they wrote. Each program describes its own interface, so the two versions
+//! are compared without a hand-kept list.
 
 mod grpc;
 mod interfaces;
@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 use anyhow::Context as _;
 use sorcha_e2e::programs::run;
 
-/// The folder of what was released.
+/// The path of a file in `e2e/released/`.
 fn released(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("released").join(file)
 }
@@ -56,7 +56,7 @@ fn unpack() -> anyhow::Result<Released> {
     Ok(Released { _directory: directory, peer, operator })
 }
 
-/// The released programs, or a skipped test.
+/// Returns the released programs, or skips the test.
 macro_rules! released_programs {
     ($test:expr) => {
         match crate::programs_of_release() {

@@ -1,4 +1,4 @@
-//! Released programs and today's together: on one network, and as command and peer.
+//! Released and current programs together: as peers of one network, and as CLI and peer.
 
 use std::path::Path;
 use std::time::Duration;

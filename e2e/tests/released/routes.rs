@@ -1,4 +1,4 @@
-//! Routes of the local API with their parameters and answers, as both programs describe them at `/openapi.json`.
+//! Compares the local API's routes, parameters and responses, as both versions describe them at `/openapi.json`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -58,13 +58,13 @@ fn read_operation(found: &mut Schema, document: &Value, route: &str, operation: 
         for (media, content) in answer["content"].as_object().into_iter().flatten() {
             let mut answered = Schema::default();
             answered.read(&format!("{route} {status} {media} "), &resolved(document, &content["schema"], 0));
-            // An answer that says more of itself demands nothing of the caller.
+            // Required fields of a response demand nothing of the caller, so they are ignored.
             found.offers.extend(answered.offers);
         }
     }
 }
 
-/// A schema with what it refers to in its place. Transactions of a page are the deepest: three references.
+/// A schema with its `$ref`s inlined. The deepest nesting is three references, for the transactions of a page.
 fn resolved(document: &Value, schema: &Value, depth: usize) -> Value {
     let named = schema["$ref"].as_str().and_then(|name| document.pointer(name.trim_start_matches('#')));
     match named.unwrap_or(schema) {

@@ -1,4 +1,4 @@
-//! What users stored with the released version opens whole: two peers that were killed go on with today's programs.
+//! Stores written by the released version open intact: two peers that were killed resume with the current programs.
 
 use std::process::Command;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use sorcha_e2e::wait;
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// Retention as long as it may be: the sample is of one day, and ages.
+/// Uses the maximum retention, because the stored transactions have fixed timestamps and grow older.
 const MANIFEST: &str = "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork\nmetadata: {name: released}\n\
                         spec: {replicas: 2, retention: {age: 87600h}}\n";
 
@@ -44,7 +44,7 @@ fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()>
     let bans = network.cli("peers-0", &["bans", "-o", "json"])?.ok()?.json()?;
     assert_eq!(bans["bans"][0]["who"], "10.9.8.0/24");
 
-    // What only one of them had reaches the other, whole.
+    // Transactions that only one peer held reach the other intact.
     let ids: Vec<String> = held.iter().map(|it| it["id"].as_str().unwrap_or_default().to_owned()).collect();
     network.await_held("peers-1", &ids, SOON)?;
     for (id, held) in ids.iter().zip(&held) {
