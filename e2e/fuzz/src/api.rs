@@ -1,15 +1,15 @@
-//! The local API, asked anything: REST and gRPC.
+//! Fuzzes the local API with arbitrary REST and gRPC requests.
 
 use sorcha_peer::fuzzing::{Api, Request};
 
 use crate::script::Script;
 
 thread_local! {
-    /// Its runtime stays on the thread that made it, and is never ended.
+    /// Leaked on purpose: its runtime stays on the thread that created it and never shuts down.
     static API: &'static Api = Box::leak(Box::default());
 }
 
-/// One request.
+/// Runs the input as one request.
 pub(crate) fn api(input: &[u8]) {
     let mut script = Script::new(input);
     let operation = script.byte();

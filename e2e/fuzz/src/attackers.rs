@@ -1,7 +1,7 @@
-//! The pure core, told anything by hostile peers: well-formed frames in any order, among links that come and go.
+//! Fuzzes the core with hostile peers that send well-formed frames in any order, over links that open and break.
 //!
-//! Two honest peers of the core's own tests, with disks and a clock, run beside it. Every signature counts as good: what these
-//! attackers say is as believable as it can be.
+//! Uses two honest peers from the core's own test network, with simulated disks and clock. Every signature counts as valid, so the
+//! attackers' messages are as credible as possible.
 
 #[path = "../../../peer/core/tests/network/mod.rs"]
 mod network;
@@ -17,24 +17,24 @@ use sorcha_peer_core::types::{Address, LinkId, PeerId};
 
 use crate::script::Script;
 
-/// Steps of one script at most: so many find what a sequence can find, and take milliseconds.
+/// Maximum steps per script. Enough to find faults that need a sequence, and runs in milliseconds.
 const STEPS_MAX: usize = 64;
-/// Hostile peers; they have the names of the test vectors, whose records are theirs.
+/// Number of hostile peers. They use the names in the test vectors, so the vectors' records belong to them.
 const ATTACKERS: usize = 4;
-/// The one that is attacked.
+/// Index of the peer under attack.
 const VICTIM: usize = 0;
 
-/// What a step does; the two bits above tell who does it.
+/// Step kinds, in the low three bits of a step's first byte. Its top two bits select the attacker.
 pub(crate) mod step {
     /// A frame follows.
     pub(crate) const FRAME: u8 = 0;
-    /// As it is numbered, not as the session goes on.
+    /// A frame follows, and keeps its own sequence number instead of getting the session's next.
     pub(crate) const FRAME_OUT_OF_ORDER: u8 = 1;
     /// The link breaks.
     pub(crate) const BREAK: u8 = 2;
-    /// Milliseconds pass: as many as follow.
+    /// Time advances by the number of milliseconds that follows.
     pub(crate) const WAIT: u8 = 3;
-    /// The victim is handed a transaction, whose body follows.
+    /// A transaction is submitted at the victim; its body follows.
     pub(crate) const SUBMIT: u8 = 4;
 }
 
@@ -44,7 +44,7 @@ struct Link {
     said: u64,
 }
 
-/// A script of such steps. Afterwards the victim still takes and keeps a transaction.
+/// Runs a script of steps, then checks that the victim still accepts and stores a transaction.
 pub(crate) fn core(input: &[u8]) {
     let mut network = Network::with(2, |_, config| "payments".clone_into(&mut config.network));
     network.run_for(Duration::from_millis(50));

@@ -1,6 +1,6 @@
-//! Inputs that are kept: those made from real bytes ([`crate::seeds`]), and those of `corpora/`, one a line in Base64.
+//! Stored fuzz inputs: seeds made from real data ([`crate::seeds`]), and the files in `corpora/`, with one Base64 input per line.
 //!
-//! `cargo xtask fuzz --keep` writes the files; a line that begins with `#` is a remark, such as what a finding was.
+//! `cargo xtask fuzz --keep` writes the files. A line that starts with `#` is a comment, such as the description of a finding.
 
 use std::path::{Path, PathBuf};
 
@@ -9,13 +9,13 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::seeds;
 
-/// Names the directory that a program fills with its inputs before it begins.
+/// Environment variable that names the directory to which a fuzz program writes its initial inputs.
 const DIRECTORY: &str = "SORCHA_FUZZ_INPUTS";
 
-/// All inputs that are kept for a target.
+/// All stored inputs of a target.
 ///
 /// # Panics
-/// Where its file cannot be read.
+/// If a line of its file is not valid Base64.
 pub fn inputs(target: &str) -> Vec<Vec<u8>> {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpora").join(format!("{target}.txt"));
     let text = std::fs::read_to_string(&file).unwrap_or_default();
@@ -25,11 +25,11 @@ pub fn inputs(target: &str) -> Vec<Vec<u8>> {
     seeds::of(target).into_iter().chain(kept).collect()
 }
 
-/// Makes what a target makes once, which is no input's, and writes the inputs where `SORCHA_FUZZ_INPUTS` says, for the fuzzer to
-/// begin with.
+/// Runs the target's one-time initialisation, so that no input is charged for it. Then writes the fuzzer's initial inputs to the directory
+/// in `SORCHA_FUZZ_INPUTS`, if that is set.
 ///
 /// # Panics
-/// Where they cannot be written.
+/// If the inputs cannot be written.
 pub fn begin(target: &str) {
     (crate::target(target).run)(&[]);
     let Some(directory) = std::env::var_os(DIRECTORY) else { return };

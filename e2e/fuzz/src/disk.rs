@@ -1,13 +1,14 @@
-//! What a peer finds on its disk after a crash, a fault of the disk, or somebody's hand.
+//! Fuzzes what a peer reads from its disk after a crash, a disk fault or a manual edit.
 
 use sorcha_peer::fuzzing::{self, Rows};
 
 use crate::script::Script;
 
-/// Groups of a journal at most.
+/// Bound on the number of groups in a journal.
 const GROUPS_MAX: usize = 8;
 
-/// A journal: groups, whose numbers go on from each other but for what a byte adds, and what lies behind them.
+/// Builds a journal of groups followed by arbitrary bytes. Each group's number is the previous one plus 1 plus an input byte; the byte 0xff
+/// selects an arbitrary number.
 pub(crate) fn journal(input: &[u8]) {
     let mut script = Script::new(input);
     let (mut groups, mut number) = (Vec::new(), 0_u64);

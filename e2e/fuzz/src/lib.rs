@@ -1,8 +1,8 @@
-//! Hostile bytes for every decoder that reads network or disk.
+//! Fuzz targets for every decoder that reads from the network or from disk.
 //!
-//! A target is a function of bytes that must neither panic, nor take long, nor take more memory than its input
-//! deserves; most also hold that what was read can be written and read again. Knows no fuzzer: `fuzz_targets/` hands the functions to
-//! libFuzzer (`cargo xtask fuzz`), and `tests/corpora.rs` replays what is kept in `corpora/`, so that a finding stays found.
+//! A target is a function of bytes that must not panic, run long, or use memory out of proportion to its input. Most also check that
+//! decoded values round-trip. Targets are independent of the fuzzer: `fuzz_targets/` passes them to libFuzzer (`cargo xtask fuzz`), and
+//! `tests/corpora.rs` replays `corpora/` as regression tests.
 
 mod api;
 mod attackers;
@@ -22,26 +22,26 @@ pub use mutations::mutations;
 use peak_alloc::PeakAlloc;
 use sorcha_peer::fuzzing as peer;
 
-/// Counts what an input takes.
+/// Tracks the peak memory use of an input.
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Whatever an input says, this much may be taken: tables that are made once, buffers of a fixed size (measured, and doubled).
+/// Memory allowed for any input: one-time tables and fixed-size buffers (measured, and doubled).
 const BYTES_FREE: usize = 2 * 1024 * 1024;
 
-/// A decoder, or several that read alike.
+/// A fuzz target: one decoder, or several similar ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Target {
-    /// As its program and its corpus are called.
+    /// The name of its program and of its corpus.
     pub name: &'static str,
     run: fn(&[u8]),
-    /// Bytes that it may take for each of the input, beyond [`BYTES_FREE`].
+    /// Bytes of memory allowed per input byte, in addition to [`BYTES_FREE`].
     bytes_per_byte: usize,
 }
 
-/// All of them.
+/// All fuzz targets.
 pub const TARGETS: &[Target] = &[
-    // An entry of a list takes two bytes of a frame and up to 200 of memory, before the list is found too long.
+    // A list entry takes two bytes in a frame and up to 200 in memory, before the list is rejected as too long.
     of("frames", wire::frames, 400),
     of("signed", wire::signed, 400),
     of("packed", wire::packed, 16),
@@ -59,7 +59,7 @@ pub const TARGETS: &[Target] = &[
     of("control", peer::control, 0),
     of("stun", peer::stun, 100),
     of("routers", peer::routers, 100),
-    // A database of its own for each input, with its cache.
+    // Each input gets its own database, with a cache.
     of("journal", disk::journal, 4000),
     of("rows", disk::rows, 4000),
     of("api", api::api, 4000),
@@ -72,17 +72,17 @@ const fn of(name: &'static str, run: fn(&[u8]), bytes_per_byte: usize) -> Target
 /// The target of this name.
 ///
 /// # Panics
-/// Where there is none.
+/// If there is no such target.
 pub fn target(name: &str) -> &'static Target {
     let found = TARGETS.iter().find(|target| target.name == name);
     found.unwrap_or_else(|| panic!("there is no target '{name}'"))
 }
 
 impl Target {
-    /// Reads one input.
+    /// Runs the target on one input and checks its memory use.
     ///
     /// # Panics
-    /// Where the input finds a fault: that is what it is for.
+    /// If the input triggers a fault, which is how a fuzzer detects it.
     pub fn run(&self, input: &[u8]) {
         MEMORY.reset_peak_usage();
         let before = MEMORY.current_usage();

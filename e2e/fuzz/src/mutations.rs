@@ -1,19 +1,19 @@
-//! Inputs made of those that are kept, without a fuzzer's knowledge of what they reach: for tests, which have no time for more.
+//! Random mutations of the stored inputs, without coverage guidance. For tests, which have no time for real fuzzing.
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-/// Changes of one input at most.
+/// Maximum number of changes per input.
 const CHANGES_MAX: usize = 6;
-/// Bytes that are copied or taken out at a time.
+/// Bound on the bytes copied or removed by one change.
 const PART_BYTES_MAX: usize = 64;
-/// Numbers at which sums and lengths break; the last is the longest number of Protocol Buffers.
+/// Boundary values for sums and lengths; the last makes the longest Protocol Buffers varint.
 const NUMBERS: [&[u8]; 5] = [&[0; 8], &[0xff; 8], &[0x7f, 0xff, 0xff, 0xff], &[0x80, 0, 0, 0], &[0xff; 9]];
 
-/// One after the other without an end, the same for the same `seed` and the same inputs.
+/// An endless sequence of mutated inputs, deterministic for a given `seed` and `kept`.
 ///
 /// # Panics
-/// Where nothing is kept.
+/// If `kept` is empty.
 pub fn mutations(kept: &[Vec<u8>], seed: u64) -> impl Iterator<Item = Vec<u8>> {
     assert!(!kept.is_empty(), "there is nothing to change");
     let mut rng = StdRng::seed_from_u64(seed);

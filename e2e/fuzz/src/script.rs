@@ -1,18 +1,18 @@
-//! An input read as a script: choices, numbers and texts one after the other. Knows nothing of what they are for.
+//! Reads a fuzz input as a script: a sequence of choices, numbers and byte strings.
 //!
-//! Whatever comes is a script: what is missing at the end reads as zeros. The writer beside it makes seeds in the same form.
+//! Every input is a valid script: missing bytes at the end read as zeros. `Writer` makes seeds in the same format.
 
 /// The rest of a script.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Script<'a>(&'a [u8]);
 
 impl<'a> Script<'a> {
-    /// From its beginning.
+    /// Starts at the beginning of `input`.
     pub(crate) fn new(input: &'a [u8]) -> Self {
         Self(input)
     }
 
-    /// Whether nothing follows.
+    /// Whether the input is exhausted.
     pub(crate) fn is_over(&self) -> bool {
         self.0.is_empty()
     }
@@ -25,7 +25,7 @@ impl<'a> Script<'a> {
         bytes
     }
 
-    /// A choice.
+    /// One byte, used as a choice.
     pub(crate) fn byte(&mut self) -> u8 {
         let [byte] = self.number();
         byte
@@ -41,7 +41,7 @@ impl<'a> Script<'a> {
         u64::from_be_bytes(self.number())
     }
 
-    /// Some bytes with their length before them; fewer where fewer follow.
+    /// A length-prefixed byte string, truncated if the input ends early.
     pub(crate) fn part(&mut self) -> &'a [u8] {
         let length = usize::from(self.short());
         let (part, rest) = self.0.split_at(self.0.len().min(length));
@@ -60,13 +60,13 @@ impl<'a> Script<'a> {
 pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Bytes as they are: choices and numbers.
+    /// Appends raw bytes, for choices and numbers.
     pub(crate) fn raw(mut self, bytes: &[u8]) -> Self {
         self.0.extend(bytes);
         self
     }
 
-    /// What [`Script::part`] reads.
+    /// Appends a byte string for [`Script::part`] to read.
     pub(crate) fn part(self, bytes: &[u8]) -> Self {
         let length = u16::try_from(bytes.len()).expect("a seed is short");
         self.raw(&length.to_be_bytes()).raw(bytes)

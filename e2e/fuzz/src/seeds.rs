@@ -1,11 +1,11 @@
-//! Inputs made from real bytes: the test vectors, the examples of the documentation. A fuzzer that begins with them
-//! need not find out what a frame or a certificate is.
+//! Seed inputs made from real data: the test vectors and the documentation's examples. They save the fuzzer from discovering the format of
+//! a frame or a certificate.
 
 use crate::attackers::step;
 use crate::script::Writer;
 use crate::vectors::{FRAMES, ODD, PACKED, RECORD, SIGNATURES, TRANSACTION, bytes, list};
 
-/// Those of a target; none where short scripts say enough.
+/// The seeds of a target; none if short inputs are enough for it.
 pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
     match target {
         "frames" => frames(),
@@ -41,7 +41,7 @@ fn frames() -> Vec<Vec<u8>> {
 fn signed() -> Vec<Vec<u8>> {
     let kind = |kind: u8, bytes: &[u8]| Writer::default().raw(&[kind]).raw(bytes).done();
     let mut found = vec![kind(0, &bytes(&TRANSACTION["header"]))];
-    // Records and envelopes stand in frames behind a few bytes of their own, which the fuzzer takes away.
+    // In a frame, a few header bytes precede the record or envelope. The fuzzer removes them.
     found.extend(frames().iter().flat_map(|frame| [kind(1, &frame[10.min(frame.len())..]), kind(2, frame)]));
     found
 }
@@ -103,7 +103,7 @@ fn signatures() -> Vec<Vec<u8>> {
     list(&several["ids"]).zip(list(&several["fields"])).map(of).chain([alone]).collect()
 }
 
-/// A greeting and then all frames of the vectors; and each after a greeting.
+/// Sessions that start with a greeting: one with all frames of the vectors, one for each frame, and one with several attackers.
 fn sessions() -> Vec<Vec<u8>> {
     let frames = frames();
     let say = |script: Writer, who: u8, frame: &[u8]| script.raw(&[who << 6 | step::FRAME]).part(frame);
@@ -119,7 +119,7 @@ fn sessions() -> Vec<Vec<u8>> {
     found
 }
 
-/// A field of Protocol Buffers with bytes in it.
+/// A length-delimited Protocol Buffers field.
 fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     let mut written = vec![number << 3 | 2];
     let mut length = bytes.len();
@@ -181,7 +181,7 @@ fn requests() -> Vec<Vec<u8>> {
     each.chain(asked).collect()
 }
 
-/// Calls that bring parts of a stream: in order, again, with a gap, the end.
+/// Calls that carry parts of a stream: in order, overlapping, with a gap, and the end.
 fn calls() -> Vec<Vec<u8>> {
     let call = |offset: u64, data: &'static [u8], ends: bool| {
         let request = sorcha_proto::v1::ExchangeRequest {

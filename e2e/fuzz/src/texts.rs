@@ -1,4 +1,4 @@
-//! What people write: the configuration of a peer, the manifest of a network.
+//! Fuzzes the files that users write: a peer's configuration and a network's manifest.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use sorcha_operator_plan::{ObservedMachine, ObservedNetwork, plan, plan_processe
 
 use crate::script::Script;
 
-/// A configuration file, with a variable of the environment beside it. What is in force gives the same configuration again.
+/// A configuration file and one environment variable. Whatever the check accepts must load identically in a running peer.
 pub(crate) fn configuration(input: &[u8]) {
     let mut script = Script::new(input);
     let (name, value) = (text(script.part()), text(script.part()));
@@ -28,7 +28,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// A manifest. What is valid has a plan, for a cluster and for one machine, that its checker has nothing against.
+/// A manifest. If it is valid, its plans for a cluster and for local mode must pass their checkers.
 pub(crate) fn manifest(input: &[u8]) {
     let Ok(text) = std::str::from_utf8(input) else { return };
     let manifest = match sorcha_crds::load(text) {

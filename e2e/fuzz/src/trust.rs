@@ -1,4 +1,4 @@
-//! Certificates, requests for them, bundles, and the file that says who is refused.
+//! Fuzzes certificates, signing requests, trust bundles, and the `denied` file.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use sorcha_pki::{
 use crate::script::Script;
 use crate::vectors;
 
-/// A root that is trusted, the one of the test vectors, and a moment at which its certificates are valid.
+/// The trusted root from the test vectors, and a time at which its certificates are valid.
 struct Fixture {
     trusted: TrustBundle,
     authority: Authority,
@@ -28,7 +28,7 @@ static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     }
 });
 
-/// The chain that another side shows in a handshake, leaf first: whoever is let in by it has the name in its leaf.
+/// A certificate chain from a handshake, leaf first. If it is accepted, the identity must be the one in its leaf.
 pub(crate) fn certificates(input: &[u8]) {
     let mut script = Script::new(input);
     let leaf = script.part();
@@ -45,7 +45,7 @@ pub(crate) fn certificates(input: &[u8]) {
     }
 }
 
-/// What lies in files: bundles, certificates and keys as PEM. A bundle that is taken can be written and taken again.
+/// PEM files: bundles, certificates and keys. An accepted bundle must round-trip.
 pub(crate) fn pem(input: &[u8]) {
     let _found = certificates_from_pem(input);
     let _key = SigningKey::from_pem(input);
@@ -56,7 +56,7 @@ pub(crate) fn pem(input: &[u8]) {
     }
 }
 
-/// A request for a certificate: whatever it asks for, what is issued says what was decided here.
+/// A signing request. Whatever it asks for, the issued certificate must carry the identity that the issuer chose.
 pub(crate) fn requests(input: &[u8]) {
     let Ok(asked) = SigningRequest::from_der(input) else { return };
     let Fixture { authority, trusted, at } = &*FIXTURE;
@@ -67,7 +67,7 @@ pub(crate) fn requests(input: &[u8]) {
     }
 }
 
-/// The file `denied`: what is read of it can be written by its names and read again.
+/// The file `denied`. Its parsed entries must round-trip.
 pub(crate) fn denied(input: &[u8]) {
     static OWN: LazyLock<SpiffeId> =
         LazyLock::new(|| "spiffe://acme.example/payments/peers-0".parse().expect("a URI"));

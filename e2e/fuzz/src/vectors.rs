@@ -1,4 +1,4 @@
-//! The test vectors of `proto/vectors`, which are real bytes to begin with.
+//! The test vectors of `proto/vectors`, used as realistic seeds.
 
 use std::sync::LazyLock;
 
@@ -20,7 +20,7 @@ vector!(RECORD, "record.json");
 vector!(SIGNATURES, "signatures.json");
 vector!(TRANSACTION, "transaction.json");
 
-/// The bytes that a value writes in hexadecimal.
+/// Decodes a hexadecimal string value.
 pub(crate) fn bytes(value: &Value) -> Vec<u8> {
     hex::decode(value.as_str().expect("a text")).expect("hexadecimal")
 }

@@ -1,4 +1,4 @@
-//! What peers send one another: frames, what is signed in them, packed bodies, trees of chunks.
+//! Fuzzes the wire format: frames, their signed parts, compressed bodies and chunk trees.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -12,7 +12,7 @@ use sorcha_proto::v1;
 
 use crate::script::Script;
 
-/// A frame as it travels. What is read of it is written and read again as the same.
+/// An encoded frame. A decoded frame must round-trip.
 pub(crate) fn frames(input: &[u8]) {
     let Ok(frame) = wire::decode_frame(Bytes::copy_from_slice(input)) else { return };
     again(&frame);
@@ -28,7 +28,7 @@ fn again(frame: &Frame) {
     assert_eq!(wire::decode_frame(written).as_ref(), Ok(frame));
 }
 
-/// A header, a record or an envelope: what is signed keeps its bytes, and what they say is written and read again.
+/// A header, a record or an envelope. Signed bytes must be preserved, and the decoded content must round-trip.
 pub(crate) fn signed(input: &[u8]) {
     let mut script = Script::new(input);
     let kind = script.byte() % 3;
@@ -56,8 +56,8 @@ pub(crate) fn signed(input: &[u8]) {
     }
 }
 
-/// A chunk whose bytes claim to be packed: it unpacks to exactly what it says, or to nothing. Bytes that are packed here
-/// come back.
+/// A chunk that claims to be compressed must decompress to exactly its declared length, or be rejected. Data compressed here must
+/// round-trip.
 pub(crate) fn packed(input: &[u8]) {
     let mut script = Script::new(input);
     let plain_bytes = u32::from(script.short()) * 2;
@@ -88,7 +88,7 @@ pub(crate) fn packed(input: &[u8]) {
     }
 }
 
-/// An inclusion proof: a made-up one leads to the root only where it is the honest one.
+/// An inclusion proof. Only the genuine proof may verify against the root.
 pub(crate) fn trees(input: &[u8]) {
     let mut script = Script::new(input);
     let (index, count) = (script.long(), script.long());

@@ -1,4 +1,4 @@
-//! Runs one rival over a network and a plan, and takes the figures.
+//! Runs one rival with a plan on the simulated network, and measures it.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -24,17 +24,17 @@ pub struct Setting {
     pub settle: Duration,
 }
 
-/// The start lies this far ahead, so that every process has heard of it.
+/// The run starts this far in the future, so that every process has received the start time.
 const AHEAD: Duration = Duration::from_secs(1);
-/// How long is looked at a network in which nobody sends.
+/// Duration of the idle measurement, during which no node sends.
 const IDLE: Duration = Duration::from_secs(5);
-/// A process answers within this.
+/// Timeout for a process's response.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Processes of one rival.
 struct Fleet(Vec<Talk>);
 
-/// Everything that is counted, at one moment.
+/// A snapshot of all counters.
 struct Look {
     at: Instant,
     passed: crate::namespace::Passed,
@@ -43,7 +43,7 @@ struct Look {
     cores: Cores,
 }
 
-/// One rival, one run.
+/// Runs one rival once and returns its measurements.
 pub fn run(contender: Contender, wishes: &Wishes, setting: &Setting, directory: &Path) -> Result<Figures> {
     let directory = directory.join(contender.name());
     std::fs::create_dir_all(&directory)?;
@@ -142,7 +142,7 @@ impl Fleet {
         Ok(links)
     }
 
-    /// What all of them wrote down.
+    /// Collects and merges the logs of all processes.
     fn logs(&mut self) -> Result<Happened> {
         let mut all = Happened::default();
         for process in &mut self.0 {

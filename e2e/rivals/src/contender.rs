@@ -1,4 +1,4 @@
-//! Who takes part, under which name, and with which configuration.
+//! The libraries in the comparison, with their names and configurations.
 
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ pub enum Contender {
 }
 
 impl Contender {
-    /// All of them.
+    /// All contenders.
     pub const ALL: [Self; 6] = [
         Self::Gossipsub,
         Self::GossipsubMesh,
@@ -39,7 +39,7 @@ impl Contender {
         Self::SorchaDisk,
     ];
 
-    /// As on the command line.
+    /// The name used on the command line.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Gossipsub => "gossipsub",
@@ -51,12 +51,12 @@ impl Contender {
         }
     }
 
-    /// Where its state lies: on `disk`, or in memory.
+    /// The directory for its state: `disk`, or a tmpfs.
     pub fn place(self, disk: &Path) -> PathBuf {
         if self == Self::SorchaDisk { disk.to_owned() } else { PathBuf::from("/dev/shm") }
     }
 
-    /// What its nodes find when they start.
+    /// Creates the files that its nodes need at startup.
     pub fn prepare(self, plan: &Plan) -> Result<()> {
         match self {
             Self::SorchaVolatile | Self::SorchaTmpfs | Self::SorchaDisk => sorcha::prepare(plan),
@@ -64,7 +64,7 @@ impl Contender {
         }
     }
 
-    /// For the report.
+    /// Its version and configuration, for the report.
     pub fn config(self, plan: &Plan) -> Result<String> {
         let ours = |durable| format!("sorcha-peer {}; {}", version(), sorcha::config(plan, 0, durable));
         Ok(match self {
@@ -76,7 +76,7 @@ impl Contender {
         })
     }
 
-    /// Runs nodes of it in this process until standard input ends.
+    /// Runs some of its nodes in this process until standard input closes.
     pub async fn run(self, plan: &Path, first: usize, count: usize) -> Result<()> {
         match self {
             Self::Gossipsub => node::run::<Gossipsub<true>>(plan, first, count).await,

@@ -1,4 +1,4 @@
-//! What the kernel counts of processes and cores: proc(5).
+//! CPU and memory use of processes and cores, from proc(5).
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub fn cpu(pids: impl IntoIterator<Item = u32>) -> Result<Duration> {
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
 }
 
-/// Anonymous resident memory of a process, bytes: without the program's own pages, which are one file for all rivals.
+/// Anonymous resident memory of a process, in bytes. Excludes the executable's pages, which all rivals share.
 pub fn memory(pid: u32) -> Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).context("a process has ended")?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
@@ -32,7 +32,7 @@ pub struct Cores {
 }
 
 impl Cores {
-    /// Since the machine started.
+    /// The counters since boot.
     pub fn now() -> Result<Self> {
         let stat = std::fs::read_to_string("/proc/stat")?;
         let line = stat.lines().next().and_then(|line| line.strip_prefix("cpu ")).context("no cpu line")?;
@@ -41,7 +41,7 @@ impl Cores {
         Ok(Self { idle: ticks.iter().skip(3).take(2).sum(), all: ticks.iter().sum() })
     }
 
-    /// Share of all cores that was busy, whoever kept them so.
+    /// The share of all cores that any process kept busy since `earlier`.
     pub fn busy_since(self, earlier: Self) -> f64 {
         let all = self.all.saturating_sub(earlier.all).max(1);
         1.0 - self.idle.saturating_sub(earlier.idle) as f64 / all as f64

@@ -1,6 +1,6 @@
-//! rust-libp2p's gossipsub over TCP, Noise and Yamux, with the defaults of the library: signed messages, a mesh of 6 of 5 to 12,
-//! flood publishing (an own message goes to every connection, not to the mesh alone). A second run leaves flood publishing out,
-//! for fewer bytes.
+//! rust-libp2p's gossipsub over TCP, Noise and Yamux, with the library's defaults: signed messages, a mesh of 6 peers (5 to 12), and flood
+//! publishing (a node sends its own messages on every connection, not only to the mesh). A second run disables flood publishing, which
+//! sends fewer bytes.
 //!
 //! Different from the defaults: messages of up to 128 KiB instead of 64 KiB, and connections are kept while they are idle.
 
@@ -19,9 +19,9 @@ use tokio::sync::mpsc;
 use crate::node::{Log, Rival};
 use crate::plan::Plan;
 
-/// Bytes of a message at most.
+/// Maximum message size.
 const MESSAGE_BYTES_MAX: usize = 128 * 1024;
-/// How often who is not connected is dialled again, and counts are taken.
+/// Interval for redialling disconnected peers and updating the counts.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// One swarm.
@@ -40,7 +40,7 @@ fn settings(flood: bool) -> Result<gossipsub::Config> {
     builder.build().context("gossipsub's configuration")
 }
 
-/// What it runs with.
+/// Its versions and configuration, for the report.
 pub fn config(flood: bool) -> Result<String> {
     Ok(format!(
         "libp2p {}, libp2p-gossipsub {}; TCP with nodelay, Noise, Yamux; MessageAuthenticity::Signed; {:?}",
@@ -133,7 +133,7 @@ impl One {
         }
     }
 
-    /// The others are started at the same time: who is not there yet is dialled again.
+    /// Dials the targets that are not connected. All nodes start concurrently, so the first dial may fail.
     fn dial(&mut self) {
         for (peer, address) in &self.targets {
             let options = DialOpts::peer_id(*peer)

@@ -21,11 +21,11 @@ use libp2p::futures::StreamExt as _;
 use crate::node::{Log, Rival};
 use crate::plan::Plan;
 
-/// Nodes that are asked to be let in.
+/// Number of bootstrap nodes.
 const BOOTSTRAP: usize = 3;
-/// Bytes of a message at most.
+/// Maximum message size.
 const MESSAGE_BYTES_MAX: usize = 128 * 1024;
-/// Who is alone asks again: the others are started at the same time.
+/// A node without neighbours retries joining at this interval, because all nodes start concurrently.
 const JOIN_AGAIN_AFTER: Duration = Duration::from_secs(3);
 
 /// One endpoint.
@@ -36,7 +36,7 @@ pub struct Iroh {
     _router: Router,
 }
 
-/// What it runs with.
+/// Its versions and configuration, for the report.
 pub fn config() -> String {
     format!(
         "iroh {}, iroh-gossip {}; QUIC with the library's transport parameters, RelayMode::Disabled, {BOOTSTRAP} bootstrap nodes, \
@@ -67,7 +67,7 @@ impl Rival for Iroh {
             .map_err(|error| anyhow!("{error}"))?;
         let gossip = Gossip::builder().max_message_size(MESSAGE_BYTES_MAX).spawn(endpoint.clone());
         let router = Router::builder(endpoint).accept(ALPN, gossip.clone()).spawn();
-        // With full use of the plan's others where the last nodes of it have few to dial.
+        // The plan's last nodes may have few to dial, so fill up with other nodes.
         let others = plan.dials[node].iter().copied().chain((0..plan.nodes).filter(|other| *other != node));
         let bootstrap: Vec<EndpointId> = others.take(BOOTSTRAP).map(id).collect();
         let topic = gossip

@@ -1,8 +1,7 @@
-//! Sorcha beside rust-libp2p's gossipsub and iroh-gossip, in one run: the same network, delay, arrivals and payloads.
+//! Compares Sorcha with rust-libp2p's gossipsub and iroh-gossip in one run, with the same network, delay, arrivals and payloads.
 //!
-//! Needs Linux, root and iproute2: all nodes live in a network namespace of their own, whose only network is a TUN device that
-//! delays every packet in user space. Nothing leaves the machine. How each rival is configured stands at the top of
-//! its file, and in the report.
+//! Needs Linux, root and iproute2: all nodes run in a dedicated network namespace, whose only network is a TUN device that delays every
+//! packet in user space. Nothing leaves the machine. Each rival's configuration is described at the top of its file and in the report.
 
 mod compare;
 mod contender;
@@ -148,7 +147,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
     };
     let all = if args.only.is_empty() { &Contender::ALL[..] } else { &args.only[..] };
     let mut runs: Vec<Vec<Figures>> = all.iter().map(|_| Vec::new()).collect();
-    // Round by round, so that a busy minute of the machine meets everybody.
+    // Interleave the contenders round by round, so that a busy period on the machine affects all of them.
     for round in 1..=args.rounds {
         for (contender, figures) in all.iter().zip(&mut runs) {
             eprintln!("round {round} of {}: {}", args.rounds, contender.name());
@@ -183,7 +182,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
     Ok(())
 }
 
-/// A directory on a file system of the wanted kind, which goes when dropped.
+/// A temporary directory in `under`, removed on drop.
 fn scratch(under: &Path) -> Result<tempfile::TempDir> {
     tempfile::Builder::new()
         .prefix("sorcha-rivals-")

@@ -1,4 +1,4 @@
-//! A network namespace in which all nodes live, with the switch as its only way from one address to another.
+//! The network namespace of all nodes. All traffic between their addresses passes through the switch.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,23 +10,23 @@ use crate::plan::{NETWORK, address};
 use crate::switch::DEVICE;
 use crate::talk::Talk;
 
-/// Congestion control of TCP, whatever this system has by default: the first of these that a namespace may have. For messages that end
-/// in slow start they are the same.
+/// TCP congestion control: the first of these that the namespace allows, regardless of the system's default. They behave the same for
+/// messages that finish within slow start.
 const CONGESTION: [&str; 2] = ["cubic", "reno"];
 
-/// Names of namespaces begin so; the number of the process that made them follows.
+/// Prefix of namespace names. The id of the creating process follows.
 const PREFIX: &str = "sorcha-rivals-";
-/// The switch answers at once; a machine this busy measures nothing.
+/// Timeout for the switch's response. A machine too busy to meet it cannot produce valid measurements.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
-/// Gone, with everything in it, when dropped.
+/// The namespace and its switch; dropping it removes both.
 #[derive(Debug)]
 pub struct Namespace {
     name: String,
     switch: Option<Talk>,
 }
 
-/// What has passed through the switch.
+/// The switch's traffic counters.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Passed {
     /// Bytes of IP packets.
@@ -35,14 +35,14 @@ pub struct Passed {
     pub packets: u64,
     /// Packets lost.
     pub dropped: u64,
-    /// Packets that came more than 5 ms after their time.
+    /// Packets delivered more than 5 ms after they were due.
     pub late: u64,
-    /// How much too late the latest of them came, since the last look.
+    /// The greatest lateness since the previous reading.
     pub latest: Duration,
 }
 
 impl Passed {
-    /// What has passed between two looks.
+    /// The difference between two readings.
     pub fn since(self, earlier: Self) -> Self {
         Self {
             bytes: self.bytes - earlier.bytes,
@@ -55,7 +55,7 @@ impl Passed {
 }
 
 impl Namespace {
-    /// Makes one for so many nodes.
+    /// Creates the namespace with addresses for `nodes` nodes, and starts the switch.
     pub fn new(nodes: usize, delay: Duration) -> Result<Self> {
         sweep()?;
         let name = format!("{PREFIX}{}", std::process::id());
@@ -71,8 +71,8 @@ impl Namespace {
         Ok(namespace)
     }
 
-    /// Every packet between the nodes leaves through the switch, and is taken back when it comes from there: the table
-    /// of local addresses is asked only after packets made here have been sent to the device.
+    /// Routes every packet between nodes out through the switch, and accepts it when it comes back. The rule that sends locally generated
+    /// packets to the device takes precedence over the table of local addresses.
     fn route(&self, nodes: usize) -> Result<()> {
         let mut script = String::from("set -e\nip link set lo up\n");
         for node in 0..nodes {
@@ -91,14 +91,14 @@ impl Namespace {
         Ok(())
     }
 
-    /// This program inside the namespace; its arguments are still to come.
+    /// A command that runs this program in the namespace. The caller adds the arguments.
     pub fn command(&self) -> Result<Command> {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name]).arg(std::env::current_exe()?);
         Ok(command)
     }
 
-    /// So far.
+    /// Reads the switch's counters.
     pub fn passed(&mut self) -> Result<Passed> {
         let switch = self.switch.as_mut().context("the switch has started")?;
         let line = switch.ask("", ANSWERS_WITHIN)?;
@@ -109,7 +109,7 @@ impl Namespace {
         Ok(Passed { bytes, packets, dropped, late, latest: Duration::from_micros(latest) })
     }
 
-    /// The process that is the network.
+    /// The process id of the switch.
     pub fn switch_pid(&self) -> Option<u32> {
         self.switch.as_ref().map(Talk::pid)
     }
@@ -124,7 +124,7 @@ impl Drop for Namespace {
     }
 }
 
-/// Removes what runs that were killed have left.
+/// Removes namespaces left behind by killed runs.
 fn sweep() -> Result<()> {
     let output = Command::new("ip").args(["netns", "list"]).output().context("`ip` does not start")?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -1,7 +1,7 @@
-//! A process with some nodes of one rival: starts them, sends what the plan says, writes down what arrived when.
+//! A process with some nodes of one rival. It starts them, sends the plan's messages, and logs each arrival with its time.
 //!
-//! On standard output: `ready` once every node takes part. On standard input: `go MICROSECONDS`, the start of the run in Unix time;
-//! `links`, answered by the connections of all its nodes; `log`, answered by what happened. Ends with its standard input.
+//! Prints `ready` once every node has joined. Commands on standard input: `go MICROSECONDS` sets the start of the run in Unix time, `links`
+//! returns the connection count of all its nodes, and `log` returns the log. Exits when standard input closes.
 
 use std::io::{BufRead as _, Write as _};
 use std::path::Path;
@@ -14,36 +14,36 @@ use tokio::sync::mpsc;
 
 use crate::plan::{Plan, payload};
 
-/// A library, as its users use it.
+/// An adapter that drives a library through its public API.
 pub trait Rival: Sized + Send + Sync + 'static {
     /// Starts one node of the plan. What it delivers to its application goes to the log.
     fn start(plan: &Plan, node: usize, log: Log) -> impl Future<Output = Result<Self>> + Send;
-    /// What it lacks to take part; nothing once it does.
+    /// Why the node is not ready yet; `None` once it is.
     fn lacks(&self) -> impl Future<Output = Option<String>> + Send;
-    /// Connections that it has.
+    /// Its number of connections.
     fn links(&self) -> impl Future<Output = usize> + Send;
-    /// Sends to everybody.
+    /// Broadcasts a payload to all nodes.
     fn send(&self, payload: Vec<u8>) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// A node that does not take part within this does not work.
+/// Timeout for a node to become ready.
 pub const READY_WITHIN: Duration = Duration::from_secs(90);
 
-/// What happened, in memory until it is asked for.
+/// A log of sends and deliveries, kept in memory until it is requested.
 #[derive(Debug, Clone, Default)]
 pub struct Log(Arc<Mutex<Happened>>);
 
 /// The content of a log.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Happened {
-    /// Number of the message, when it was handed over (Unix time, us).
+    /// Message number and send time (Unix time, us).
     pub sent: Vec<(u64, u64)>,
-    /// Number of the message, which node, when its application had the payload.
+    /// Message number, receiving node, and time of delivery to its application.
     pub got: Vec<(u64, usize, u64)>,
 }
 
 impl Log {
-    /// A node has delivered a payload.
+    /// Records that a node delivered a payload.
     pub fn got(&self, payload: &[u8], node: usize) {
         let now = now_us();
         if let Some(number) = crate::plan::number_of(payload) {
@@ -130,7 +130,7 @@ async fn send<R: Rival>(plan: Plan, first: usize, nodes: Arc<[R]>, log: Log, sta
         let body = payload(send.number, bytes);
         tokio::time::sleep(Duration::from_micros(due.saturating_sub(now_us()))).await;
         let (nodes, log) = (Arc::clone(&nodes), log.clone());
-        // Its own task: one that waits does not hold the next one back.
+        // One task per send, so that a blocked send does not delay the next.
         tokio::spawn(async move {
             let at = now_us();
             match nodes[send.node - first].send(body).await {

@@ -1,6 +1,6 @@
-//! What every rival is given: nodes, addresses, who dials whom, who sends what when.
+//! The workload for every rival: nodes, addresses, initial dials, and the schedule of messages.
 //!
-//! Everything follows from the seed, so that all rivals see the same arrivals. Knows no rival.
+//! The plan is derived from the seed and independent of the rival, so all rivals see the same arrivals.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -21,15 +21,15 @@ pub const NETWORK: &str = "10.77.0.0/16";
 pub struct Plan {
     /// Nodes in the network.
     pub nodes: usize,
-    /// Whom each node dials at first. Of two nodes one dials the other at most.
+    /// The nodes that each node dials initially. At most one node of a pair dials the other.
     pub dials: Vec<Vec<usize>>,
-    /// Stretches of time with one payload length each; the first warms up and is not measured.
+    /// Phases with one payload length each; the first is a warm-up and is not measured.
     pub phases: Vec<Phase>,
-    /// Where nodes that keep something keep it.
+    /// The directory for nodes that store state.
     pub directory: PathBuf,
 }
 
-/// A stretch with one payload length.
+/// A period with one payload length.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Phase {
     /// Bytes of each payload.
@@ -38,7 +38,7 @@ pub struct Phase {
     pub rate: f64,
     /// From the start of the run to the start of the phase.
     pub begins: Duration,
-    /// From the start of the run to its end; some rest after the last message is part of it.
+    /// From the start of the run to the end of the phase, including a pause after the last message.
     pub ends: Duration,
     /// Messages in the order of time.
     pub sends: Vec<Send>,
@@ -47,32 +47,32 @@ pub struct Phase {
 /// One message.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Send {
-    /// Number of the message in the whole run; its first eight bytes.
+    /// Number of the message in the whole run; also the payload's first eight bytes.
     pub number: u64,
-    /// Who sends it.
+    /// The sending node.
     pub node: usize,
-    /// When, from the start of the run.
+    /// Send time, from the start of the run.
     pub at: Duration,
 }
 
 /// What a plan is made from.
 #[derive(Debug, Clone)]
 pub struct Wishes {
-    /// Nodes.
+    /// Number of nodes.
     pub nodes: usize,
-    /// Whom each node dials.
+    /// How many other nodes each node dials.
     pub dials: usize,
     /// Payload lengths and messages a second, a phase each.
     pub payloads: Vec<(usize, f64)>,
     /// Messages in each phase.
     pub messages: usize,
-    /// Everything random follows from it.
+    /// Seed of all random choices.
     pub seed: u64,
 }
 
-/// Messages that warm up: bytes of each, how many, how many a second.
+/// The warm-up phase: bytes per message, number of messages, messages per second.
 const WARM_UP: (usize, usize, f64) = (1024, 50, 4.0);
-/// Rest after each phase: what is repaired late counts as what it costs.
+/// Pause after each phase, so that late repairs count towards that phase's cost.
 const REST: Duration = Duration::from_secs(3);
 
 impl Plan {

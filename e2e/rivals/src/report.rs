@@ -1,4 +1,4 @@
-//! Figures of one rival, and the table that sets them side by side.
+//! The results of one rival, and the table that compares rivals.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -9,26 +9,26 @@ use crate::namespace::Passed;
 use crate::node::Happened;
 use crate::plan::{Phase, Plan};
 
-/// Which versions were built.
+/// The lock file, from which the report takes the library versions.
 const LOCK: &str = include_str!("../Cargo.lock");
 
 /// What the network and the kernel counted.
 #[derive(Debug)]
 pub struct Measured {
-    /// Of each phase.
+    /// The cost of each phase.
     pub costs: Vec<PhaseCost>,
     /// Anonymous resident memory per node at the end.
     pub memory_bytes: u64,
     /// Connections of a node, on average.
     pub links: f64,
-    /// While nobody sends.
+    /// The cost while no node sends.
     pub idle: Idle,
 }
 
-/// Of one stretch of time.
+/// The resources used during one period.
 #[derive(Debug)]
 pub struct PhaseCost {
-    /// How long it was.
+    /// Wall-clock duration.
     pub wall: Duration,
     /// What passed through the switch.
     pub passed: Passed,
@@ -40,7 +40,7 @@ pub struct PhaseCost {
     pub busy: f64,
 }
 
-/// What a node costs while nobody sends.
+/// The cost per node while no node sends.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Idle {
@@ -51,7 +51,7 @@ pub struct Idle {
 }
 
 impl Idle {
-    /// From a stretch in which nobody sent.
+    /// Computes the per-node rates from an idle period.
     pub fn new(cost: &PhaseCost, nodes: usize) -> Self {
         let node_seconds = cost.wall.as_secs_f64() * nodes as f64;
         Self {
@@ -61,13 +61,13 @@ impl Idle {
     }
 }
 
-/// One rival in one run.
+/// The results of one rival in one run.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Figures {
-    /// Which.
+    /// The contender's name.
     pub contender: &'static str,
-    /// What it ran with.
+    /// Its versions and configuration.
     pub config: String,
     /// A row for each payload length.
     pub payloads: Vec<Row>,
@@ -75,7 +75,7 @@ pub struct Figures {
     pub links: f64,
     /// Anonymous resident memory per node at the end, MiB.
     pub memory_mib: f64,
-    /// Of one node while nobody sends.
+    /// The cost per node while no node sends.
     pub idle: Idle,
 }
 
@@ -85,38 +85,38 @@ pub struct Figures {
 pub struct Row {
     /// Bytes of each payload.
     pub bytes: usize,
-    /// Messages handed over.
+    /// Messages sent.
     pub messages: usize,
     /// Messages a second, on average.
     pub rate: f64,
-    /// Share of deliveries that came, of all that should.
+    /// Share of the expected deliveries that happened.
     pub delivered: f64,
     /// Median over messages of the time until nine of ten nodes have it, ms.
     pub most_p50_ms: f64,
-    /// Median over messages of the time from handing over to the delivery at the last node, ms.
+    /// Median over messages of the time from sending to delivery at the last node, ms.
     pub last_p50_ms: f64,
-    /// Their 95th percentile.
+    /// The 95th percentile of that time, ms.
     pub last_p95_ms: f64,
     /// Bytes of IP packets per delivered payload byte, everything counted.
     pub wire_per_payload: f64,
-    /// The same without what passes while nobody sends.
+    /// Like `wire_per_payload`, with idle traffic subtracted.
     pub wire_per_payload_net: f64,
     /// Processor time of the nodes per delivery, us.
     pub cpu_per_delivery_us: f64,
-    /// Processor time of the network per delivery, us: reading and writing packets, and TCP where it receives.
+    /// Processor time of the switch per delivery, us: reading and writing packets, and TCP's receive path.
     pub network_cpu_per_delivery_us: f64,
     /// Share of the machine's cores that was busy.
     pub busy: f64,
     /// Share of packets that the switch delivered more than 5 ms late.
     pub late: f64,
-    /// How late the latest of them was, ms.
+    /// The greatest lateness of a packet, ms.
     pub latest_ms: f64,
     /// Packets lost.
     pub dropped: u64,
 }
 
 impl Figures {
-    /// From what was sent, what arrived and what it cost; the first phase is left out.
+    /// Computes the results from the logs and costs, without the warm-up phase.
     pub fn new(
         contender: &'static str,
         config: String,
@@ -151,7 +151,7 @@ impl Figures {
         }
     }
 
-    /// The run in the middle, figure by figure.
+    /// The median of each value across runs.
     pub fn median(runs: &[Self]) -> Self {
         let of = |figure: fn(&Self) -> f64| quantile(&mut runs.iter().map(figure).collect::<Vec<_>>(), 0.5);
         let rows = (0..runs[0].payloads.len()).map(|number| {
@@ -173,14 +173,14 @@ impl Figures {
 }
 
 impl Row {
-    /// `times`: of each message, from handing over to each delivery, ms.
+    /// `times` holds, for each message, the time from sending to each delivery, in ms.
     fn new(phase: &Phase, cost: &PhaseCost, idle: &Idle, times: Vec<Vec<f64>>, nodes: usize) -> Self {
         let others = nodes - 1;
         let (mut last, mut most, mut deliveries) = (Vec::new(), Vec::new(), 0);
         for mut times in times {
             times.sort_by(f64::total_cmp);
             deliveries += times.len();
-            // What has not arrived has arrived late: it never makes a figure better.
+            // A missing delivery counts as infinitely late, so that a loss never improves a result.
             let at = |share: f64| {
                 times.get((others as f64 * share).ceil() as usize - 1).copied().unwrap_or(f64::INFINITY)
             };
@@ -233,7 +233,7 @@ impl Row {
     }
 }
 
-/// Prints all rivals, one payload length after the other, then what they ran with.
+/// Prints a table for each payload length, then the per-node costs and the configurations.
 pub fn table(all: &[Figures]) {
     let Some(first) = all.first() else { return };
     for (number, row) in first.payloads.iter().enumerate() {
@@ -301,7 +301,7 @@ pub fn version(package: &str) -> String {
     entry.unwrap_or("?").to_owned()
 }
 
-/// Nearest rank.
+/// A quantile by the nearest-rank method.
 fn quantile(values: &mut [f64], share: f64) -> f64 {
     values.sort_by(f64::total_cmp);
     let rank = (values.len() as f64 * share).ceil() as usize;
@@ -346,7 +346,7 @@ mod tests {
         let whole = row(&happened);
         assert!(half.last_p50_ms.is_infinite() && (half.delivered - 0.5).abs() < 1e-9);
         assert!((whole.last_p50_ms - 3.0).abs() < 1e-9 && (whole.wire_per_payload - 2.0).abs() < 1e-9);
-        // Three nodes at rest pass 60 bytes in two seconds.
+        // Three idle nodes send 60 bytes in two seconds.
         assert!((whole.wire_per_payload_net - 1.7).abs() < 1e-9);
         assert!((whole.cpu_per_delivery_us - 10.0).abs() < 1e-9);
     }

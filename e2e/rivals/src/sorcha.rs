@@ -15,7 +15,7 @@ use tokio::sync::broadcast::error::RecvError;
 use crate::node::{Log, Rival};
 use crate::plan::Plan;
 
-/// Peers that everybody begins with.
+/// Number of bootstrap peers.
 const BOOTSTRAP: usize = 3;
 /// Trust domain of the comparison.
 const DOMAIN: &str = "rivals.example";
@@ -27,7 +27,7 @@ pub struct Sorcha<const DURABLE: bool> {
     others: usize,
 }
 
-/// Certificates of all peers, in the directory of the plan.
+/// Issues certificates for all peers into the plan's directory.
 pub fn prepare(plan: &Plan) -> Result<()> {
     let now = Timestamp::now();
     let authority = Authority::generate(DOMAIN, now, SignedDuration::from_hours(24))?;

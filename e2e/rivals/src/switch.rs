@@ -1,9 +1,8 @@
-//! The network between the nodes: a TUN device whose packets come back after a fixed delay, and are counted.
+//! The simulated network: a TUN device that counts packets and returns them after a fixed delay.
 //!
-//! One device serves all nodes: routing rules send every packet between their addresses out through it, also between
-//! two nodes of one process (`namespace.rs`). So TCP and UDP, of every rival, meet the same delay, and what is counted
-//! is whole IP packets, headers, acknowledgements and handshakes included. What the kernel does with a received packet happens
-//! on this process's time, so that its processor time is that of the network.
+//! One device serves all nodes: routing rules send every packet between their addresses through it, even between two nodes of one process
+//! (`namespace.rs`). So every rival's TCP and UDP get the same delay, and the counts cover whole IP packets, including headers,
+//! acknowledgements and handshakes. The kernel's receive processing is charged to this process, so its processor time is the network's.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, Write as _};
@@ -18,13 +17,13 @@ use tun_rs::{DeviceBuilder, SyncDevice};
 pub const DEVICE: &str = "rivals0";
 /// As on most networks.
 const MTU: u16 = 1500;
-/// Packets that wait to be read from the device; the kernel drops more. Its default is 500: one body of 48 KiB to all fills it.
+/// Length of the device's packet queue; the kernel drops any excess. One broadcast of a 48 KiB body would fill the default of 500.
 const DEVICE_QUEUE: u32 = 65_536;
-/// Bytes on their way at most; more are dropped, as a switch does, and counted.
+/// Maximum bytes in flight. Further packets are dropped and counted.
 const QUEUED_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Packets that are handed over between two looks at the queue.
+/// Maximum packets taken from the queue at a time.
 const BATCH: usize = 64;
-/// A packet that comes so much later than its delay is counted as late: a quarter of the delay that is measured with.
+/// A packet delivered this long after it was due counts as late. A quarter of the default delay.
 const LATE: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
@@ -35,7 +34,7 @@ struct Line {
     count: AtomicU64,
     dropped: AtomicU64,
     late: AtomicU64,
-    /// Since the last question, us.
+    /// The greatest lateness since the last query, in us.
     latest: AtomicU64,
 }
 
@@ -45,10 +44,10 @@ struct Packets {
     bytes: usize,
 }
 
-/// Runs until standard input ends. Every line on it is answered by one: bytes, packets, drops and late packets so far, and by how
-/// much the latest came too late since the last question, us.
+/// Runs until standard input closes. Answers each input line with the bytes, packets, drops and late packets so far, and the greatest
+/// lateness since the last query in us.
 pub fn run(delay: Duration) -> Result<()> {
-    // Nodes that are busy must not slow the network down. Threads inherit it; without the right to, it runs as others do.
+    // Raise the priority, so that busy nodes do not slow the network. Threads inherit it; without the privilege, it stays normal.
     let _unprivileged = rustix::process::setpriority_process(None, -20);
     let device = DeviceBuilder::new().name(DEVICE).mtu(MTU).tx_queue_len(DEVICE_QUEUE);
     let device = Arc::new(device.build_sync().context("no TUN device: /dev/net/tun and root are needed")?);
@@ -118,7 +117,7 @@ impl Line {
         self.packets.lock().expect("no holder panics")
     }
 
-    /// Waits for packets whose time has come. All wait equally long, so that the first is the next.
+    /// Waits for packets that are due. All have the same delay, so the queue is ordered by due time.
     fn due(&self) -> Vec<(Instant, Box<[u8]>)> {
         let mut packets = self.lock();
         loop {

@@ -1,4 +1,4 @@
-//! A child process that answers by lines. Every wait has a deadline.
+//! A child process with a line-based request and response protocol. Every read has a timeout.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 
-/// Lines that it may be ahead of its reader.
+/// Maximum output lines buffered for the reader.
 const LINES_MAX: usize = 4;
 
-/// Killed when dropped.
+/// A child process, killed on drop.
 #[derive(Debug)]
 pub struct Talk {
     what: String,
@@ -20,7 +20,7 @@ pub struct Talk {
 }
 
 impl Talk {
-    /// Starts it; `what` it is called in sentences.
+    /// Starts the process; `what` names it in error messages.
     pub fn start(mut command: Command, what: &str) -> Result<Self> {
         let mut child = command
             .stdin(Stdio::piped())
@@ -39,26 +39,26 @@ impl Talk {
         Ok(Self { what: what.to_owned(), child, stdin, lines })
     }
 
-    /// Its number at the kernel.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Tells it a line.
+    /// Writes a line to its standard input.
     pub fn tell(&mut self, line: &str) -> Result<()> {
         writeln!(self.stdin, "{line}")
             .and_then(|()| self.stdin.flush())
             .with_context(|| format!("{} has ended", self.what))
     }
 
-    /// Its next line.
+    /// Reads its next line of output.
     pub fn hear(&mut self, within: Duration) -> Result<String> {
         self.lines
             .recv_timeout(within)
             .map_err(|_| anyhow!("{} has ended, or says nothing for {} s", self.what, within.as_secs()))
     }
 
-    /// Tells it a line and waits for the answer.
+    /// Writes a line and waits for the response.
     pub fn ask(&mut self, line: &str, within: Duration) -> Result<String> {
         self.tell(line)?;
         self.hear(within)
@@ -67,7 +67,7 @@ impl Talk {
 
 impl Drop for Talk {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // It may have exited already.
         let _gone = self.child.kill();
         let _status = self.child.wait();
     }
