@@ -41,7 +41,7 @@ fn json_and_yaml_carry_what_the_table_shows() {
 
 #[test]
 fn a_scenario_file_is_run_judged_and_drawn_and_a_bad_one_is_refused() {
-    let directory = std::env::temp_dir().join(format!("sorcha-sim-{}", std::process::id()));
+    let directory = std::env::temp_dir().join(format!("sorcha-scenario-{}", std::process::id()));
     std::fs::create_dir_all(&directory).expect("a directory");
     let (file, picture) = (directory.join("a.yaml"), directory.join("a.svg"));
     let (file_text, picture_text) = (file.display().to_string(), picture.display().to_string());
@@ -76,7 +76,7 @@ fn a_violated_property_exits_1_and_prints_the_command() {
 
 #[test]
 fn two_processes_make_the_same_run_of_one_seed_and_write_the_same_trace() {
-    let directory = std::env::temp_dir().join(format!("sorcha-sim-{}", std::process::id()));
+    let directory = std::env::temp_dir().join(format!("sorcha-trace-{}", std::process::id()));
     std::fs::create_dir_all(&directory).expect("a directory");
     let run = |name: &str| {
         let file = directory.join(name);
