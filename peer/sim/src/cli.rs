@@ -288,5 +288,6 @@ mod tests {
             assert!(text.contains(flag) && text.contains(value) && text.contains(range), "{text}");
         }
         assert!(refusal(&["sorcha-peer-sim", "soak", "--seeds", "0"]).contains("1..=1000000"));
+        assert!(refusal(&["sorcha-peer-sim", "soak", "--malicious", "0.5"]).contains("from 0 to 0.33"));
     }
 }

@@ -24,7 +24,7 @@ use crate::check::{Property, Violation};
 use crate::injected_fault::InjectedFault;
 use crate::network::Conditions;
 use crate::report::memory_peak_bytes;
-use crate::scenario::files::count;
+use crate::scenario::files::{count, number};
 use crate::trace::Trace;
 use crate::world::{Settings, World};
 
@@ -47,7 +47,7 @@ pub struct Soak {
     #[arg(long, value_name = "N", value_parser = count(3..=200))]
     pub peers: Option<usize>,
     /// Share of the peers that are malicious, each in some ways (0 to 0.33); left out, each seed chooses
-    #[arg(long, value_name = "SHARE", conflicts_with = "mix")]
+    #[arg(long, value_name = "SHARE", value_parser = number(0.0, 0.33), conflicts_with = "mix")]
     pub malicious: Option<f64>,
     /// How long faults are made, virtual seconds (1 to 86400)
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
