@@ -122,3 +122,9 @@ fn a_network_whose_peers_come_and_go_forgets_the_gone_and_nobody_else() {
         assert_eq!(report.fullest.iter().find(|size| size.len > size.max), None);
     }
 }
+
+#[test]
+fn a_small_network_reports_the_number_of_known_peers_that_was_measured() {
+    let scenario = Discovery::read("name: small\npeers: 15\nwatchedS: 30\n").expect("the scenario is valid");
+    assert_eq!(scenario.run().first_known, 14);
+}

@@ -42,7 +42,7 @@ const SETTLED: Micros = 30 * SECOND;
 const KILLED_AFTER: Micros = 10 * SECOND;
 /// Run time after churn ends: the time allowed for forgetting dead peers, plus some rounds of reconciliation.
 const AFTER: Micros = 90 * SECOND;
-/// The first metric: how long a peer takes to know this many others.
+/// The first metric: how long a peer takes to know this many others, or all of them in a smaller network.
 const FIRST_KNOWN: usize = 50;
 
 /// A run under way.
@@ -103,7 +103,8 @@ impl Discovery {
         let liars = self.conspire(&mut world);
         let honest: Vec<usize> = (0..self.peers).filter(|peer| !liars.contains(peer)).collect();
         let others = honest.len() + self.newcomers - 1;
-        let marks = vec![FIRST_KNOWN.min(others), others - others / 100, others];
+        let first_known = FIRST_KNOWN.min(others);
+        let marks = vec![first_known, others - others / 100, others];
         world.acquaintance = Some(Acquaintance::new(marks));
         let origins: Vec<usize> = honest.iter().rev().take(ORIGINS).copied().collect();
         turnover.origins.extend(&origins);
@@ -133,7 +134,7 @@ impl Discovery {
         run.turnover.end();
         run.next_submission = Micros::MAX;
         run.go_on(end);
-        run.report(&new, last_start, began)
+        run.report(&new, first_known, last_start, began)
     }
 
     /// Makes the first bootstrap peers and a random share of the other peers malicious, and returns them.
@@ -218,7 +219,13 @@ impl Run<'_> {
         }
     }
 
-    fn report(mut self, new: &[usize], last_start: Micros, began: Instant) -> DiscoveryReport {
+    fn report(
+        mut self,
+        new: &[usize],
+        first_known: usize,
+        last_start: Micros,
+        began: Instant,
+    ) -> DiscoveryReport {
         let (scenario, liars) = (self.scenario, &self.liars);
         let who = self.world.acquaintance.take().expect("acquaintances are watched");
         let world = &self.world;
@@ -274,7 +281,7 @@ impl Run<'_> {
         let lasted = |list: &[Mistake]| Quantiles::of(list.iter().map(|mistake| mistake.lasted_s).collect());
         DiscoveryReport {
             conditions: scenario.clone(),
-            first_known: FIRST_KNOWN,
+            first_known,
             first_known_s,
             most_known_s,
             all_known_s,
