@@ -2,7 +2,6 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
-use kube::client::UpgradeConnectionError;
 use kube::core::DynamicObject;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Deserialize as _;
@@ -11,9 +10,9 @@ use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_operator_kube::client::{self, ClientError};
 use sorcha_operator_kube::{Kind, peers_of};
-use sorcha_operator_services::error_chain;
 
 use super::Global;
+use super::failure::api_failure;
 use super::forward::PeerConnection;
 
 /// The cluster and namespace that the command line selects.
@@ -198,32 +197,5 @@ pub(super) fn pick(peers: &[Peer], name: &str) -> Result<Option<Peer>, Failure> 
             let names = many.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
             Err(Failure::Usage(format!("'{name}' means more than one peer: {names}; write more of the name")))
         }
-    }
-}
-
-/// Converts an error of the API server.
-pub(super) fn api_failure(what: &str, error: &kube::Error) -> Failure {
-    match error {
-        kube::Error::Api(status) if status.is_forbidden() => Failure::Refused(format!(
-            "{what}: {}; ask whoever runs the cluster for that right",
-            status.message
-        )),
-        kube::Error::Api(status) if status.code == 401 => Failure::Refused(format!(
-            "{what}: the API server does not know you: log in again, or choose another --context"
-        )),
-        kube::Error::Api(status) => Failure::Refused(format!("{what}: {}", status.message)),
-        kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(code)) => match code.as_u16() {
-            403 => Failure::Refused(format!(
-                "{what}: that is not allowed to you; ask whoever runs the cluster for `create` on pods/portforward"
-            )),
-            404 => Failure::Unreachable(format!("{what}: there is no such pod any more")),
-            _ => Failure::Unreachable(format!(
-                "{what}: the node of the pod does not answer (the API server says {code})"
-            )),
-        },
-        error => Failure::Unreachable(format!(
-            "{what}: the API server cannot be reached: {}; look at `kubectl cluster-info`, or choose another --context",
-            error_chain(error)
-        )),
     }
 }

@@ -15,7 +15,7 @@ use sorcha_operator_services::error_chain;
 use tokio::io::DuplexStream;
 use tonic::transport::{Endpoint, Uri};
 
-use super::cluster::api_failure;
+use super::failure::api_failure;
 
 #[derive(Clone)]
 pub(super) struct PeerConnection {

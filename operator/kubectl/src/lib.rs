@@ -8,6 +8,7 @@ mod certificates;
 mod cluster;
 mod complete;
 mod dashboard;
+mod failure;
 mod forward;
 mod join;
 mod preflight;

@@ -18,9 +18,9 @@ use sorcha_operator_plan::step::{PeerAddress, Step};
 use crate::cluster::NETWORK;
 use crate::objects::{Manifest, Other, Propagation, StatefulSet};
 use crate::operator::{Interruption, Operator, is_foreign};
-use crate::peers::name_in;
 use crate::view::View;
 use crate::world::World;
+use crate::world::peers::{Process, name_in};
 
 /// Longest wait for a StatefulSet to be gone, in seconds.
 const GONE_SECONDS: usize = 10;
@@ -312,7 +312,7 @@ impl Operator {
 
 impl World {
     /// The process of a peer that answers.
-    fn reach(&mut self, peer: &PeerAddress) -> Result<&mut crate::peers::Process, Interruption> {
+    fn reach(&mut self, peer: &PeerAddress) -> Result<&mut Process, Interruption> {
         let pod = self.cluster.pods.get(&peer.pod).filter(|pod| pod.uid.to_string() == peer.pod_uid);
         let uid =
             pod.filter(|pod| self.cluster.is_up(pod.node)).map(|pod| pod.uid).ok_or(Interruption::Failed)?;

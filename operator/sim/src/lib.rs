@@ -5,18 +5,13 @@
 //! [docs/internals/operator-simulator.md](../../../docs/internals/operator-simulator.md) explains how to use it.
 
 mod authority;
-mod check;
 pub mod cli;
 mod cluster;
-mod controllers;
 mod execute;
-mod faults;
 mod inject;
 mod ledger;
-mod nodes;
 mod objects;
 mod operator;
-mod peers;
 mod random;
 mod run;
 mod view;

@@ -1,11 +1,11 @@
 //! One run: a network starts, is disturbed, and then has to recover.
 
 use crate::cluster::{Cluster, NodeState};
-use crate::faults::{self, Disturbance, Faults};
 use crate::inject::{BugInjection, InjectedBug};
-use crate::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
 use crate::operator::Operator;
 use crate::random::RandomSource;
+use crate::world::faults::{self, Disturbance, Faults};
+use crate::world::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
 use crate::world::{Violation, World};
 
 /// A new network is ready within this time, in seconds.
@@ -61,7 +61,7 @@ impl Run<'_> {
     fn tick(&mut self) -> bool {
         self.world.tick();
         self.operator.step(self.world);
-        self.world.check_conditions(self.operator);
+        self.world.check_conditions(self.operator.runs().then_some(self.operator.began_ms));
         self.world.violation.is_none()
     }
 

@@ -9,9 +9,9 @@ use sorcha_operator_plan::observed::{
 };
 
 use crate::cluster::Cluster;
-use crate::nodes::FAILED_MOUNT;
 use crate::objects::{Claim, Manifest, Other, Pod, StatefulSet, Uid};
 use crate::random::RandomSource;
+use crate::world::nodes::FAILED_MOUNT;
 
 /// A failure that lasts this long is looked up in Events, as `operator/controller/src/observe/diagnostics.rs` does.
 const LASTING_MS: i64 = 5_000;

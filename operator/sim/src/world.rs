@@ -1,16 +1,22 @@
-//! The state of a run.
+//! The state of a run. The child modules advance, disturb and check it.
+
+mod check;
+mod controllers;
+pub(crate) mod faults;
+pub(crate) mod nodes;
+pub(crate) mod peers;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use sorcha_crds::Delivery;
 
-use crate::check::WrongConditions;
+use self::check::WrongConditions;
+use self::faults::Faults;
+use self::peers::Process;
 use crate::cluster::Cluster;
-use crate::faults::Faults;
 use crate::inject::BugInjection;
 use crate::ledger::Ledger;
 use crate::objects::Uid;
-use crate::peers::Process;
 use crate::random::RandomSource;
 
 /// Maximum number of events to keep per run.

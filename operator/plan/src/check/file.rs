@@ -5,7 +5,7 @@ use sorcha_config::ConfigFile;
 use sorcha_crds::Delivery;
 
 use super::Inconsistency;
-use super::network::{name, text};
+use super::json::{name, text};
 use crate::model::network::Validated;
 use crate::plan::NetworkPlan;
 

@@ -4,12 +4,16 @@
 //! a mistake of the user, and the plan is not executed.
 
 mod file;
+mod json;
 mod network;
 mod pods;
 mod processes;
 
 pub use network::check_network;
 pub use processes::check_processes;
+
+/// Whether a rule holds, and what is wrong otherwise.
+type Rule = (bool, &'static str);
 
 /// Something in a plan that contradicts the manifest or the rest of the plan.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Inconsistency, is_dns_label, pods};
+use super::json::{list, name, text};
+use super::{Inconsistency, Rule, is_dns_label, pods};
 use crate::model::network::Validated;
 use crate::plan::NetworkPlan;
 
@@ -41,26 +42,11 @@ pub fn check_network(plan: &NetworkPlan, network: &Validated) -> Vec<Inconsisten
     check.found
 }
 
-/// Whether a rule holds, and what is wrong otherwise.
-pub(super) type Rule = (bool, &'static str);
-
 struct Check<'a> {
     objects: &'a [Value],
     /// Kinds and names of foreign objects under planned names.
     foreign: BTreeSet<String>,
     found: Vec<Inconsistency>,
-}
-
-pub(super) fn name(object: &Value) -> String {
-    format!("{} {}", text(object, "/kind"), text(object, "/metadata/name"))
-}
-
-pub(super) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-pub(super) fn list<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
-    object.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
 }
 
 fn pool_of(object: &Value) -> &str {

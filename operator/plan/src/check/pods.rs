@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::network::{Rule, list, text};
+use super::Rule;
+use super::json::{list, text};
 
 /// The rules for a StatefulSet, whose pool has this `podTemplate`.
 pub(super) fn rules(set: &Value, template: Option<&Value>) -> Vec<Rule> {

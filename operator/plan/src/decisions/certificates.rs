@@ -82,7 +82,7 @@ pub(crate) fn decide(
     };
     // One Secret for each pool of the manifest, and for each other pool that still has pods.
     let pools =
-        network.pools_with_removed(observed).filter(|(pool, _)| needs_secret(network, observed, pool));
+        observed.pools_with_removed(network).filter(|(pool, _)| needs_secret(network, observed, pool));
     let certificates = match &problem {
         Some(_) => Vec::new(),
         None => pools.map(|(pool, wanted)| plan_secret(network, observed, pool, wanted)).collect(),

@@ -12,7 +12,7 @@ use crate::names;
 pub fn of(network: &Validated, observed: &ObservedNetwork) -> Delivery {
     // The default pool comes first: other pools may have had no peers while it changed.
     let of_rendered = || {
-        network.pools_with_removed(observed).find_map(|(name, _)| {
+        observed.pools_with_removed(network).find_map(|(name, _)| {
             let rendered = observed.pools.get(name)?.rendered.as_ref()?;
             Some(of_template(network, name, &rendered.template))
         })

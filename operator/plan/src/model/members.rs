@@ -81,7 +81,7 @@ impl<'a> Members<'a> {
             observed.claims.iter().map(|claim| ((claim.pool.as_str(), claim.ordinal), claim)).collect();
         let mut all = Vec::new();
         let mut sizes = BTreeMap::new();
-        for (pool, wanted) in network.pools_with_removed(observed) {
+        for (pool, wanted) in observed.pools_with_removed(network) {
             let current = observed.pools.get(pool);
             let size = set_size(observed, pool);
             sizes.insert(pool, size);

@@ -2,7 +2,6 @@
 
 use sorcha_crds::{Expose, Placement, PodTemplate, Problem, Resources, SorchaPeerNetworkSpec, Storage};
 
-use crate::model::observed::ObservedNetwork;
 use crate::names;
 
 /// The kubelet kills a pod this long after the peer's own deadline, in seconds (a guess: time to exit).
@@ -92,16 +91,6 @@ impl Validated {
     /// The pool of this name.
     pub fn pool(&self, name: &str) -> Option<&Pool> {
         self.pools.iter().find(|pool| pool.name == name)
-    }
-
-    /// Name and wanted peers of every pool: those of the manifest in its order, then those that only the cluster has.
-    pub(crate) fn pools_with_removed<'a>(
-        &'a self,
-        observed: &'a ObservedNetwork,
-    ) -> impl Iterator<Item = (&'a str, u32)> {
-        let removed = observed.pools.keys().filter(|name| self.pool(name).is_none());
-        let known = self.pools.iter().map(|pool| (pool.name.as_str(), pool.replicas));
-        known.chain(removed.map(|name| (name.as_str(), 0)))
     }
 
     /// A peer's identity.

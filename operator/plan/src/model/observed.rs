@@ -66,6 +66,16 @@ impl ObservedNetwork {
         }
     }
 
+    /// Name and wanted peers of every pool: those of the manifest in its order, then those that only the cluster has.
+    pub(crate) fn pools_with_removed<'a>(
+        &'a self,
+        network: &'a Validated,
+    ) -> impl Iterator<Item = (&'a str, u32)> {
+        let removed = self.pools.keys().filter(|name| network.pool(name).is_none());
+        let known = network.pools.iter().map(|pool| (pool.name.as_str(), pool.replicas));
+        known.chain(removed.map(|name| (name.as_str(), 0)))
+    }
+
     /// Whether the network has a ConfigMap of this name.
     pub(crate) fn has_config_map(&self, name: &str) -> bool {
         self.owned.iter().any(|object| object.kind == "ConfigMap" && object.name == name)

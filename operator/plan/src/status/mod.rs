@@ -222,7 +222,7 @@ impl Report<'_> {
 
     fn pools(&self, plan: &NetworkPlan) -> Vec<PoolStatus> {
         let count = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-        let pools = self.network.pools_with_removed(self.observed).map(|(name, wanted)| {
+        let pools = self.observed.pools_with_removed(self.network).map(|(name, wanted)| {
             let members: Vec<_> =
                 self.members.all.iter().filter(|it| it.pool == name && it.pod.is_some()).collect();
             let pods = || members.iter().filter_map(|member| member.pod);

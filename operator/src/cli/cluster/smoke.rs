@@ -1,5 +1,6 @@
 //! `sorcha-operator smoke`: its arguments.
 
+mod error;
 mod peer;
 mod steps;
 
@@ -9,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::{ClusterArgs, Exit, Failure, block_on};
-use steps::SmokeError;
+use error::SmokeError;
 
 /// Test the operator of a cluster: create a network, send a transaction through it, and delete it.
 #[derive(Debug, Args)]

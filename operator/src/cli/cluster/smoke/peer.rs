@@ -12,7 +12,7 @@ use sorcha_operator_plan::names::PORT_API;
 use sorcha_operator_services::error_chain;
 use tokio_util::bytes::Bytes;
 
-use super::steps::SmokeError;
+use super::error::SmokeError;
 
 /// Longest response that is read.
 const ANSWER_BYTES_MAX: usize = 1 << 20;

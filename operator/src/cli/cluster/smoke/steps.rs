@@ -16,6 +16,7 @@ use sorcha_operator_kube::peers_of;
 use sorcha_operator_plan::names;
 use sorcha_operator_services::error_chain;
 
+use super::error::SmokeError;
 use super::{SmokeArgs, peer};
 
 /// Marks networks of smoke tests.
@@ -27,25 +28,6 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 const BODY_BYTES: usize = 20_000;
 /// What the test waits for while the API server does not answer.
 const NO_ANSWER: &str = "an answer of the API server";
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum SmokeError {
-    #[error("{what} in the namespace {namespace} fails: {why}")]
-    Api { what: &'static str, namespace: String, why: String },
-    #[error("{namespace} has a network {name} that no smoke test made: choose another name with --name")]
-    Taken { namespace: String, name: String },
-    /// The deadline has passed. `seen` is the last observed state.
-    #[error("not within {} s: {what}{seen}", .deadline.as_secs())]
-    Late { what: String, seen: String, deadline: Duration },
-    /// A peer gave a wrong response.
-    #[error("the peer {peer} {says}")]
-    Peer { peer: String, says: String },
-    /// A peer did not respond; the call is retried.
-    #[error("the peer {peer} {says}")]
-    Unreached { peer: String, says: String },
-    #[error("stopped by a signal")]
-    Stopped,
-}
 
 /// Runs the test and reports each step.
 pub(super) async fn run(

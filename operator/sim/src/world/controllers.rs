@@ -4,9 +4,9 @@
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::FailureReason;
 
+use super::World;
 use crate::cluster::{FailedCreate, NETWORK};
 use crate::objects::{Claim, Pod, PodStatus, Propagation, StatefulSet, Uid};
-use crate::world::World;
 
 impl World {
     /// Runs each controller once, or delays it.

@@ -4,11 +4,11 @@ use clap::ValueEnum as _;
 use sorcha_crds::{Delivery, Pool, Size, SorchaPeerNetwork, SorchaPeerNetworkSpec};
 use sorcha_operator_plan::names::ANNOTATION_ROTATE;
 
+use super::World;
+use super::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
 use crate::cluster::{NETWORK, NodeState};
-use crate::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
 use crate::objects::Propagation;
 use crate::random::RandomSource;
-use crate::world::World;
 
 /// Exclusive upper bound of the replicas that a user scales to.
 const REPLICAS_MAX: i64 = 8;

@@ -2,9 +2,9 @@
 
 use sorcha_crds::Delivery;
 
+use super::World;
 use crate::ledger::{Transactions, VolumeId};
 use crate::objects::{Pod, Uid};
-use crate::world::World;
 
 /// A peer has caught up with the others this long after it began to serve.
 const CATCHING_UP_MS: i64 = 3_000;

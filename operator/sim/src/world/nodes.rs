@@ -4,9 +4,9 @@ use sorcha_crds::Delivery;
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::{FailureReason, ObjectName};
 
+use super::World;
 use crate::cluster::{NETWORK, NodeState};
 use crate::objects::{NodeId, Pod};
-use crate::world::World;
 
 /// Image with which no container starts.
 pub(crate) const BROKEN_IMAGE: &str = "sorcha-peer:broken";

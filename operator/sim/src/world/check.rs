@@ -3,11 +3,10 @@
 use sorcha_crds::Delivery;
 use sorcha_operator_plan::names;
 
+use super::World;
 use crate::cluster::NETWORK;
 use crate::ledger::Transactions;
 use crate::objects::{Claim, Manifest, Pod, StatefulSet};
-use crate::operator::Operator;
-use crate::world::World;
 
 /// How long a condition may be wrong. The operator reconciles every minute.
 const LATE_MS: i64 = 150_000;
@@ -94,10 +93,10 @@ impl World {
         }
     }
 
-    /// Finds conditions that are wrong for too long.
-    pub(crate) fn check_conditions(&mut self, operator: &Operator) {
+    /// Finds conditions that are wrong for too long. `operator_began_ms` is `None` while the operator is down.
+    pub(crate) fn check_conditions(&mut self, operator_began_ms: Option<i64>) {
         let now_ms = self.cluster.now_ms;
-        if !operator.runs() || now_ms - operator.began_ms < LATE_MS {
+        if operator_began_ms.is_none_or(|began_ms| now_ms - began_ms < LATE_MS) {
             self.wrong_conditions = WrongConditions::default();
             return;
         }
