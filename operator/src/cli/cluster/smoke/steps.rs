@@ -1,12 +1,12 @@
 //! The smoke test of an installed operator: creates a network, sends a transaction through it, and deletes it.
 //!
-//! It uses only the manifest, the `Ready` condition and the peers' REST API. It deletes only networks with its own label.
+//! It uses only the manifest, the `Ready` condition and the peers' REST API. It deletes only networks that smoke tests created.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{Api, DeleteParams, PostParams};
+use kube::api::{Api, DeleteParams, PostParams, Preconditions};
 use kube::{Client, ResourceExt as _};
 use rand::Rng as _;
 use serde_json::json;
@@ -21,6 +21,8 @@ use super::{SmokeArgs, peer};
 
 /// Marks networks of smoke tests.
 const LABEL: &str = "sorcha.org/smoke-test";
+/// Annotation with [`SmokeTest::run_id`].
+const ANNOTATION_RUN: &str = "sorcha.org/smoke-test-run";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout of the removal after a failure, when the deadline may have passed already.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,6 +42,7 @@ pub(super) async fn run(
         pods: Api::namespaced(client, &options.namespace),
         options,
         report,
+        run_id: OnceCell::new(),
         seen: RefCell::new((NO_ANSWER.to_owned(), String::new())),
     };
     let outcome = tokio::select! {
@@ -51,11 +54,11 @@ pub(super) async fn run(
     };
     match &outcome {
         Ok(()) => report(&format!("ok: {} peers, a transaction at all of them, nothing left", options.peers)),
-        Err(SmokeError::Taken { .. }) => {}
+        Err(_) if smoke.run_id.get().is_none() => {}
         Err(_) if options.keep_failed => report("the network is left as it is (--keep-failed)"),
         Err(_) => {
             report("removing what was made");
-            let removed = tokio::time::timeout(REMOVAL_TIMEOUT, smoke.remove()).await;
+            let removed = tokio::time::timeout(REMOVAL_TIMEOUT, smoke.remove_own()).await;
             if !matches!(removed, Ok(Ok(()))) {
                 report(&format!("not removed: kubectl delete -n {} spn/{}", options.namespace, options.name));
             }
@@ -69,6 +72,8 @@ struct SmokeTest<'a> {
     pods: Api<Pod>,
     options: &'a SmokeArgs,
     report: &'a dyn Fn(&str),
+    /// Set just before the network is created. It identifies the network even if the response to that request is lost.
+    run_id: OnceCell<String>,
     /// What the test waits for, and the last observed state, for [`SmokeError::Late`].
     seen: RefCell<(String, String)>,
 }
@@ -76,9 +81,8 @@ struct SmokeTest<'a> {
 impl SmokeTest<'_> {
     async fn steps(&self) -> Result<(), SmokeError> {
         let name = &self.options.name;
-        let found =
-            self.networks.get_opt(name).await.map_err(|error| self.api("getting a network", &error))?;
-        if let Some(found) = found {
+        let found = self.get_network().await?;
+        if let Some(found) = &found {
             if !found.labels().contains_key(LABEL) {
                 let namespace = self.options.namespace.clone();
                 return Err(SmokeError::Taken { namespace, name: name.clone() });
@@ -86,25 +90,32 @@ impl SmokeTest<'_> {
             (self.report)("removing the network of an earlier try");
         }
         // Its pods may still be terminating.
-        self.remove().await?;
-        let made = self.networks.create(&PostParams::default(), &self.manifest()).await;
-        made.map_err(|error| self.api("creating a network", &error))?;
+        self.remove(found).await?;
+        let manifest =
+            self.manifest(self.run_id.get_or_init(|| hex::encode(rand::rng().random::<[u8; 8]>())));
+        let made = self.networks.create(&PostParams::default(), &manifest).await;
+        let made = made.map_err(|error| self.api("creating a network", &error))?;
         (self.report)(&format!("{}/{name} is made, {} peers", self.options.namespace, self.options.peers));
         self.wait_ready().await?;
         (self.report)("Ready");
         self.test_transaction().await?;
-        self.remove().await?;
+        self.remove(Some(made)).await?;
         (self.report)("removed");
         Ok(())
     }
 
     /// A small network whose volumes and Secrets are deleted with it.
-    fn manifest(&self) -> SorchaPeerNetwork {
+    fn manifest(&self, run_id: &str) -> SorchaPeerNetwork {
         let options = self.options;
         let mut manifest = json!({
             "apiVersion": sorcha_crds::API_VERSION,
             "kind": sorcha_crds::KIND,
-            "metadata": {"name": options.name, "namespace": options.namespace, "labels": {LABEL: "true"}},
+            "metadata": {
+                "name": options.name,
+                "namespace": options.namespace,
+                "labels": {LABEL: "true"},
+                "annotations": {ANNOTATION_RUN: run_id},
+            },
             "spec": {
                 "replicas": options.peers,
                 "storage": {"size": options.storage_size, "retain": {"onDelete": false, "onScaleDown": false}},
@@ -214,17 +225,34 @@ impl SmokeTest<'_> {
         }
     }
 
-    /// Deletes the network if it exists, and waits until its pods are gone too.
-    async fn remove(&self) -> Result<(), SmokeError> {
+    async fn get_network(&self) -> Result<Option<SorchaPeerNetwork>, SmokeError> {
+        self.networks.get_opt(&self.options.name).await.map_err(|error| self.api("getting a network", &error))
+    }
+
+    /// Deletes the network only if this run created it.
+    async fn remove_own(&self) -> Result<(), SmokeError> {
+        let found = self.get_network().await?;
+        let run_id = found.as_ref().and_then(|network| network.annotations().get(ANNOTATION_RUN));
+        if run_id.is_some() && run_id == self.run_id.get() {
+            self.remove(found).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes `network`, but not a later one of the same name. Then waits until no network or pod of that name is left.
+    async fn remove(&self, network: Option<SorchaPeerNetwork>) -> Result<(), SmokeError> {
         let name = &self.options.name;
-        match self.networks.delete(name, &DeleteParams::default()).await {
-            Ok(_) => {}
-            Err(kube::Error::Api(status)) if status.is_not_found() => {}
-            Err(error) => return Err(self.api("deleting the network", &error)),
+        if let Some(network) = network {
+            let preconditions = Some(Preconditions { uid: network.metadata.uid, resource_version: None });
+            match self.networks.delete(name, &DeleteParams { preconditions, ..DeleteParams::default() }).await
+            {
+                Ok(_) => {}
+                Err(kube::Error::Api(status)) if status.is_not_found() => {}
+                Err(error) => return Err(self.api("deleting the network", &error)),
+            }
         }
         loop {
-            let left =
-                self.networks.get_opt(name).await.map_err(|error| self.api("getting a network", &error))?;
+            let left = self.get_network().await?;
             let pods = self.pods.list(&peers_of(name)).await;
             let pods = pods.map_err(|error| self.api("listing pods", &error))?.items.len();
             if left.is_none() && pods == 0 {
