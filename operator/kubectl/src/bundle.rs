@@ -8,8 +8,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use sorcha_cli::{Console, Failure};
 use sorcha_client::bundle::{self, Archive, BundleArgs};
+use sorcha_operator_plan::names;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Network, status_of};
 use super::{PROGRAM, forward::PeerConnection};
 
 pub(super) async fn bundle(
@@ -18,7 +19,6 @@ pub(super) async fn bundle(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let network = cluster.network().await?;
-    let name = network.name_any();
     let peers: Vec<(String, PeerConnection)> = cluster.all_peers().await?;
     let mut archive = Archive::create(args)?;
     archive.add("about.txt", &bundle::about(PROGRAM, env!("CARGO_PKG_VERSION")))?;
@@ -33,7 +33,7 @@ pub(super) async fn bundle(
             archive.add(&format!("{peer}/pod.yaml"), &yaml(&told)?)?;
         }
     }
-    archive.add("events.txt", events(cluster, &name).await?.as_bytes())?;
+    archive.add("events.txt", events(cluster, &network).await?.as_bytes())?;
     for (peer, connection) in &peers {
         bundle::collect(&mut archive, peer, None, connection.timeout_or_default(), || connection.admin())
             .await?;
@@ -81,11 +81,34 @@ fn hide(value: &mut Value) {
     }
 }
 
+/// Whether `object` is the name of one of the network's objects. Events carry no labels, and may outlive their object.
+fn is_object_of(network: &str, pools: &[String], object: &str) -> bool {
+    let authority = names::authority_secret(network);
+    let (stem, suffix) = object.rsplit_once('-').unwrap_or_default();
+    let is_of_pool = |pool: &String| {
+        let is_of_peer = suffix.parse().is_ok_and(|ordinal| {
+            object == names::peer(network, pool, ordinal) || object == names::claim(network, pool, ordinal)
+        });
+        is_of_peer || object == names::pool(network, pool) || object == names::tls_secret(network, pool)
+    };
+    object == network
+        || object == names::trust_bundle(network)
+        || object == authority
+        // A CertificateRequest for the authority.
+        || stem == authority
+        || pools.iter().any(is_of_pool)
+}
+
 /// The Events of the network's objects, one per line.
-async fn events(cluster: &Cluster, network: &str) -> Result<String, Failure> {
+async fn events(cluster: &Cluster, network: &Network) -> Result<String, Failure> {
+    let name = network.name_any();
+    let mut pools = vec![names::POOL.to_owned()];
+    pools.extend(status_of(network).pools.into_iter().map(|pool| pool.name));
     let events: Api<Event> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
     let mut found = cluster.call("listing events", events.list(&ListParams::default())).await?.items;
-    found.retain(|event| event.involved_object.name.as_ref().is_some_and(|name| name.contains(network)));
+    found.retain(|event| {
+        event.involved_object.name.as_ref().is_some_and(|object| is_object_of(&name, &pools, object))
+    });
     found.sort_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
     let line = |event: &Event| {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
@@ -106,6 +129,17 @@ async fn events(cluster: &Cluster, network: &str) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn events_of_networks_with_similar_names_are_left_out() {
+        let pools = ["peers".to_owned(), "edge".to_owned()];
+        for own in ["net", "net-ca", "net-ca-1f2e", "net-peers", "net-edge-10", "state-net-peers-0"] {
+            assert!(is_object_of("net", &pools, own), "{own}");
+        }
+        for other in ["network-2", "net-2", "net-2-peers-0", "subnet-peers-0", "state-net-2-peers-0"] {
+            assert!(!is_object_of("net", &pools, other), "{other}");
+        }
+    }
 
     #[test]
     fn what_may_hide_a_secret_is_left_out() {
