@@ -105,6 +105,12 @@ async fn roots(cluster: &Cluster, network: &str) -> Result<Vec<Certificate>, Fai
     chain.iter().map(|der| one(der.as_ref())).collect()
 }
 
+/// Adds a peer to a comma-separated list, unless it is there already.
+fn add_peer(list: &str, peer: &str) -> String {
+    let others = list.split(',').map(str::trim).filter(|name| !name.is_empty() && *name != peer);
+    others.chain([peer]).collect::<Vec<_>>().join(",")
+}
+
 pub(super) async fn rotate(
     cluster: &Cluster,
     args: &RotateArgs,
@@ -120,12 +126,16 @@ pub(super) async fn rotate(
         )?);
     }
     let annotation = match &args.without {
-        None => json!({ ANNOTATION_ROTATE: (text::now_unix_ms() / 1000).to_string() }),
+        // A new rotation waits for every peer again.
+        None => {
+            json!({ ANNOTATION_ROTATE: (text::now_unix_ms() / 1000).to_string(), ANNOTATION_ROTATE_WITHOUT: null })
+        }
         Some(name) => {
             // A lost peer may have no pod.
             let peer =
                 pick(&cluster.peers(&network).await?, name)?.map_or_else(|| name.clone(), |it| it.name);
-            json!({ ANNOTATION_ROTATE_WITHOUT: peer })
+            let excluded = held.annotations().get(ANNOTATION_ROTATE_WITHOUT).map_or("", String::as_str);
+            json!({ ANNOTATION_ROTATE_WITHOUT: add_peer(excluded, &peer) })
         }
     };
     let change = json!({ "metadata": { "annotations": annotation } });
@@ -137,4 +147,16 @@ pub(super) async fn rotate(
         console.out,
         "the operator replaces the authority of {shown}, link by link; `{PROGRAM} status {shown}` says how far it is"
     )?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excluding_a_second_peer_keeps_the_first() {
+        assert_eq!(add_peer("", "a"), "a");
+        assert_eq!(add_peer("a", "b"), "a,b");
+        assert_eq!(add_peer("a, b", "b"), "a,b");
+    }
 }

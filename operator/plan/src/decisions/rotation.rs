@@ -66,12 +66,15 @@ pub(crate) fn decide(
     if !silent.is_empty() {
         let more = if silent.len() > NAMED_MAX { " and others" } else { "" };
         let named = silent[..silent.len().min(NAMED_MAX)].join(", ");
+        // The command overwrites the annotation, so it repeats the peers that are excluded already.
+        let excluded = network.rotate_without.iter().map(String::as_str).filter(|name| !name.is_empty());
+        let without: Vec<&str> = excluded.chain(silent).collect();
         let _ = write!(
             message,
             " The rotation waits for {named}{more}, which do not answer. To continue without them, which closes their links: kubectl \
              annotate spn {} --overwrite {ANNOTATION_ROTATE_WITHOUT}={}.",
             network.name,
-            silent.join(",")
+            without.join(",")
         );
     }
     (None, Some(Finding::new(FindingKind::Progressing, reason, message)))
