@@ -9,10 +9,10 @@ use anyhow::{Context as _, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use serde::Serialize;
 
-use crate::cell_report::CellReport;
 use crate::injected_fault::InjectedFault;
 use crate::picture;
 use crate::scenario::bulk::file::{File, Reports, read as read_bulk};
+use crate::scenario::cell_report::CellReport;
 use crate::scenario::cells::{self, Bars};
 use crate::scenario::discovery::{self, Discovery};
 use crate::scenario::files::{self, BadInput, count};

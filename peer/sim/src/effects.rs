@@ -6,12 +6,13 @@ use sorcha_peer_core::message::{Frame, Message};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId, TxId};
 
-use crate::check::{Checker, Property};
+use crate::check::Checker;
 use crate::disk::Write;
 use crate::injected_fault::InjectedFault;
 use crate::network::Item;
 use crate::network::egress::{Departure, Urgency};
 use crate::peers::{Moment, Power, number_of};
+use crate::property::Property;
 use crate::queue::Micros;
 use crate::seal;
 use crate::trace::Mark;

@@ -7,12 +7,13 @@ use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::{LinkId, TxId};
 
 use crate::adversary::Adversary;
-use crate::check::{Property, counts};
+use crate::check::counts;
 use crate::clique::Clique;
 use crate::disk::Trouble;
 use crate::injected_fault::InjectedFault;
 use crate::network::partition::Partition;
 use crate::peers::{Moment, Withholding};
+use crate::property::Property;
 use crate::trace::Mark;
 use crate::world::World;
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 use sorcha_peer_core::event::{Input, Output, RangeDetail, Verdict};
 use sorcha_peer_core::message::Message;
 
-use crate::check::Property;
+use crate::property::Property;
 
 /// Faults that the checker must catch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]

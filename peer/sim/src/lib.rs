@@ -7,17 +7,15 @@
 //! - [`world`] takes events from the [`queue`] and hands them to [`peers`]; `effects` executes their effects; `warm` links them
 //!   at the start in scenarios that do not measure linking.
 //! - [`subscriber`] is the application that reads from each peer, using the real subscription logic.
-//! - [`network`], [`disk`], [`adversary`] and [`clique`] simulate faults; [`ledger`] and [`acquaintance`] count; [`check`] checks,
+//! - [`network`], [`disk`], [`adversary`] and [`clique`] simulate faults; [`ledger`] and [`acquaintance`] count; [`check`] checks each [`property`],
 //!   and [`injected_fault`] tests the checker.
-//! - [`scenario`] drives a world; [`report`] and [`cli`] are the user interface.
+//! - [`scenario`] drives a world and reports the results, with helpers from [`report`]; [`cli`] is the user interface.
 
 pub mod acquaintance;
 pub mod adversary;
-pub mod cell_report;
 pub mod check;
 pub mod cli;
 pub mod clique;
-pub mod discovery_report;
 pub mod disk;
 mod effects;
 mod faults;
@@ -26,6 +24,7 @@ pub mod ledger;
 pub mod network;
 pub mod peers;
 pub mod picture;
+pub mod property;
 pub mod queue;
 pub mod random;
 mod remembered_hashes;

@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use crate::cell_report::CellReport;
+use crate::scenario::cell_report::CellReport;
 
 const WIDTH: f64 = 900.0;
 const HEIGHT: f64 = 520.0;

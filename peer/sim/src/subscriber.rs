@@ -11,11 +11,9 @@ use sorcha_peer_core::delivery::{
 };
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId};
 
-use crate::check::counts;
-use crate::disk::{Store, Write};
+use crate::disk::Store;
 use crate::injected_fault::InjectedFault;
 use crate::random::{self, Purpose};
-use crate::world::{LifeEvent, World};
 
 /// Transactions read at a time, as in the real peer.
 const BATCH: usize = 64;
@@ -71,7 +69,7 @@ pub struct Subscriber {
     draws: (u64, u64, u64),
     drawn: u64,
     /// The time until which a transaction waits for its predecessors.
-    waits_until: Option<Time>,
+    pub(crate) waits_until: Option<Time>,
     injected: Option<InjectedFault>,
 }
 
@@ -93,7 +91,12 @@ fn arrivals(store: &Store, after: u64, limit: usize) -> Vec<Result<Arrival<'_>, 
 
 impl Subscriber {
     /// Starts a subscription at the cursor stored on the disk.
-    fn begin(store: &Store, now: Now, draws: (u64, u64, u64), injected: Option<InjectedFault>) -> Self {
+    pub(crate) fn begin(
+        store: &Store,
+        now: Now,
+        draws: (u64, u64, u64),
+        injected: Option<InjectedFault>,
+    ) -> Self {
         let (state, held) = (store.cursor.clone(), store.log.len() as u64);
         let mut feed = Feed::new(state.clone(), held);
         let StartWindow { position, before, after } = feed.start_window();
@@ -120,7 +123,7 @@ impl Subscriber {
     }
 
     /// Returns all events that are due now.
-    fn read_on(&mut self, store: &Store, now: Now) -> Vec<SubscriberEvent> {
+    pub(crate) fn read_on(&mut self, store: &Store, now: Now) -> Vec<SubscriberEvent> {
         let ignores_order = self.injected == Some(InjectedFault::OrderIgnored);
         let not_waited = self.injected == Some(InjectedFault::NotWaited);
         let time = if not_waited { now.time + PREDECESSOR_WAIT } else { now.time };
@@ -186,7 +189,7 @@ impl Subscriber {
     }
 
     /// Decides at random whether to acknowledge after this many deliveries. Returns the new cursor if so.
-    fn acknowledge(&mut self, deliveries: usize) -> Option<CursorState> {
+    pub(crate) fn acknowledge(&mut self, deliveries: usize) -> Option<CursorState> {
         let asks = (0..deliveries).fold(false, |asks, _| self.draw() < ACKNOWLEDGES || asks);
         let (kind, which) = (self.draw(), self.draw());
         if !asks || self.open.is_empty() {
@@ -213,51 +216,6 @@ impl Subscriber {
     }
 }
 
-impl World {
-    /// Starts the subscriber of a peer that has just started, if there is a checker.
-    pub(crate) fn subscribe(&mut self, peer: usize) {
-        let machine = &mut self.machines[peer];
-        let Some(checker) = self.checker.as_mut().filter(|_| machine.runs() && counts(machine)) else {
-            return;
-        };
-        let draws = (self.settings.seed, peer as u64, u64::from(machine.epoch));
-        let (store, now) = (&machine.disk.store, machine.now(self.now));
-        checker.on_subscribed(peer, store);
-        machine.subscriber = Some(Subscriber::begin(store, now, draws, self.settings.injected));
-        self.deliver(peer);
-    }
-
-    /// Delivers pending events to the subscriber, which may acknowledge some.
-    pub(crate) fn deliver(&mut self, peer: usize) {
-        let machine = &mut self.machines[peer];
-        let now = machine.now(self.now);
-        let (Some(checker), Some(subscriber)) = (&mut self.checker, &mut machine.subscriber) else { return };
-        let disk = &machine.disk;
-        let before = subscriber.waits_until;
-        let mut told = subscriber.read_on(&disk.store, now);
-        let deliveries = told.iter().filter(|told| matches!(told, SubscriberEvent::Delivered { .. })).count();
-        match self.settings.injected {
-            Some(InjectedFault::Reordered) => told.reverse(),
-            Some(InjectedFault::CursorAhead) => told.truncate(1),
-            _ => {}
-        }
-        for told in told {
-            checker.on_told(self.now, peer, told, &disk.store);
-        }
-        let until = subscriber.waits_until.filter(|until| before != Some(*until));
-        // Without a delivery nothing is acknowledged; otherwise each cursor write would trigger another.
-        let writes = disk.trouble.write_fault().is_none();
-        let state = if writes { subscriber.acknowledge(deliveries) } else { None };
-        if let Some(until) = until {
-            let at = machine.at(until).max(self.now);
-            self.plan(at, peer, LifeEvent::Overdue);
-        }
-        if let Some(state) = state {
-            self.write(peer, Write::Cursor(state));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -273,7 +231,7 @@ mod tests {
 
     use super::*;
     use crate::check::Checker;
-    use crate::disk::Disk;
+    use crate::disk::{Disk, Write};
     use crate::peers::WALL_START_MS;
     use crate::queue::Micros;
 

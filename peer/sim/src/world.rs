@@ -3,6 +3,8 @@
 //! All randomness comes from the seed and all timing from the queue. The real core implements the protocol; this module does not interpret
 //! frames.
 
+mod subscriptions;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
 use sorcha_peer_core::{KnownRecords, Start};
 
 use crate::acquaintance::Acquaintance;
-use crate::check::{Checker, Property, counts};
+use crate::check::{Checker, counts};
 use crate::disk::Latency;
 use crate::injected_fault::InjectedFault;
 use crate::ledger::{Kind, Ledger, Submission};
@@ -26,6 +28,7 @@ use crate::network::egress::Egress;
 use crate::network::partition::Partition;
 use crate::network::{Conditions, Item, Network, opposite};
 use crate::peers::{Machine, Moment, Power, address_of};
+use crate::property::Property;
 use crate::queue::{Micros, Queue};
 use crate::random::{self, Purpose};
 use crate::remembered_hashes;

@@ -1,7 +1,7 @@
 //! An eclipse attack on newcomers fails unless all bootstrap peers are malicious.
 
-use sorcha_peer_sim::discovery_report::DiscoveryReport;
 use sorcha_peer_sim::scenario::discovery::Discovery;
+use sorcha_peer_sim::scenario::discovery::report::DiscoveryReport;
 
 fn run(introducers: f64) -> DiscoveryReport {
     let text = format!(

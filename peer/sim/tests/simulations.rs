@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use sorcha_peer_sim::injected_fault::InjectedFault;
-use sorcha_peer_sim::report::ReachReport;
 use sorcha_peer_sim::scenario::cells;
+use sorcha_peer_sim::scenario::reach::report::ReachReport;
 use sorcha_peer_sim::scenario::reach::{Faults, Reach};
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::scenario::soak::mix::Mix;

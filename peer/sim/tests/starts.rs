@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::event::Input;
-use sorcha_peer_sim::check::Property;
+use sorcha_peer_sim::property::Property;
 use sorcha_peer_sim::scenario::soak::Soak;
 use sorcha_peer_sim::scenario::soak::mix::Mix;
 use sorcha_peer_sim::world::{Settings, World};

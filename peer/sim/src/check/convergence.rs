@@ -2,10 +2,11 @@
 
 use sorcha_peer_core::types::{TxId, WallTime};
 
-use super::{Checker, Property};
+use super::Checker;
 use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::peers::Machine;
+use crate::property::Property;
 use crate::queue::Micros;
 
 /// An effect is answered within this time; a dial takes longest (`Conditions::dial_timeout`), a slow disk comes next.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use sorcha_peer_core::types::TxId;
 
-use super::Property;
 use super::sequence::OrderChecker;
 use crate::disk::Store;
+use crate::property::Property;
 use crate::queue::Micros;
 use crate::subscriber::SubscriberEvent;
 

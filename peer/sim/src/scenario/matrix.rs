@@ -3,9 +3,9 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use super::cell_report::{CellReport, MatrixReport};
 use super::cells::Cell;
 use super::reach::Reach;
-use crate::cell_report::{CellReport, MatrixReport};
 use crate::report::memory_peak_bytes;
 
 /// A run with at least this many peers runs alone, because its memory is measured.

@@ -1,6 +1,7 @@
 //! Scenarios: each drives a world and evaluates the results.
 
 pub mod bulk;
+pub mod cell_report;
 pub mod cells;
 pub mod discovery;
 pub mod files;

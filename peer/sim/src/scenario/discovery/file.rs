@@ -2,7 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::discovery_report::DiscoveryReport;
 use crate::scenario::files::{self, default, within};
 use crate::world::Settings;
 
@@ -120,35 +119,6 @@ impl Discovery {
             );
         }
         Ok(read)
-    }
-}
-
-impl Bars {
-    /// One sentence for each threshold that a run misses.
-    pub fn missed(&self, run: &DiscoveryReport) -> Vec<String> {
-        let figures = [
-            ("knows the first others after s", run.first_known_s.max, self.first_known_s),
-            ("all know 99 % after s", run.most_known_s, self.most_known_s),
-            ("all know all after s", run.all_known_s, self.all_known_s),
-            ("a newcomer is unknown for s", run.joined_s.max, self.joined_s),
-            ("a living peer is forgotten for s", run.forgotten_s.max, self.forgotten_s),
-            ("a dead peer is known for s", run.remembered_s.max, self.remembered_s),
-            ("deliveries missing", run.missing as f64, self.missing.map(|bar| bar as f64)),
-            ("newcomers eclipsed", run.eclipsed as f64, self.eclipsed.map(|bar| bar as f64)),
-            ("dials per peer", run.dials_per_peer, self.dials_per_peer),
-            ("bytes per peer", run.traffic.bytes, self.bytes_per_peer),
-            ("bytes per peer and s", run.traffic.bytes_per_s, self.bytes_per_s),
-        ];
-        let beyond = figures.into_iter().filter_map(|(what, value, bar)| {
-            let bar = bar.filter(|bar| value > *bar)?;
-            Some(format!("{what} {value:.1} > {bar}"))
-        });
-        let full = run.fullest.iter().filter(|size| size.len > size.max);
-        let full = full.map(|size| format!("{}: {} of {}", size.name, size.len, size.max));
-        let refused = (run.refused > 0).then(|| format!("{} submissions were refused", run.refused));
-        let least = self.eclipsed_least.filter(|bar| run.eclipsed < *bar);
-        let least = least.map(|bar| format!("newcomers eclipsed {} < {bar}", run.eclipsed));
-        beyond.chain(full).chain(refused).chain(least).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Discovery scenarios: many peers starting together, churn, and newcomers with malicious bootstrap peers.
 
 pub mod file;
+pub mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +14,11 @@ use rand_chacha::ChaCha8Rng;
 use sorcha_peer_core::KnownRecords;
 
 pub use self::file::Discovery;
+use self::report::{CellReport, DiscoveryReport, Fullest, Report, Traffic};
 use super::matrix::side_by_side;
 use super::turnover::{Turnover, audience};
 use crate::acquaintance::{Acquaintance, Mistake, Verdict};
 use crate::clique::Clique;
-use crate::discovery_report::{CellReport, DiscoveryReport, Fullest, Report, Traffic};
 use crate::ledger::{Count, Kind};
 use crate::network::Conditions;
 use crate::network::delay::Delay;

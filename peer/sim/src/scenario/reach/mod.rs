@@ -1,6 +1,7 @@
 //! How fast, and at what cost, transactions reach all peers: the figures of docs/internals/benchmarks.md.
 
 mod faults;
+pub mod report;
 mod spread;
 
 use std::time::{Duration, Instant};
@@ -12,6 +13,7 @@ use serde::Serialize;
 use sorcha_peer_core::KnownRecords;
 
 pub use self::faults::Faults;
+use self::report::{KindReport, ReachReport};
 use self::spread::{REACH_BY, Spread, Stretches};
 use super::files::{count, number};
 use super::turnover::{BOOTSTRAP_PEERS, Turnover, audience};
@@ -20,7 +22,7 @@ use crate::network::Conditions;
 use crate::network::delay::Delay;
 use crate::queue::Micros;
 use crate::random;
-use crate::report::{KindReport, Quantiles, ReachReport, memory_peak_bytes};
+use crate::report::{Quantiles, memory_peak_bytes};
 use crate::world::{Settings, World};
 
 /// A heartbeat interval longer than any run, so that dead peers stay undetected, as docs/internals/benchmarks.md requires.

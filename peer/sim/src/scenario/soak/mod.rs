@@ -20,9 +20,10 @@ use sorcha_peer_core::config::Config;
 
 use self::mix::Mix;
 use self::report::{SoakReport, SoakRun, ViolationReport};
-use crate::check::{Property, Violation};
+use crate::check::Violation;
 use crate::injected_fault::InjectedFault;
 use crate::network::Conditions;
+use crate::property::Property;
 use crate::report::memory_peak_bytes;
 use crate::scenario::files::{count, number};
 use crate::trace::Trace;

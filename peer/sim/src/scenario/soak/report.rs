@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::check::Property;
 use crate::injected_fault::InjectedFault;
+use crate::property::Property;
 use crate::report::{mebibytes, write_evidence};
 
 /// Violations of one run that are printed with the last events of the peers concerned.

@@ -5,9 +5,10 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::report::{ReachReport, mebibytes, verdict};
-use crate::scenario::cells::Bars;
-use crate::scenario::reach::Reach;
+use super::cells::Bars;
+use super::reach::Reach;
+use super::reach::report::ReachReport;
+use crate::report::{mebibytes, verdict};
 
 /// A metric aggregated over seeds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
