@@ -42,7 +42,7 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (at, sentence) = (self.at as f64 / 1e6, self.property.sentence());
-        write!(f, "at {at:.6} s, against \"{sentence}\": {}", self.detail)
+        write!(f, "at {at:.6} s, violated \"{sentence}\": {}", self.detail)
     }
 }
 

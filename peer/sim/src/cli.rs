@@ -24,15 +24,15 @@ use crate::world::Settings;
 
 /// Simulates Sorcha peers: the real core under a virtual clock, network and disk.
 ///
-/// The same seed gives the same run; the trace hash at the end says whether two runs were the same.
-/// Exit codes: 0 all held, 1 a property was violated or a submission was not accepted, 2 a bad argument.
+/// The same seed gives the same run; compare the trace hashes at the end to confirm it.
+/// Exit codes: 0 all checks passed, 1 a property was violated or a submission was not accepted, 2 a bad argument.
 #[derive(Debug, Parser)]
 #[command(name = "sorcha-peer-sim", version, propagate_version = true)]
 pub struct Cli {
     /// What to simulate.
     #[command(subcommand)]
     command: Command,
-    /// Form of the report
+    /// Output format of the report
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table)]
     output: Format,
 }
@@ -40,15 +40,15 @@ pub struct Cli {
 /// What to simulate.
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure how fast transactions reach everybody, and what that costs
+    /// Measure how fast transactions reach all peers, and how much traffic that takes
     Reach(Box<ReachArgs>),
-    /// Let peers find each other, come and go, and be lied to, as scenario files say
+    /// Simulate peer discovery, churn and eclipse attacks from scenario files
     Discovery(DiscoveryArgs),
-    /// Let a peer that was away catch up, or many pull large bodies over a slow line, as scenario files say
+    /// Simulate catch-up after an absence, or large transfers over a slow link, from scenario files
     Bulk(BulkArgs),
-    /// Make random faults over a small network and check that what must hold does hold
+    /// Inject random faults into a small network and check that all properties hold
     Soak(Box<SoakArgs>),
-    /// Inject one fault after another and see the checker of `soak` catch each
+    /// Inject each known bug in turn and verify that the checker of `soak` catches it
     Plants(PlantsArgs),
 }
 
@@ -57,22 +57,22 @@ enum Command {
 struct ReachArgs {
     #[command(flatten)]
     reach: Reach,
-    /// Run the cells of this file, or of all .yaml files in this directory, instead; may be given again
+    /// Run the cells of this file, or of all .yaml files in this directory, instead of the flags; can be repeated
     #[arg(long, value_name = "FILE", conflicts_with_all = flags_of::<Reach>())]
     scenario: Vec<PathBuf>,
-    /// Of the scenario's cells only those whose condition contains this text
+    /// Run only the cells whose condition contains this text
     #[arg(long, value_name = "TEXT", requires = "scenario")]
     only: Option<String>,
-    /// Of the scenario's cells only those with at most this many peers
+    /// Run only the cells with at most this many peers
     #[arg(long, value_name = "N", requires = "scenario")]
     peers_max: Option<usize>,
-    /// Runs of each of the scenario's cells, instead of as many as its file says (1 to 1000)
+    /// Runs per cell, overriding the scenario file (1 to 1000)
     #[arg(long, value_name = "N", requires = "scenario", value_parser = clap::value_parser!(u64).range(1..=1000))]
     seeds: Option<u64>,
-    /// Cells that run side by side (1 to 64); those of 5000 peers and more run alone
+    /// Cells to run in parallel (1 to 64); cells with 5000 or more peers run alone
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = count(1..=64))]
     jobs: usize,
-    /// Exit with 1 where a cell misses a bar
+    /// Exit with 1 if a cell misses a threshold (`bars` in the scenario file)
     #[arg(long, requires = "scenario")]
     check: bool,
     /// Draw reach over time into this SVG file
@@ -83,19 +83,19 @@ struct ReachArgs {
 /// Flags of `discovery`.
 #[derive(Debug, Args)]
 struct DiscoveryArgs {
-    /// Run this file, or all .yaml files in this directory; may be given again
+    /// Run this file, or all .yaml files in this directory; can be repeated
     #[arg(long, value_name = "FILE", required = true)]
     scenario: Vec<PathBuf>,
-    /// Of the scenarios only those whose name contains this text
+    /// Run only the scenarios whose name contains this text
     #[arg(long, value_name = "TEXT")]
     only: Option<String>,
-    /// Runs of each scenario, instead of as many as its file says (1 to 1000)
+    /// Runs per scenario, overriding the scenario file (1 to 1000)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     seeds: Option<u64>,
-    /// Runs side by side (1 to 64)
+    /// Runs to execute in parallel (1 to 64)
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = count(1..=64))]
     jobs: usize,
-    /// Exit with 1 where a bar is missed
+    /// Exit with 1 if a threshold (`bars` in the scenario file) is missed
     #[arg(long)]
     check: bool,
 }
@@ -103,10 +103,10 @@ struct DiscoveryArgs {
 /// Flags of `bulk`.
 #[derive(Debug, Args)]
 struct BulkArgs {
-    /// Run this file, or all .yaml files in this directory; may be given again
+    /// Run this file, or all .yaml files in this directory; can be repeated
     #[arg(long, value_name = "FILE", required = true)]
     scenario: Vec<PathBuf>,
-    /// Exit with 1 where a bar is missed
+    /// Exit with 1 if a threshold (`bars` in the scenario file) is missed
     #[arg(long)]
     check: bool,
 }
@@ -116,7 +116,7 @@ struct BulkArgs {
 struct SoakArgs {
     #[command(flatten)]
     soak: Soak,
-    /// Print the faults of the first seed as such a file, and run nothing
+    /// Print the fault mix of the first seed in the format of --file, and exit
     #[arg(long)]
     print_mix: bool,
 }
@@ -172,7 +172,12 @@ impl Command {
                     args.only.as_ref().is_none_or(|text| cell.name.contains(text))
                         && args.peers_max.is_none_or(|most| cell.reach.peers <= most)
                 });
-                ensure!(!cells.is_empty(), BadInput("no cell is left by --only and --peers-max".to_owned()));
+                ensure!(
+                    !cells.is_empty(),
+                    BadInput(
+                        "no cell matches --only and --peers-max; relax or remove these flags".to_owned()
+                    )
+                );
                 for cell in &mut cells {
                     cell.seeds = args.seeds.unwrap_or(cell.seeds);
                 }
@@ -185,7 +190,10 @@ impl Command {
                 let mut scenarios = files::read(&args.scenario, |text| Ok(vec![Discovery::read(text)?]))?;
                 scenarios
                     .retain(|scenario| args.only.as_ref().is_none_or(|text| scenario.name.contains(text)));
-                ensure!(!scenarios.is_empty(), BadInput("no scenario is left by --only".to_owned()));
+                ensure!(
+                    !scenarios.is_empty(),
+                    BadInput("no scenario name matches --only; change or remove the flag".to_owned())
+                );
                 for scenario in &mut scenarios {
                     scenario.seeds = args.seeds.unwrap_or(scenario.seeds);
                 }

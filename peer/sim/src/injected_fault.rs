@@ -14,55 +14,55 @@ use crate::property::Property;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum InjectedFault {
-    /// The store answers before it has written
+    /// The store confirms a write before it is durable
     AnswerBeforeDurable,
-    /// The store answers without a sync; a crash takes back what was written last
+    /// The store confirms writes without a sync, so a crash loses the latest ones
     OmittedSync,
-    /// A failed write is taken for a success
+    /// A failed write is reported as successful
     FailureTakenForSuccess,
-    /// The answer of a write that failed is lost
+    /// The result of a failed write is dropped
     SwallowedPersistFailed,
-    /// The answers of some reads are lost
+    /// The results of some reads are dropped
     SwallowedLoads,
     /// Signatures are not checked
     VerifySkipped,
-    /// A body is altered between its check and the disk
+    /// A body is altered after verification, before it is written
     BodyAltered,
     /// Reconciliation does not see the last id of a range
     LastIdIgnored,
-    /// What was missed is not asked for again: no reconciliation
+    /// Reconciliation is disabled, so missed transactions are never requested again
     LostRetry,
-    /// The outbox asks nobody, and no round of reconciliation speaks for it
+    /// The outbox gets no confirmations, from its own requests or from reconciliation
     OutboxNeverAsks,
-    /// Others are told that everything they ask about is held
+    /// A peer claims to hold every transaction that it is asked about
     HoldsUnread,
     /// Idempotency keys are forgotten at a restart
     KeysForgotten,
-    /// A restart begins again with the same incarnation
+    /// A restarted peer reuses its incarnation
     SequenceReused,
     /// A transaction that is written twice is delivered twice
     DeliveredTwice,
     /// A subscriber's cursor moves before the subscriber has the transaction
     CursorAhead,
-    /// Transactions are delivered in another order than they arrived in
+    /// Transactions are delivered out of arrival order
     Reordered,
-    /// Transactions of an origin are delivered as they arrive, whatever their numbers
+    /// Transactions of an origin are delivered as they arrive, ignoring their sequence numbers
     OrderIgnored,
-    /// A subscriber's cursor passes what waits for its predecessors
+    /// A subscriber's cursor skips transactions that wait for their predecessors
     HeldBackPassed,
-    /// What comes before its predecessors does not wait for them
+    /// A transaction that arrives early does not wait for its predecessors
     NotWaited,
-    /// The core never hears of links that end
+    /// The core is not notified of closed links
     SwallowedLinkDown,
-    /// The word that a peer leaves is lost on its way
+    /// Records that announce a peer's departure are dropped
     LeaverRevived,
-    /// The driver reads its clock before it waits, and tells the core a time that has passed
+    /// The driver reads its clock before it waits, and passes a stale time to the core
     StaleClock,
-    /// A drain says that it is done at once
+    /// A drain reports completion immediately
     DrainDoneAtOnce,
-    /// Retention removes what no other peer is known to hold
+    /// Retention removes transactions that no other peer is known to hold
     OutboxForgotten,
-    /// What has grown too old for the others is not published again
+    /// Transactions that are too old for other peers to accept are not republished
     PublishedOnce,
 }
 

@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use serde::Serialize;
 
-/// What must hold. The first lines are the sentences of reports.
+/// A property that must hold. Reports quote the first line of each variant's documentation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Property {
@@ -13,68 +13,68 @@ pub enum Property {
     AcknowledgedIsDurable,
     /// nothing is announced before it is durable
     AnnouncedIsDurable,
-    /// nothing is said to be held before it is durable
+    /// a peer claims to hold only durable transactions
     ///
-    /// A peer acknowledges a whole transaction to another, or says that it holds it, only when it is on its disk.
+    /// A peer acknowledges a transaction to another peer, or claims to hold it, only when the transaction is on its disk.
     HeldIsDurable,
     /// what a peer said to hold is there after a crash
     SurvivesCrash,
-    /// one id is delivered once under one cursor, and none is left out
+    /// each transaction is delivered exactly once per cursor
     ///
-    /// One subscriber gets an id once in one life of the peer, and never again what it acknowledged durably; nothing below
+    /// A subscriber receives an id once between restarts of the peer, and never again after a durable acknowledgement. Nothing below
     /// the cursor was left out.
     DeliveredOnce,
     /// transactions are delivered in the order of their arrival, those of one origin by its numbers
     ///
-    /// What waits for its predecessors delays no other origin, and what comes after it was told to be missing is marked as late.
+    /// A transaction that waits for its predecessors delays no other origin. One that arrives after its gap was reported is marked as late.
     DeliveredInOrder,
-    /// only what has not come in time is told to be missing
+    /// a gap is reported only for transactions that did not arrive in time
     ///
-    /// Later transactions have waited for it as long as is promised.
+    /// Later transactions have waited for them for the full predecessor timeout.
     GapsAreTrue,
     /// every submission is answered once
     ///
-    /// While the peer lives.
+    /// Applies while the peer is running.
     AnsweredOnce,
     /// one idempotency key has one id
     ///
-    /// At one peer, as long as it keeps its disk.
+    /// Applies per peer, as long as it keeps its disk.
     OneKeyOneId,
     /// one origin, incarnation and sequence have one id
     ///
-    /// Even where the origin lost its disk.
+    /// Applies even if the origin lost its disk.
     OneSequenceOneId,
     /// nothing forged is stored
     ///
-    /// What is stored carries a signature that holds, over a body that matches it.
+    /// Every stored transaction has a valid signature and a body that matches it.
     NothingForgedStored,
-    /// no peer that keeps to the protocol is accused
+    /// no honest peer is accused
     NobodyAccused,
     /// no acknowledged transaction is lost after healing
     ///
-    /// Once all faults are over, it is at every peer.
+    /// After all faults have ended, every peer holds it.
     NothingLost,
     /// all stores are equal after convergence
     StoresEqual,
     /// every outbox empties after healing
     OutboxEmpties,
-    /// what a drained peer held is held by one that stays
+    /// a remaining peer holds every transaction of a drained peer
     DrainedIsElsewhere,
     /// a peer that leaves is drained and forgotten
     ///
-    /// Where nothing fails, soon.
+    /// Without faults, both happen within a time limit.
     LeaverForgotten,
     /// every effect is answered
     ///
-    /// And the core waits for none that was answered.
+    /// The core does not keep waiting for an effect that was answered.
     EffectsAnswered,
-    /// every collection keeps to its bound
+    /// every collection stays within its size limit
     Bounded,
-    /// a core that is woken gets on
+    /// a core makes progress when it is woken
     ///
-    /// It does not ask to be woken for the same time again and again.
+    /// It does not request the same deadline repeatedly.
     NoWakeLoop,
-    /// a frame is read as it was written
+    /// every frame decodes to what was encoded
     FramesSurviveTheWire,
     /// nothing panics
     NoPanic,

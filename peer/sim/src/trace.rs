@@ -39,13 +39,13 @@ impl Mark {
     fn says(self, detail: u64) -> String {
         match self {
             Self::Start => format!("starts, life {detail}"),
-            Self::Stop if detail == 1 => "ends without a word".to_owned(),
+            Self::Stop if detail == 1 => "ends without closing its links".to_owned(),
             Self::Stop => "ends".to_owned(),
             Self::Wake => format!("is woken, reason {detail}"),
             Self::Frame => format!("gets a frame, {detail:#x}"),
             Self::Link if detail & 1 == 1 => format!("link {} is up", detail >> 1),
             Self::Link => format!("link {} is down", detail >> 1),
-            Self::DialFailed => format!("dial {detail} came to nothing"),
+            Self::DialFailed => format!("dial {detail} failed"),
             Self::Answer => "an effect is answered".to_owned(),
             Self::Commit => format!("commits {detail} transactions"),
             Self::Submit => format!("submission {detail}"),

@@ -1,5 +1,5 @@
-# Ten times the expected rate, half of them without a word. With 300 peers: nobody who lives is forgotten, the gone are remembered for 39 s at most,
-# a newcomer is unknown to somebody for 15 s at most; 6 KB a second and peer.
+# Ten times the expected rate, half of them without notice. With 300 peers: no live peer is forgotten, departed peers are remembered for 39 s at most,
+# a newcomer is unknown to some peer for 15 s at most; 6 KB a second and peer.
 name: 10 % replaced a minute
 peers: 1000
 startS: 10

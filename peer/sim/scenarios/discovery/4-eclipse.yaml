@@ -1,4 +1,4 @@
-# Six of twenty introducers and a third of the others tell newcomers of one another alone.
+# Six of twenty bootstrap peers and a third of the other peers collude: they advertise only each other to newcomers.
 name: 30 % of the introducers work together
 peers: 200
 addresses: 20

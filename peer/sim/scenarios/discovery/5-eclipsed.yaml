@@ -1,4 +1,4 @@
-# As it must be: nothing tells a newcomer of a network of which all whom it can ask are silent. It shows that the figure above can be missed.
+# An eclipse is unavoidable if every peer that a newcomer can ask is malicious. This scenario shows that the metric detects one.
 name: all introducers work together
 peers: 200
 addresses: 20

@@ -1,4 +1,4 @@
-# Half of all die at once, and with them half of all links: whoever dials one and finds nobody tells the others. Measured: the gone are remembered for
+# Half of the peers die at once, and with them half of all links: a peer whose dial fails reports it. Measured: departed peers are remembered for
 # 17 s at most in 60 seeds of 100 peers.
 name: half of all killed at once
 peers: 100

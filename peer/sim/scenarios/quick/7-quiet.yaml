@@ -1,4 +1,4 @@
-# Hardly anything is said between two transactions but signs of life: nobody may be taken for silent, and be passed over, for that.
+# Almost only heartbeats are sent between two transactions; an idle peer must not be treated as unresponsive and skipped.
 name: quiet
 peers: [50]
 delayMs: [20]

@@ -1,5 +1,5 @@
 # As large as docs/internals/benchmarks.md asks, for this condition alone: a run takes minutes and gigabytes. It begins with all links
-# standing (docs/internals/simulator.md): making some two million of them over the network would take longer than what is measured.
+# established (docs/internals/simulator.md): making some two million of them over the network would take longer than what is measured.
 name: nothing fails
 peers: [10000]
 delayMs: [60]

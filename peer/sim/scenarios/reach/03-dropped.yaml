@@ -1,4 +1,4 @@
-# Overloaded senders shed a fifth of all frames but those that hold links together.
+# Overloaded senders shed a fifth of all frames, except those that maintain links.
 name: 20 % dropped
 peers: [10, 100, 1000]
 delayMs: [20, 60, 80]

@@ -1,4 +1,4 @@
-# Peers are dead and nobody has noticed yet: no heartbeat comes in these runs.
+# Some peers are dead but not yet detected: these runs have no heartbeats.
 name: 30 % dead
 peers: [10, 100, 1000]
 delayMs: [20, 60, 80]

@@ -1,4 +1,4 @@
-# Everyone misses a tenth of the roster; a tenth sees half as many rows, another tenth twice as many.
+# Every peer misses a tenth of the roster; a tenth sees half as many rows, another tenth twice as many.
 name: views differ
 peers: [10, 100, 1000]
 delayMs: [20, 60, 80]

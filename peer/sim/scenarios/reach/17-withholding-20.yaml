@@ -1,4 +1,4 @@
-# Peers take transactions and pass none on; half of them announce what they will not give.
+# Some peers accept transactions but relay none; half of them still announce transactions.
 name: 20 % withhold and lie
 peers: [10, 100, 1000]
 delayMs: [20, 60, 80]

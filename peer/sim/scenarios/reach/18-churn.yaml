@@ -1,4 +1,4 @@
-# Ten times one percent of the peers a minute are replaced, half of them without a word.
+# Ten times one percent of the peers a minute are replaced, half of them without notice.
 name: 10 % replaced a minute
 peers: [100, 1000]
 delayMs: [20, 60, 80]

@@ -1,4 +1,4 @@
-# Peers join cold a second before; half of the transactions are theirs.
+# Peers join cold a second before; they submit half of the transactions.
 name: 10 % newcomers
 peers: [100, 1000]
 delayMs: [20, 60, 80]

@@ -131,7 +131,7 @@ impl Checker {
             for size in core.sizes() {
                 let (name, len, max) = (size.name, size.len, size.max);
                 if name == "links" && len > open {
-                    let detail = format!("peer {peer} counts {len} links, of which {open} stand");
+                    let detail = format!("peer {peer} counts {len} links, but only {open} are open");
                     self.violated(at, Property::EffectsAnswered, &[peer], detail);
                 }
                 if len > max {

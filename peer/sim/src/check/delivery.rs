@@ -63,12 +63,14 @@ impl Delivery {
                 let removed = &store.log[from as usize - 1..to as usize];
                 self.accounted_for.extend(removed.iter().map(|arrived| arrived.id));
                 let (_, held) = (from..).zip(removed).find(|(position, _)| store.is_at(*position))?;
-                Some((Property::GapsAreTrue, format!("{} was told to be gone, and is held", held.id)))
+                Some((
+                    Property::GapsAreTrue,
+                    format!("{} was reported as removed, but is still stored", held.id),
+                ))
             }
             SubscriberEvent::CaughtUp(position) => {
                 let left_out = self.find_undelivered(store, position as usize)?;
-                let what =
-                    format!("the subscriber was told that it has everything, and never got {left_out}");
+                let what = format!("the subscriber was reported as caught up, but never received {left_out}");
                 Some((Property::DeliveredOnce, what))
             }
         }
@@ -77,7 +79,8 @@ impl Delivery {
     fn deliver(&mut self, position: u64, id: TxId, late: bool, store: &Store) -> Option<(Property, String)> {
         let expected = store.log.get(position as usize - 1).map(|arrived| arrived.id);
         if expected != Some(id) {
-            let detail = format!("{id} was delivered as number {position}, where {expected:?} stands");
+            let detail =
+                format!("{id} was delivered as number {position}, but that position holds {expected:?}");
             return Some((Property::DeliveredInOrder, detail));
         }
         self.accounted_for.insert(id);

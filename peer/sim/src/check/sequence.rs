@@ -139,7 +139,7 @@ impl OrderChecker {
         let mut before = store.log[..position as usize - 1].iter();
         let came_before = before.any(|arrived| (arrived.origin, arrived.number) == (origin, number));
         (!was_missed && !not_waited_for && !came_before)
-            .then(|| format!("is {number:?} of its origin and late, and was never told to be missing"))
+            .then(|| format!("is {number:?} of its origin and late, but was never reported as missing"))
     }
 
     /// Checks a report that these sequences are missing. Returns a description of the violation, if any.
@@ -156,7 +156,7 @@ impl OrderChecker {
         }
         self.life.release = Some((origin, u64::MAX));
         let said = format!(
-            "numbers {from} to {to} of incarnation {incarnation} of {origin} were told to be missing"
+            "numbers {from} to {to} of incarnation {incarnation} of {origin} were reported as missing"
         );
         // After retention has removed an origin's last position, its order restarts at the lowest number that is read in the same batch.
         let last = self.life.origins.get(&origin).map_or(0, |progress| progress.position);
@@ -241,7 +241,7 @@ impl Life {
             next >= sequence || self.accounted_for.covers(origin, incarnation, (next, sequence - 1));
         (!is_complete).then(|| {
             format!(
-                "is {number:?} of its origin and was delivered after {after:?}, with no word of those between"
+                "is {number:?} of its origin and was delivered after {after:?}, with no gap reported for the numbers between"
             )
         })
     }

@@ -140,22 +140,22 @@ impl File {
         within("faults.churnPerMinute", faults.churn_per_minute, 0.0, 5.0)?;
         within("faults.newcomers", faults.newcomers, 0.0, 1.0)?;
         if faults.views > 0.0 && (faults.newcomers > 0.0 || faults.churn_per_minute > 0.0) {
-            return Err("faults.views keeps all views as they are, so nobody can join: leave newcomers and \
-                        churnPerMinute out"
+            return Err("faults.views freezes all views, so no peer can join: remove faults.newcomers and \
+                        faults.churnPerMinute"
                 .to_owned());
         }
         if self.warm_start && faults.views > 0.0 {
-            return Err(
-                "warmStart makes the links that equal views ask for: leave faults.views out".to_owned()
-            );
+            return Err("warmStart requires equal views: remove faults.views or warmStart".to_owned());
         }
         for bar in &self.bars {
             if let Some(peers) = bar.peers.iter().flatten().find(|peers| !self.peers.contains(peers)) {
-                return Err(format!("bars: {peers} is none of the file's peers, so the bar judges nothing"));
+                return Err(format!(
+                    "bars: {peers} is not listed in peers; add it there or remove it from the bar"
+                ));
             }
             if let Some(delay) = bar.delay_ms.iter().flatten().find(|delay| !self.delay_ms.contains(delay)) {
                 return Err(format!(
-                    "bars: {delay} is none of the file's delayMs, so the bar judges nothing"
+                    "bars: {delay} is not listed in delayMs; add it there or remove it from the bar"
                 ));
             }
         }
@@ -227,9 +227,9 @@ mod tests {
             ("drop: 0.2", "dorp: 0.2", "did you mean drop?"),
             ("copies: 2.2", "copys: 2.2", "did you mean copies?"),
             ("drop: 0.2", "drop: 20", "faults.drop: 20 is not within 0 to 0.9"),
-            ("peers: [100], ", "peers: [1000], ", "1000 is none of the file's peers"),
-            ("drop: 0.2", "views: 0.1, newcomers: 0.1", "nobody can join"),
-            ("faults: { drop: 0.2 }", "warmStart: true\nfaults: { views: 0.1 }", "leave faults.views out"),
+            ("peers: [100], ", "peers: [1000], ", "1000 is not listed in peers"),
+            ("drop: 0.2", "views: 0.1, newcomers: 0.1", "no peer can join"),
+            ("faults: { drop: 0.2 }", "warmStart: true\nfaults: { views: 0.1 }", "remove faults.views"),
             ("peers: [10, 100]", "peers: []", "need one value each"),
         ] {
             let text = GOOD.replace(from, to);

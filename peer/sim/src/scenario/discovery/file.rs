@@ -113,10 +113,7 @@ impl Discovery {
             return Err(format!("addresses: {addresses} of {peers} peers leave fewer than 10 others"));
         }
         if read.malicious.max(read.malicious_addresses) > 0.0 && read.newcomers == 0 {
-            return Err(
-                "malicious peers look for newcomers to a network that stands: say how many newcomers come"
-                    .to_owned(),
-            );
+            return Err("malicious peers attack only newcomers: set newcomers to 1 or more".to_owned());
         }
         Ok(read)
     }
@@ -133,7 +130,7 @@ mod tests {
         for (from, to, says) in [
             ("eclipsed", "eclypsed", "did you mean eclipsed?"),
             ("0.3", "30", "malicious: 30 is not within 0 to 1"),
-            ("newcomers: 5", "newcomers: 0", "say how many newcomers"),
+            ("newcomers: 5", "newcomers: 0", "set newcomers to 1 or more"),
             ("peers: 100", "peers: 12", "leave fewer than 10 others"),
         ] {
             let said = Discovery::read(&good.replace(from, to)).expect_err(to);

@@ -162,7 +162,7 @@ impl fmt::Display for DiscoveryReport {
         let c = &self.conditions;
         writeln!(
             f,
-            "{} peers, {} addresses to begin with, starts within {} s; one-way delay {} ms, dropped {} %, replaced {} % a minute, killed {} %, behind NAT {} %, \
+            "{} peers, {} bootstrap addresses, starts within {} s; one-way delay {} ms, dropped {} %, replaced {} % a minute, killed {} %, behind NAT {} %, \
              malicious {} % and {} % of the addresses, {} newcomers; watched for {} s; seed {}",
             c.peers,
             c.addresses,
@@ -185,8 +185,8 @@ impl fmt::Display for DiscoveryReport {
             writeln!(f, "{:<52}{}", "until a newcomer and another know each other", self.joined_s)?;
         }
         if self.replaced > 0 || c.killed > 0.0 {
-            writeln!(f, "{:<52}{}", "for which the gone are remembered", self.remembered_s)?;
-            writeln!(f, "{:<52}{}", "for which the living are forgotten", self.forgotten_s)?;
+            writeln!(f, "{:<52}{}", "departed peers are remembered for", self.remembered_s)?;
+            writeln!(f, "{:<52}{}", "live peers are forgotten for", self.forgotten_s)?;
         }
         let mut row = |name: &str, value: String| writeln!(f, "{name:<52}{value}");
         if self.replaced == 0 {

@@ -31,16 +31,16 @@ pub struct Faults {
     /// Share of the roster that each peer misses; such a share sees half as many rows, another twice as many (0 to 0.3)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.3))]
     pub views: f64,
-    /// Share of peers that take transactions and pass none on; half of them announce what they will not give (0 to 0.9)
+    /// Share of peers that accept transactions but relay none; half of them still announce transactions (0 to 0.9)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.9))]
     pub withholding: f64,
     /// Share of peers replaced per minute while transactions are measured (0 to 5)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 5.0))]
     pub churn_per_minute: f64,
-    /// Share of peers that join just before the measurement; half of the transactions are theirs (0 to 1)
+    /// Share of peers that join just before the measurement; they submit half of the transactions (0 to 1)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 1.0))]
     pub newcomers: f64,
-    /// Share of TCP segments lost: frames come late and hold back those behind them (0 to 0.9)
+    /// Share of TCP segments lost: lost frames arrive late and delay later ones (0 to 0.9)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.9))]
     pub tcp_loss: f64,
 }

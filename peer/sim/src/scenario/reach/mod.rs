@@ -48,7 +48,7 @@ pub struct Reach {
     /// Transactions to be measured (1 to 10000)
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = count(1..=10_000))]
     pub transactions: usize,
-    /// Transactions sent before, so that what peers estimate is warm (0 to 10000)
+    /// Transactions sent before the measurement, to warm up the peers' estimates (0 to 10000)
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = count(0..=10_000))]
     pub warm_up: usize,
     /// Length of each body in bytes (0 to 4194304); above 4096 bodies are fetched in chunks
@@ -57,7 +57,7 @@ pub struct Reach {
     /// Virtual time between two measured transactions, ms (10 to 600000)
     #[arg(long, value_name = "MS", default_value_t = 1000, value_parser = clap::value_parser!(u64).range(10..=600_000))]
     pub spacing_ms: u64,
-    /// Rounds of reconciliation waited for at the end, 10 s each on average (0 to 1000)
+    /// Rounds of reconciliation to wait for at the end, 10 s each on average (0 to 1000)
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(0..=1000))]
     pub repair_rounds: u32,
     /// Mean one-way delay, ms (0.1 to 10000)
@@ -70,16 +70,16 @@ pub struct Reach {
     #[command(flatten)]
     #[serde(flatten)]
     pub faults: Faults,
-    /// What each peer can send, megabits per second (0 to 1000000); 0: no bound
+    /// Upload bandwidth of each peer, megabits per second (0 to 1000000); 0: unlimited
     #[arg(long = "bandwidth-mbps", value_name = "MBPS", default_value_t = 0, value_parser = megabits())]
     pub bandwidth_bps: u64,
-    /// Let dead peers be noticed: the real heartbeat instead of none (always with --churn-per-minute)
+    /// Enable heartbeats, so that dead peers are detected (always with --churn-per-minute)
     #[arg(long)]
     pub heartbeat: bool,
     /// Begin with three bootstrap peers instead of all records
     #[arg(long)]
     pub cold: bool,
-    /// Begin with all links that the grid wants, made without the network (not with --cold or --views)
+    /// Begin with all grid links already established (not with --cold or --views)
     #[arg(long, conflicts_with_all = ["cold", "views"])]
     pub warm_start: bool,
     /// Everything random follows from it

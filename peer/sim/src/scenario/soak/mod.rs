@@ -44,22 +44,22 @@ pub struct Soak {
     /// The first seed
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Peers (3 to 200); left out, each seed chooses 8 to 30
+    /// Peers (3 to 200); by default each seed chooses 8 to 30
     #[arg(long, value_name = "N", value_parser = count(3..=200))]
     pub peers: Option<usize>,
-    /// Share of the peers that are malicious, each in some ways (0 to 0.33); left out, each seed chooses
+    /// Share of the peers that are malicious (0 to 0.33); by default each seed chooses
     #[arg(long, value_name = "SHARE", value_parser = number(0.0, 0.33), conflicts_with = "mix")]
     pub malicious: Option<f64>,
-    /// How long faults are made, virtual seconds (1 to 86400)
+    /// How long faults are injected, virtual seconds (1 to 86400)
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
-    /// A file (YAML) that says which faults are made and how often, instead of leaving it to each seed
+    /// YAML file that sets which faults are injected and how often; by default each seed chooses
     #[arg(long = "file", value_name = "FILE", value_parser = Mix::read_file, conflicts_with_all = ["peers", "seconds"])]
     pub mix: Option<(PathBuf, Mix)>,
     /// Write every event of the run to a file; with several seeds, those of the last one
     #[arg(long, value_name = "FILE")]
     pub trace: Option<PathBuf>,
-    /// Inject a fault, to see the checker catch it; the run ends with the first seed that does
+    /// Inject a known bug to test the checker; stops at the first seed that catches it
     #[arg(long = "plant", value_name = "FAULT", value_enum)]
     pub injected: Option<InjectedFault>,
     /// Settings of each world; the run's seed overrides theirs.

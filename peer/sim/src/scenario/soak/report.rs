@@ -127,7 +127,7 @@ impl fmt::Display for SoakReport {
                     let sentence = property.sentence();
                     writeln!(
                         f,
-                        "the injected fault {name} was caught at seed {seed}: against \"{sentence}\""
+                        "the injected fault {name} was caught at seed {seed}: it violated \"{sentence}\""
                     )?;
                 }
                 None => writeln!(f, "the injected fault {name} was NOT caught")?,
