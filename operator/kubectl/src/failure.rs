@@ -8,16 +8,16 @@ use sorcha_operator_services::error_chain;
 pub(super) fn api_failure(what: &str, error: &kube::Error) -> Failure {
     match error {
         kube::Error::Api(status) if status.is_forbidden() => Failure::Refused(format!(
-            "{what}: {}; ask whoever runs the cluster for that right",
+            "{what}: {}; ask your cluster administrator for this permission",
             status.message
         )),
         kube::Error::Api(status) if status.code == 401 => Failure::Refused(format!(
-            "{what}: the API server does not know you: log in again, or choose another --context"
+            "{what}: the API server rejected your credentials: log in again, or choose another --context"
         )),
         kube::Error::Api(status) => Failure::Refused(format!("{what}: {}", status.message)),
         kube::Error::UpgradeConnection(UpgradeConnectionError::ProtocolSwitch(code)) => match code.as_u16() {
             403 => Failure::Refused(format!(
-                "{what}: that is not allowed to you; ask whoever runs the cluster for `create` on pods/portforward"
+                "{what}: permission denied; ask your cluster administrator for `create` on pods/portforward"
             )),
             404 => Failure::Unreachable(format!("{what}: there is no such pod any more")),
             _ => Failure::Unreachable(format!(

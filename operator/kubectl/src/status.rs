@@ -69,7 +69,7 @@ fn ready(status: &SorchaPeerNetworkStatus) -> (String, Tone, String) {
         Some(ready) if ready.status == "True" => ("yes".to_owned(), Tone::Good, ready.message.clone()),
         Some(ready) => ("no".to_owned(), Tone::Bad, format!("{}: {}", ready.reason, ready.message)),
         None => {
-            let sentence = "no operator has looked at it: does one run, and look after this namespace?";
+            let sentence = "not reconciled yet: check that an operator is running and watches this namespace";
             ("unknown".to_owned(), Tone::Warning, sentence.to_owned())
         }
     }

@@ -20,7 +20,7 @@ const IGNORED: [(&str, &str); 17] = [
         "spec.image",
         "is ignored on this machine: the peers run the sorcha-peer program found here, not an image.",
     ),
-    ("spec.monitoring", "is ignored on this machine: no Prometheus is told of the peers."),
+    ("spec.monitoring", "is ignored on this machine: configure Prometheus yourself to scrape the peers."),
     ("spec.nat.answerStun", "is ignored on this machine: the peers listen on its loopback address only."),
     ("spec.networkPolicy", "is ignored on this machine: the peers listen on its loopback address only."),
     ("spec.paused", "is ignored on this machine: stop the command, and the network stops with it."),

@@ -80,10 +80,10 @@ fn fields_that_only_later_clusters_know_are_passed_on() {
 #[test]
 fn what_is_not_its_to_say_is_refused_with_a_sentence() {
     let path = "spec.podTemplate";
-    refused(json!({"spec": {"hostNetwork": true}}), &format!("{path}.spec.hostNetwork: is not taken here"));
+    refused(json!({"spec": {"hostNetwork": true}}), &format!("{path}.spec.hostNetwork: is not allowed here"));
     refused(json!({"spec": {"nodeSelector": {"a": "b"}}}), "use placement.nodeSelector.");
     refused(json!({"kind": "Pod"}), &format!("{path}.kind: there is no such field here"));
-    refused(json!({"metadata": {"name": "a"}}), "it has labels and annotations");
+    refused(json!({"metadata": {"name": "a"}}), "set only labels and annotations");
     refused(json!({"metadata": {"labels": {"a": 5}}}), "5 must be text: write it in quotes.");
     refused(json!({"metadata": {"labels": {"sorcha.org/pool": "a"}}}), "is the operator's own");
     refused(json!({"spec": {"containers": {"name": "a"}}}), "must be a list");
@@ -93,7 +93,7 @@ fn what_is_not_its_to_say_is_refused_with_a_sentence() {
         json!({"spec": {"containers": [{"name": "a", "ports": [{"containerPort": 7451}]}]}}),
         "is a port of the peer, which shares its addresses",
     );
-    refused(json!({"spec": {"containers": [{"name": "peer", "image": "a"}]}}), "its image is spec.image");
+    refused(json!({"spec": {"containers": [{"name": "peer", "image": "a"}]}}), "the image in spec.image");
     refused(
         json!({"spec": {"containers": [{"name": "peer", "env": [{"name": "SORCHA_LOG_LEVEL", "value": "debug"}]}]}}),
         "SORCHA_LOG_LEVEL is the operator's own: use the fields of the manifest.",
@@ -106,7 +106,7 @@ fn what_is_not_its_to_say_is_refused_with_a_sentence() {
     refused(json!({"spec": {"volumes": [{"name": "state"}]}}), "\"state\" is a volume of the peer");
     refused(json!({"spec": {"terminationGracePeriodSeconds": 5}}), "5 is less than the 15 seconds");
     let long = "a".repeat(70_000);
-    refused(json!({"metadata": {"annotations": {"a": long}}}), "at most 65536 are taken.");
+    refused(json!({"metadata": {"annotations": {"a": long}}}), "at most 65536 are allowed.");
 }
 
 #[test]

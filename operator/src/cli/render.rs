@@ -78,7 +78,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
         let named = manifest.metadata.namespace.get_or_insert_with(|| namespace.clone());
         if named != namespace {
             return Err(Failure::input(format!(
-                "--namespace {namespace} contradicts metadata.namespace of the manifest, {named}: leave one away."
+                "--namespace {namespace} contradicts metadata.namespace of the manifest, {named}: remove one of them."
             )));
         }
     }
@@ -156,7 +156,7 @@ mod tests {
         );
         assert_eq!(
             refusal(sorcha_crds::EVERYTHING, &args(Some("other"), None)),
-            "--namespace other contradicts metadata.namespace of the manifest, ledger: leave one away."
+            "--namespace other contradicts metadata.namespace of the manifest, ledger: remove one of them."
         );
         let piped = RenderArgs { file: PathBuf::from("-"), ..args(None, None) };
         assert!(refusal("", &piped).starts_with("standard input is not a usable manifest."));

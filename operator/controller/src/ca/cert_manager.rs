@@ -103,7 +103,11 @@ impl RootRequests {
                         return Ok(root);
                     }
                     Ok(root) => break format!("it was signed for the trust domain {}.", root.trust_domain()),
-                    Err(error) => break format!("what was signed does not serve: {error}."),
+                    Err(error) => {
+                        break format!(
+                            "the signed certificate cannot be used as a certificate authority: {error}."
+                        );
+                    }
                 },
                 Answer::Refused(why) => break why,
                 Answer::Pending(why) if pending.asked.elapsed() >= WAIT_MAX => break why,

@@ -96,7 +96,7 @@ pub(super) fn describe(event: &Event) -> String {
         }
         Event::ManifestRejected { message } => format!("{message}\nThe network stays as it is.\n"),
         Event::ManifestAccepted { peers } => {
-            format!("the manifest is valid again and says what runs: {}\n", count(*peers))
+            format!("the manifest is valid again and matches the running network: {}\n", count(*peers))
         }
         Event::Changing { from, to, added, removed, restarted } => {
             let parts = [("starting", added), ("leaving", removed), ("restarting in turn", restarted)];
@@ -109,11 +109,11 @@ pub(super) fn describe(event: &Event) -> String {
             all.join("; ") + "\n"
         }
         Event::HandingOver { peer, remaining, reason } => {
-            let reason = if reason.is_empty() { "it is bringing them" } else { reason };
+            let reason = if reason.is_empty() { "the transfer is in progress" } else { reason };
             let ending = if *remaining == 1 { "" } else { "s" };
             format!(
-                "{peer} runs until peers that stay hold everything that it holds; {remaining} transaction{ending} to \
-                 go: {reason}. To keep it, raise spec.replicas again\n"
+                "{peer} runs until the remaining peers have all its transactions; {remaining} transaction{ending} \
+                 left: {reason}. To keep it, raise spec.replicas again\n"
             )
         }
         Event::Removed { peer, directory, killed, .. } => format!(

@@ -17,17 +17,17 @@ const FOLDERS: [&str; 3] = ["/etc/sorcha", "/run/sorcha", "/var/lib/sorcha"];
 
 /// Fields of a pod that are not allowed here, with the alternative.
 const REFUSED: &[(&str, &str)] = &[
-    ("activeDeadlineSeconds", "peers run without end: take it away."),
+    ("activeDeadlineSeconds", "peers run without end: remove this field."),
     ("ephemeralContainers", "they are added to a pod that runs, with `kubectl debug`."),
-    ("hostIPC", "peers stay apart from their node: take it away."),
+    ("hostIPC", "peers stay apart from their node: remove this field."),
     ("hostNetwork", "peers have addresses of their own: use expose to reach them from outside."),
-    ("hostPID", "peers stay apart from their node: take it away."),
-    ("hostname", "a peer is called by its pod's name: take it away."),
+    ("hostPID", "peers stay apart from their node: remove this field."),
+    ("hostname", "a peer is called by its pod's name: remove this field."),
     ("nodeName", "use placement.nodeSelector."),
     ("nodeSelector", "use placement.nodeSelector."),
     ("priorityClassName", "use placement.priorityClassName."),
-    ("restartPolicy", "pods of a StatefulSet are always started again: take it away."),
-    ("subdomain", "a peer is found by its pool's Service: take it away."),
+    ("restartPolicy", "pods of a StatefulSet are always started again: remove this field."),
+    ("subdomain", "a peer is found by its pool's Service: remove this field."),
     ("tolerations", "use placement.tolerations."),
 ];
 
@@ -45,7 +45,7 @@ pub(super) fn problems(path: &str, template: &Value, grace_seconds: u64) -> Vec<
     let mut check = Check { problems: Vec::new() };
     let bytes = template.to_string().len();
     if bytes > BYTES_MAX {
-        check.add(path, format!("has {bytes} bytes as JSON; at most {BYTES_MAX} are taken."));
+        check.add(path, format!("has {bytes} bytes as JSON; at most {BYTES_MAX} are allowed."));
         return check.problems;
     }
     for (name, part) in check.fields(path, template) {
@@ -97,7 +97,7 @@ impl Check {
         for (kind, entries) in self.fields(path, metadata) {
             let path = format!("{path}.{kind}");
             if kind != "labels" && kind != "annotations" {
-                self.add(&path, "is not taken: it has labels and annotations.");
+                self.add(&path, "is not allowed: set only labels and annotations here.");
                 continue;
             }
             for (key, value) in self.fields(&path, entries) {
@@ -115,7 +115,7 @@ impl Check {
         for (name, value) in self.fields(path, spec) {
             let here = format!("{path}.{name}");
             if let Some((_, instead)) = REFUSED.iter().find(|(refused, _)| refused == name) {
-                self.add(&here, format!("is not taken here: {instead}"));
+                self.add(&here, format!("is not allowed here: {instead}"));
                 continue;
             }
             match name.as_str() {
@@ -200,8 +200,8 @@ impl Check {
                     }
                 }
                 _ => {
-                    let message = "cannot be said of the peer's own container, which takes env, envFrom, volumeMounts and \
-                                   imagePullPolicy; its image is spec.image, its resources are those of the pool.";
+                    let message = "cannot be set on the peer container: set only env, envFrom, volumeMounts and \
+                                   imagePullPolicy here, the image in spec.image, and resources in the pool.";
                     self.add(&here, message);
                 }
             }
