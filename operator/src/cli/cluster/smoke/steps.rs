@@ -90,16 +90,16 @@ impl SmokeTest<'_> {
             (self.report)("removing the network of an earlier try");
         }
         // Its pods may still be terminating.
-        self.remove(found).await?;
+        self.remove(found.and_then(|found| found.metadata.uid)).await?;
         let manifest =
             self.manifest(self.run_id.get_or_init(|| hex::encode(rand::rng().random::<[u8; 8]>())));
         let made = self.networks.create(&PostParams::default(), &manifest).await;
-        let made = made.map_err(|error| self.api("creating a network", &error))?;
+        let uid = made.map_err(|error| self.api("creating a network", &error))?.metadata.uid;
         (self.report)(&format!("{}/{name} is made, {} peers", self.options.namespace, self.options.peers));
         self.wait_ready().await?;
         (self.report)("Ready");
         self.test_transaction().await?;
-        self.remove(Some(made)).await?;
+        self.remove(uid).await?;
         (self.report)("removed");
         Ok(())
     }
@@ -231,19 +231,19 @@ impl SmokeTest<'_> {
 
     /// Deletes the network only if this run created it.
     async fn remove_own(&self) -> Result<(), SmokeError> {
-        let found = self.get_network().await?;
-        let run_id = found.as_ref().and_then(|network| network.annotations().get(ANNOTATION_RUN));
+        let Some(found) = self.get_network().await? else { return Ok(()) };
+        let run_id = found.annotations().get(ANNOTATION_RUN);
         if run_id.is_some() && run_id == self.run_id.get() {
-            self.remove(found).await?;
+            self.remove(found.metadata.uid).await?;
         }
         Ok(())
     }
 
-    /// Deletes `network`, but not a later one of the same name. Then waits until no network or pod of that name is left.
-    async fn remove(&self, network: Option<SorchaPeerNetwork>) -> Result<(), SmokeError> {
+    /// Deletes the network with this UID, if one is given. Then waits until no network or pod of that name is left.
+    async fn remove(&self, uid: Option<String>) -> Result<(), SmokeError> {
         let name = &self.options.name;
-        if let Some(network) = network {
-            let preconditions = Some(Preconditions { uid: network.metadata.uid, resource_version: None });
+        if uid.is_some() {
+            let preconditions = Some(Preconditions { uid, resource_version: None });
             match self.networks.delete(name, &DeleteParams { preconditions, ..DeleteParams::default() }).await
             {
                 Ok(_) => {}
