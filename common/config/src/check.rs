@@ -1,6 +1,7 @@
 //! Checks a value against the kind of its setting.
 
 use std::any::Any;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use sorcha_settings::{NONE, Range, SettingDefinition, ValueKind};
@@ -10,11 +11,10 @@ use sorcha_text::{
     parse_log_filter, parse_size,
 };
 
-use crate::config::ApiAddress;
 use crate::proxy::{Except, ProxyChoice, parse_collector, parse_service};
 
 /// Items of a list at most.
-pub(crate) const ITEMS_MAX: usize = 256;
+const ITEMS_MAX: usize = 256;
 /// Longest path in bytes (`PATH_MAX` of Linux).
 const PATH_BYTES_MAX: usize = 4096;
 /// Longest path of a Unix socket in bytes: `sun_path` of unix(7) holds 108 with the zero at its end.
@@ -24,6 +24,24 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 const REGISTERS_MAX: usize = 64;
 /// Longest secret in bytes.
 const SECRET_BYTES_MAX: usize = 1024;
+
+/// Where the local API listens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ApiAddress {
+    /// On loopback, where there is no token.
+    Tcp(SocketAddr),
+    /// On a Unix socket.
+    Unix(PathBuf),
+}
+
+impl std::fmt::Display for ApiAddress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Tcp(address) => write!(f, "{address}"),
+            Self::Unix(path) => write!(f, "unix:{}", path.display()),
+        }
+    }
+}
 
 /// A register, and the peer whose installation seals it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use sorcha_text::environment::{clean_value, split_list, without_comment};
 use sorcha_text::{YamlValue, format_duration};
 
 use crate::Surroundings;
-use crate::check::{CheckedValue, check};
+use crate::check::{ApiAddress, CheckedValue, check};
 use crate::problem::{Origin, Problem};
 use crate::proxy::{self, Credentials, Except, Proxy, ProxyChoice};
 use crate::raw_values::{RawValue, RawValues, clean};
@@ -110,24 +110,6 @@ pub struct Nat {
     pub answer_stun: bool,
     /// `nat.portMapping`.
     pub port_mapping: bool,
-}
-
-/// Where the local API listens.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ApiAddress {
-    /// On loopback, where there is no token.
-    Tcp(SocketAddr),
-    /// On a Unix socket.
-    Unix(PathBuf),
-}
-
-impl std::fmt::Display for ApiAddress {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Tcp(address) => write!(f, "{address}"),
-            Self::Unix(path) => write!(f, "unix:{}", path.display()),
-        }
-    }
 }
 
 /// How bodies are compressed on links.

@@ -15,8 +15,8 @@ pub mod reference;
 
 use std::collections::BTreeMap;
 
-pub use check::RegisterHome;
-pub use config::{ApiAddress, Compression, Config, LogFormat, Nat, Rung, Traces, Values};
+pub use check::{ApiAddress, RegisterHome};
+pub use config::{Compression, Config, LogFormat, Nat, Rung, Traces, Values};
 pub use file::ConfigFile;
 pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};
