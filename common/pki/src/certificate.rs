@@ -4,9 +4,9 @@ use std::fmt::Display;
 
 use jiff::Timestamp;
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
-use x509_parser::asn1_rs::Any;
+use x509_parser::asn1_rs::{Any, DerParser, SequenceIterator};
 use x509_parser::certificate::X509Certificate;
-use x509_parser::extensions::{GeneralName, KeyUsage, ParsedExtension};
+use x509_parser::extensions::{GeneralName, KeyUsage, NameConstraints, ParsedExtension};
 use x509_parser::oid_registry::{
     OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_SIG_ECDSA_WITH_SHA256 as ECDSA_WITH_SHA256,
 };
@@ -14,7 +14,6 @@ use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use crate::constraints;
 use crate::spiffe::SpiffeId;
 
 /// Longest accepted certificate in bytes; those of this project have about 700.
@@ -164,7 +163,7 @@ pub(crate) fn check_extensions(
                 Some("name constraints, which only an authority has".to_owned())
             }
             ParsedExtension::NameConstraints(constraints) => {
-                let is_supported = constraints::are_supported(constraints, extension.value);
+                let is_supported = are_supported_constraints(constraints, extension.value);
                 (!is_supported).then(|| "name constraints of an unknown kind".to_owned())
             }
             ParsedExtension::BasicConstraints(_)
@@ -182,6 +181,33 @@ pub(crate) fn check_extensions(
         seen.push(oid);
     }
     Ok(())
+}
+
+/// Whether every subtree of name constraints is of a supported kind and has no bounds (`minimum`, `maximum`), which RFC 5280 forbids.
+fn are_supported_constraints(constraints: &NameConstraints<'_>, der: &[u8]) -> bool {
+    let lists = [&constraints.permitted_subtrees, &constraints.excluded_subtrees];
+    lists.into_iter().flatten().flatten().all(|subtree| match &subtree.base {
+        GeneralName::URI(_)
+        | GeneralName::DNSName(_)
+        | GeneralName::RFC822Name(_)
+        | GeneralName::DirectoryName(_) => true,
+        GeneralName::IPAddress(bytes) => matches!(bytes.len(), 8 | 32),
+        _ => false,
+    }) && has_no_bounds(der).unwrap_or(false)
+}
+
+/// Reads the DER, because the parser ignores bounds. `None` if it is damaged.
+fn has_no_bounds(der: &[u8]) -> Option<bool> {
+    let elements = SequenceIterator::<Any<'_>, DerParser>::new;
+    for list in elements(Any::from_der(der).ok()?.1.data) {
+        for subtree in elements(list.ok()?.data) {
+            let (bounds, _) = Any::from_der(subtree.ok()?.data).ok()?;
+            if !bounds.is_empty() {
+                return Some(false);
+            }
+        }
+    }
+    Some(true)
 }
 
 /// Whether the unsigned part is exactly ecdsa-with-SHA256 without parameters (RFC 5758 § 3.2), followed by a bit string. The parser is

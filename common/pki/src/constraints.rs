@@ -6,39 +6,11 @@
 use std::fmt::Display;
 use std::net::IpAddr;
 
-use x509_parser::asn1_rs::{Any, DerParser, FromDer as _, SequenceIterator};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, NameConstraints};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 use crate::certificate::{CheckError, alternative_names};
-
-/// Whether every subtree is of a supported kind and has no bounds (`minimum`, `maximum`), which RFC 5280 forbids.
-pub(crate) fn are_supported(constraints: &NameConstraints<'_>, der: &[u8]) -> bool {
-    let lists = [&constraints.permitted_subtrees, &constraints.excluded_subtrees];
-    lists.into_iter().flatten().flatten().all(|subtree| match &subtree.base {
-        GeneralName::URI(_)
-        | GeneralName::DNSName(_)
-        | GeneralName::RFC822Name(_)
-        | GeneralName::DirectoryName(_) => true,
-        GeneralName::IPAddress(bytes) => matches!(bytes.len(), 8 | 32),
-        _ => false,
-    }) && has_no_bounds(der).unwrap_or(false)
-}
-
-/// Reads the DER, because the parser ignores bounds. `None` if it is damaged.
-fn has_no_bounds(der: &[u8]) -> Option<bool> {
-    let elements = SequenceIterator::<Any<'_>, DerParser>::new;
-    for list in elements(Any::from_der(der).ok()?.1.data) {
-        for subtree in elements(list.ok()?.data) {
-            let (bounds, _) = Any::from_der(subtree.ok()?.data).ok()?;
-            if !bounds.is_empty() {
-                return Some(false);
-            }
-        }
-    }
-    Some(true)
-}
 
 /// Checks that the constraints of an authority permit all names of a certificate below it.
 pub(crate) fn check(authority: &X509Certificate<'_>, below: &X509Certificate<'_>) -> Result<(), CheckError> {

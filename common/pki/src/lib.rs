@@ -23,9 +23,9 @@ pub mod trust;
 pub use authority::{Authority, AuthorityError, IssueRequest, IssuedCertificate, UnsignedAuthority};
 pub use denied::{Denied, DeniedError, Revoked};
 pub use describe::{CertificateInfo, describe};
-pub use pem::{PemError, certificates_from_pem, private_key_from_pem};
+pub use pem::{PemError, certificates_from_pem};
 pub use request::{KeyWithRequest, RequestError, SigningRequest};
-pub use sign::{KeyError, PublicKey, SigningKey};
+pub use sign::{KeyError, PublicKey, SigningKey, private_key_from_pem};
 pub use spiffe::{SpiffeError, SpiffeId};
 pub use trust::{CheckError, TrustBundle, TrustError, VerifiedChain};
 

@@ -3,14 +3,13 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use sorcha_text::file::decode_text_leniently;
 use sorcha_text::letters::is_invisible;
 use sorcha_text::plain_letters;
 use zeroize::Zeroizing;
 
-use crate::sign::{KeyError, pkcs8_from_pem};
 use crate::{CERTIFICATES_PER_FILE_MAX, container};
 
 const DASHES: &str = "-----";
@@ -66,11 +65,6 @@ pub fn certificates_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, PemError> {
         1..=CERTIFICATES_PER_FILE_MAX => Ok(found),
         _ => invalid(format!("it holds more than {CERTIFICATES_PER_FILE_MAX} certificates")),
     }
-}
-
-/// Reads the first private key of a PEM text, for TLS.
-pub fn private_key_from_pem(pem: &[u8]) -> Result<PrivateKeyDer<'static>, KeyError> {
-    Ok(PrivateKeyDer::Pkcs8(pkcs8_from_pem(pem)?.to_vec().into()))
 }
 
 /// Describes the error in plain words, because the library's messages show bytes as numbers.

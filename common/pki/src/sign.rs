@@ -108,6 +108,11 @@ impl PublicKeyData for PublicKey {
     }
 }
 
+/// Reads the first private key of a PEM text, for TLS.
+pub fn private_key_from_pem(pem: &[u8]) -> Result<PrivateKeyDer<'static>, KeyError> {
+    Ok(PrivateKeyDer::Pkcs8(pkcs8_from_pem(pem)?.to_vec().into()))
+}
+
 /// Reads a key in either form, and returns it as PKCS #8.
 pub(crate) fn pkcs8_from_pem(pem: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyError> {
     // Try the text as it is first: a well-formed key is then copied only once.
