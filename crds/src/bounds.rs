@@ -5,15 +5,12 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::Value as Json;
-use sorcha_settings::{Range, SETTINGS, ValueKind};
 use sorcha_text::{excerpt, parse_duration};
 
 use crate::crd::spec_schema;
-use crate::load::Problem;
+use crate::problem::Problem;
+use crate::ranges::range_of;
 use crate::{Size, SorchaPeerNetworkSpec, duration, quantity};
-
-/// Size of a peer's volume.
-pub(crate) const VOLUME_SIZE: Range = Range::new("16Mi", "64Ti");
 
 /// The schema's pattern of a log level or filter.
 pub(crate) const LOG_FILTER: &str = r"^[a-z0-9_:,=-]+$";
@@ -78,25 +75,6 @@ const EXPOSED: &str = "an address of peers: write host:port with {ordinal} once 
 /// What remains is the pattern of addresses.
 const ADDRESS: &str = "an address: write host:port with a port from 1 to 65535, such as peers.example.org:7450, \
                        192.0.2.1:7450 or [2001:db8::1]:7450";
-
-/// The range of a duration or a size, by the path of its field.
-pub(crate) fn range_of(path: &str) -> Option<Range> {
-    match path {
-        "spec.monitoring.interval" => Some(Range::new("5s", "1h")),
-        // Up to the largest volume.
-        "spec.retention.bytes" => Some(Range::new("1Mi", VOLUME_SIZE.max)),
-        "spec.shutdown.drainDeadline" => Some(Range::new("10s", "24h")),
-        "spec.storage.size" | "spec.pools[].storage.size" => Some(VOLUME_SIZE),
-        "spec.tls.rotateAuthorityAfter" => Some(Range::new("24h", "87600h")),
-        _ => {
-            let field = Some(path.strip_prefix("spec.")?);
-            match SETTINGS.iter().find(|setting| setting.manifest_field == field)?.kind {
-                ValueKind::Duration(range) | ValueKind::Bytes(range) => Some(range),
-                _ => None,
-            }
-        }
-    }
-}
 
 /// Every value of the spec that is outside what its schema allows, in the schema's order of fields.
 pub fn violations(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {

@@ -7,7 +7,7 @@ use kube::core::CustomResourceExt;
 use serde_json::Value;
 use sorcha_settings::{NONE, Range, SETTINGS, SettingDefinition, ValueKind};
 
-use crate::bounds::range_of;
+use crate::ranges::range_of;
 use crate::{SorchaPeerNetwork, duration, rule};
 
 /// Marks the definition as part of the Helm release that docs/start/kubernetes.md installs: `helm install` refuses an existing object

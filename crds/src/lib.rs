@@ -18,7 +18,9 @@ mod default;
 mod duration;
 mod load;
 mod pool;
+mod problem;
 mod quantity;
+mod ranges;
 mod rule;
 mod spec;
 mod status;
@@ -26,11 +28,12 @@ mod tls;
 
 pub use crd::{crd, crd_yaml, spec_schema};
 pub use duration::DurationText;
-pub use load::{Manifest, ManifestError, Problem, load, load_file};
+pub use load::{Manifest, ManifestError, load, load_file};
 pub use pool::{
     Expose, Placement, PodTemplate, Pool, Quantities, Resources, Retain, ServiceType, Spread, SpreadRule,
     Storage, TaintEffect, Toleration, TolerationOperator, TrafficPolicy,
 };
+pub use problem::Problem;
 pub use quantity::Size;
 pub use spec::{
     Bootstrap, Discovery, Limits, Links, Log, Monitoring, NAME_CHARACTERS_MAX, Nat, NetworkPolicyRules,

@@ -6,8 +6,8 @@ use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use crate::bounds::VOLUME_SIZE;
 use crate::quantity::Size;
+use crate::ranges::VOLUME_SIZE;
 use crate::{default, rule};
 
 /// Labels or annotations in one place at most (a guess: more than people write by hand).
@@ -46,6 +46,20 @@ pub struct Pool {
     /// How the peers are reached from outside the cluster. Needs an address; default: not at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
+}
+
+impl Default for Pool {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            replicas: default::replicas(),
+            resources: None,
+            storage: Storage::default(),
+            placement: Placement::default(),
+            pod_template: None,
+            expose: None,
+        }
+    }
 }
 
 /// Processor and memory.
@@ -101,6 +115,12 @@ pub struct Storage {
     pub retain: Retain,
 }
 
+impl Default for Storage {
+    fn default() -> Self {
+        Self { size: Size::new("1Gi"), class_name: None, retain: Retain::default() }
+    }
+}
+
 /// Which volumes are kept after their peer is removed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -110,6 +130,12 @@ pub struct Retain {
     /// Keep the volume of a peer that is scaled down. The peer has handed over what it held, and uses the volume again when the pool grows.
     /// Default true.
     pub on_scale_down: bool,
+}
+
+impl Default for Retain {
+    fn default() -> Self {
+        Self { on_delete: true, on_scale_down: true }
+    }
 }
 
 /// On which nodes peers run.

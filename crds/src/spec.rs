@@ -18,7 +18,7 @@ use crate::duration::DurationText;
 use crate::pool::{Expose, Placement, PodTemplate, Pool, Resources, Storage, labels};
 use crate::quantity::Size;
 use crate::tls::Tls;
-use crate::{SorchaPeerNetworkStatus, rule};
+use crate::{SorchaPeerNetworkStatus, default, rule};
 
 /// Longest name of a network in characters. A StatefulSet is named `<network>-<pool>`, and its controller adds a hash of 11 characters
 /// in a label of 63 at most: 40 leave 11 for the pool.
@@ -199,6 +199,39 @@ pub struct SorchaPeerNetworkSpec {
     pub paused: bool,
 }
 
+impl Default for SorchaPeerNetworkSpec {
+    fn default() -> Self {
+        Self {
+            network_id: None,
+            site: None,
+            replicas: default::replicas(),
+            image: None,
+            resources: None,
+            storage: Storage::default(),
+            placement: Placement::default(),
+            pod_template: None,
+            expose: None,
+            pools: Vec::new(),
+            bootstrap: Bootstrap::default(),
+            discovery: Discovery::default(),
+            retention: Retention::default(),
+            links: Links::default(),
+            proxy: Proxy::default(),
+            nat: Nat::default(),
+            limits: Limits::default(),
+            bans: Vec::new(),
+            revoked: Vec::new(),
+            tls: Tls::default(),
+            log: Log::default(),
+            shutdown: Shutdown::default(),
+            monitoring: Monitoring::default(),
+            traces: None,
+            network_policy: NetworkPolicyRules::default(),
+            paused: false,
+        }
+    }
+}
+
 /// Traces of transactions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -212,7 +245,7 @@ pub struct Traces {
     )]
     pub collector: String,
     /// Setting `traces.oneIn`.
-    #[serde(default = "crate::default::one_in")]
+    #[serde(default = "default::one_in")]
     pub one_in: i32,
 }
 
@@ -251,6 +284,16 @@ pub struct Discovery {
     pub forget_after: DurationText,
 }
 
+impl Default for Discovery {
+    fn default() -> Self {
+        Self {
+            refresh_interval: default::duration("discovery.refreshInterval"),
+            heartbeat_interval: default::duration("discovery.heartbeatInterval"),
+            forget_after: default::duration("discovery.forgetAfter"),
+        }
+    }
+}
+
 /// How long peers keep transactions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -286,6 +329,18 @@ pub struct Links {
     pub download_max: Option<Size>,
 }
 
+impl Default for Links {
+    fn default() -> Self {
+        Self {
+            compression: default::text("links.compression"),
+            climb_after: default::duration("links.climbAfter"),
+            rungs: Vec::new(),
+            upload_max: None,
+            download_max: None,
+        }
+    }
+}
+
 /// An HTTP proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", default = "Proxy::default")]
@@ -314,6 +369,12 @@ pub struct Proxy {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
     pub credentials_secret: Option<String>,
+}
+
+impl Default for Proxy {
+    fn default() -> Self {
+        Self { url: default::text("proxy.url"), except: Vec::new(), credentials_secret: None }
+    }
 }
 
 /// A peer whose certificates are revoked.
@@ -360,6 +421,18 @@ pub struct Limits {
     pub submissions_max: i32,
 }
 
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            body_bytes_max: default::size("limits.bodyBytesMax"),
+            submit_bytes_max: default::size("limits.submitBytesMax"),
+            cache_bytes_max: default::size("state.cacheBytesMax"),
+            links_max: default::number("limits.linksMax"),
+            submissions_max: default::number("limits.submissionsMax"),
+        }
+    }
+}
+
 /// Logs of the peers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -371,6 +444,12 @@ pub struct Log {
     pub format: String,
 }
 
+impl Default for Log {
+    fn default() -> Self {
+        Self { level: default::text("log.level"), format: default::text("log.format") }
+    }
+}
+
 /// How peers stop.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -380,6 +459,12 @@ pub struct Shutdown {
     /// A peer that is removed or replaced first hands over what it holds. When this takes longer than this time, the status reports it;
     /// the operator still waits. 10s to 24h; default 10m.
     pub drain_deadline: DurationText,
+}
+
+impl Default for Shutdown {
+    fn default() -> Self {
+        Self { deadline: default::duration("shutdown.deadline"), drain_deadline: DurationText::new("10m") }
+    }
 }
 
 /// How Prometheus finds the peers.
@@ -395,6 +480,12 @@ pub struct Monitoring {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "labels")]
     pub labels: BTreeMap<String, String>,
+}
+
+impl Default for Monitoring {
+    fn default() -> Self {
+        Self { pod_monitor: true, interval: DurationText::new("30s"), labels: BTreeMap::new() }
+    }
 }
 
 /// Who may connect to the peers' pods.
@@ -417,6 +508,12 @@ pub struct NetworkPolicyRules {
     #[schemars(length(max = 16), inner(range(min = 1, max = 65535)))]
     #[x_kube(merge_strategy = ListMerge::Set)]
     pub open_ports: Vec<i32>,
+}
+
+impl Default for NetworkPolicyRules {
+    fn default() -> Self {
+        Self { enabled: true, metrics_from: Vec::new(), open_ports: Vec::new() }
+    }
 }
 
 /// Pods by their labels.

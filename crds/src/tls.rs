@@ -45,6 +45,19 @@ pub struct Tls {
     pub federated: Vec<String>,
 }
 
+impl Default for Tls {
+    fn default() -> Self {
+        Self {
+            trust_domain: "sorcha.local".to_owned(),
+            delivery: None,
+            retain_authority: true,
+            rotate_authority_after: None,
+            issuer: None,
+            federated: Vec::new(),
+        }
+    }
+}
+
 /// An issuer of cert-manager.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

@@ -6,10 +6,11 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value as Json;
 use sorcha_text::{YamlKey, YamlNode, YamlValue, nearest};
 
-use super::{Problem, field, header_problems};
+use super::{field, header_problems};
 use crate::bounds::{not_one_of, out_of_range};
 use crate::crd::manifest_schema;
 use crate::duration;
+use crate::problem::Problem;
 
 /// The schema of a whole manifest, including `apiVersion`, `kind` and `metadata`.
 pub(super) fn schema() -> Json {

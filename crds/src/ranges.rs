@@ -1,0 +1,25 @@
+//! The accepted ranges of durations and sizes, shared by the CEL rules of the schema and by [`crate::bounds`].
+
+use sorcha_settings::{Range, SETTINGS, ValueKind};
+
+/// Size of a peer's volume.
+pub(crate) const VOLUME_SIZE: Range = Range::new("16Mi", "64Ti");
+
+/// The range of a duration or a size, by the path of its field.
+pub(crate) fn range_of(path: &str) -> Option<Range> {
+    match path {
+        "spec.monitoring.interval" => Some(Range::new("5s", "1h")),
+        // Up to the largest volume.
+        "spec.retention.bytes" => Some(Range::new("1Mi", VOLUME_SIZE.max)),
+        "spec.shutdown.drainDeadline" => Some(Range::new("10s", "24h")),
+        "spec.storage.size" | "spec.pools[].storage.size" => Some(VOLUME_SIZE),
+        "spec.tls.rotateAuthorityAfter" => Some(Range::new("24h", "87600h")),
+        _ => {
+            let field = Some(path.strip_prefix("spec.")?);
+            match SETTINGS.iter().find(|setting| setting.manifest_field == field)?.kind {
+                ValueKind::Duration(range) | ValueKind::Bytes(range) => Some(range),
+                _ => None,
+            }
+        }
+    }
+}
