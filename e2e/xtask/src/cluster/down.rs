@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 
-use super::layout::{LINK_HERE, Layout};
-use super::{packages, up};
+use super::layout::{LINK_HERE, Layout, MARK};
+use super::packages;
 use crate::processes;
 use crate::shell::{retry, say};
 
@@ -24,7 +24,7 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
     let root = layout.root();
     if root.exists() {
         // It cannot be a directory of something else: only `up` makes this file, and only in an empty one.
-        let is_own = layout.path(up::MARK).exists();
+        let is_own = layout.path(MARK).exists();
         ensure!(is_own, "{} is not the directory of a node: it is left alone", root.display());
         std::fs::remove_dir_all(root).with_context(|| format!("{} cannot be removed", root.display()))?;
     }
@@ -41,7 +41,7 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
 
 /// Ends every process; files stay.
 pub(super) fn end(layout: &Layout) -> Result<()> {
-    if let Some(pid) = up::running(layout) {
+    if let Some(pid) = layout.running_pid() {
         let mut all = processes::descendants(pid.cast_unsigned());
         all.insert(pid);
         processes::signal(pid, Signal::KILL);

@@ -28,6 +28,8 @@ pub(super) const CGROUP: &str = "sorcha-cluster";
 pub(super) const PAUSE_IMAGE: &str = "sorcha.invalid/pause:1";
 /// The class of volumes, which is the default one.
 pub(super) const STORAGE_CLASS: &str = "standard";
+/// Marks a directory as that of a node.
+pub(super) const MARK: &str = "sorcha-cluster";
 
 /// Everything of one node, below one directory.
 #[derive(Debug, Clone)]
@@ -61,6 +63,15 @@ impl Layout {
     /// Holds the id of the process with which everything ends.
     pub(super) fn pid(&self) -> PathBuf {
         self.path("pid")
+    }
+
+    /// Id of the node's outermost process, if it runs.
+    pub(super) fn running_pid(&self) -> Option<i32> {
+        let pid: i32 = std::fs::read_to_string(self.pid()).ok()?.trim().parse().ok()?;
+        // Another process may have this id by now. One that has ended has an empty command line.
+        let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+        let line = String::from_utf8_lossy(&line);
+        (line.starts_with("unshare") && line.contains(&*self.root().to_string_lossy())).then_some(pid)
     }
 
     /// Programs of Kubernetes, copies or links.

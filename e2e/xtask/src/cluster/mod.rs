@@ -75,7 +75,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 }
 
 fn status(layout: &Layout) -> Result<()> {
-    if up::running(layout).is_none() {
+    if layout.running_pid().is_none() {
         say("no node runs here: `cargo xtask cluster up` starts one");
         return Ok(());
     }
@@ -90,7 +90,7 @@ fn check(layout: &Layout) -> Result<()> {
     node::check_machine()?;
     packages::check()?;
     crate::assets::check_node()?;
-    if up::running(layout).is_some() {
+    if layout.running_pid().is_some() {
         bail!("a node runs here already: `cargo xtask cluster down` ends it");
     }
     say("this machine can hold a node");

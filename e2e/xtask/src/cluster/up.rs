@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::kubectl::Kubectl;
 use super::layout::{
-    DNS_SERVICE, LINK_HERE, LINK_HERE_ADDRESS, LINK_THERE, Layout, NODE, NODE_ADDRESS, PAUSE_IMAGE,
+    DNS_SERVICE, LINK_HERE, LINK_HERE_ADDRESS, LINK_THERE, Layout, MARK, NODE, NODE_ADDRESS, PAUSE_IMAGE,
     STORAGE_CLASS,
 };
 use super::{components, credentials, down, node, packages};
@@ -28,9 +28,6 @@ pub(super) struct Args {
     no_images: bool,
 }
 
-/// Marks a directory as that of a node.
-pub(super) const MARK: &str = "sorcha-cluster";
-
 /// A node that is not ready by then never is; 9 s were measured on an idle machine.
 const READY_MAX: Duration = Duration::from_secs(180);
 
@@ -45,7 +42,7 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
         image::run(workspace, &image::Args::default())?;
     }
     let prepared = Instant::now();
-    if running(layout).is_some() {
+    if layout.running_pid().is_some() {
         say("the node runs already");
     } else {
         down::end(layout)?;
@@ -66,15 +63,6 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     ));
     say(&format!("export KUBECONFIG={}", layout.kubeconfig().display()));
     Ok(())
-}
-
-/// Id of the node's outermost process, if it runs.
-pub(super) fn running(layout: &Layout) -> Option<i32> {
-    let pid: i32 = std::fs::read_to_string(layout.pid()).ok()?.trim().parse().ok()?;
-    // Another process may have this id by now. One that has ended has an empty command line.
-    let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-    let line = String::from_utf8_lossy(&line);
-    (line.starts_with("unshare") && line.contains(&*layout.root().to_string_lossy())).then_some(pid)
 }
 
 fn start(layout: &Layout, programs: &[PathBuf]) -> Result<()> {
