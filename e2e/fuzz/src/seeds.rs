@@ -86,9 +86,11 @@ fn configuration() -> Vec<Vec<u8>> {
     let of = |name: &str, value: &str, yaml: &str| {
         Writer::default().part(name.as_bytes()).part(value.as_bytes()).raw(yaml.as_bytes()).done()
     };
-    let yaml = "configVersion: 1\nname: alice\nnetwork: payments\nlisten: {peer: '0.0.0.0:7450', api: '127.0.0.1:7451'}\n\
+    let yaml = "configVersion: 1\nname: alice\nnetworkId: payments\ntrustDomain: example.org\n\
+                listen: {peer: '0.0.0.0:7450', api: '127.0.0.1:7451'}\n\
                 bootstrap: {addresses: ['peers-0.example:7450']}\nlimits: {linksMax: 100}\nstate: {cacheBytesMax: 64MiB}\n";
-    vec![of("", "", yaml), of("LIMITS_LINKS_MAX", "12", yaml), of("NAME", "bob", "")]
+    let minimal = "networkId: payments\ntrustDomain: example.org\n";
+    vec![of("", "", yaml), of("LIMITS_LINKS_MAX", "12", yaml), of("NAME", "bob", minimal)]
 }
 
 fn manifests() -> Vec<Vec<u8>> {
@@ -221,4 +223,23 @@ fn routers() -> Vec<Vec<u8>> {
     let described = b"<root><service><serviceType>urn:schemas-upnp-org:service:WANIPConnection:1</serviceType>\
                       <controlURL>ctl?a=1&amp;b=2</controlURL></service><e:errorCode>718</e:errorCode></root>";
     vec![pcp, pmp, found, described.to_vec()]
+}
+
+#[cfg(test)]
+mod tests {
+    use sorcha_config::{Mode, Surroundings};
+
+    use crate::script::Script;
+
+    #[test]
+    fn every_configuration_seed_is_valid() {
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        for seed in super::configuration() {
+            let mut script = Script::new(&seed);
+            let variable = (format!("SORCHA_{}", text(script.part())), text(script.part()));
+            let surroundings = Surroundings { environment: [variable].into(), host_name: None };
+            let loaded = sorcha_config::load(&text(script.rest()), &surroundings, Mode::Check);
+            assert!(loaded.is_ok(), "{loaded:?}");
+        }
+    }
 }
