@@ -2,6 +2,7 @@
 //!
 //! `cargo xtask fuzz --keep` writes the files. A line that starts with `#` is a comment, such as the description of a finding.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -15,10 +16,14 @@ const DIRECTORY: &str = "SORCHA_FUZZ_INPUTS";
 /// All stored inputs of a target.
 ///
 /// # Panics
-/// If a line of its file is not valid Base64.
+/// If its file exists but cannot be read, or a line is not valid Base64.
 pub fn inputs(target: &str) -> Vec<Vec<u8>> {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("corpora").join(format!("{target}.txt"));
-    let text = std::fs::read_to_string(&file).unwrap_or_default();
+    let text = match std::fs::read_to_string(&file) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        Err(error) => panic!("{}: {error}", file.display()),
+    };
     let kept = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| {
         STANDARD.decode(line).unwrap_or_else(|error| panic!("{}: '{line}': {error}", file.display()))
     });
