@@ -117,7 +117,10 @@ fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_i
     };
     let (ended, early, new) = (peer("ended")?, peer("early")?, peer("new")?);
     ended.issue(&ca, &["--not-before", "2020-01-01T00:00:00Z", "--not-after", "2020-02-01T00:00:00Z"])?;
-    early.issue(&ca, &["--not-before", "2030-01-01T00:00:00Z", "--not-after", "2030-02-01T00:00:00Z"])?;
+    let in_days = |days: i64| jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24 * days);
+    let [begins, ends] = [30, 60].map(|days| format!("{:.0}", in_days(days)));
+    early.issue(&ca, &["--not-before", &begins, "--not-after", &ends])?;
+    let too_early = format!("not valid before {begins}: check the clock");
     std::fs::remove_file(new.path().join("tls/tls.crt"))?;
     std::fs::remove_file(new.path().join("tls/tls.key"))?;
     std::fs::write(new.path().join("tls/enrolment"), "server 127.0.0.1:1\nnetwork team/ledger\n")?;
@@ -126,7 +129,7 @@ fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_i
     let mut ids = Vec::new();
     let cases = [
         (&ended, "expired at 2020-02-01T00:00:00Z"),
-        (&early, "not valid before 2030-01-01T00:00:00Z: check the clock"),
+        (&early, too_early.as_str()),
         (&new, "cannot reach 127.0.0.1:1"),
     ];
     for (peer, fault) in cases {
