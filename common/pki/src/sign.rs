@@ -17,7 +17,7 @@ pub struct SigningKey {
     random: SystemRandom,
 }
 
-/// Why a key is not usable.
+/// Why a key cannot be read or cannot sign.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// No PEM section with a private key.
@@ -26,6 +26,11 @@ pub enum KeyError {
     /// RSA, P-384, Ed25519, an encrypted or a damaged key.
     #[error("its key is not usable: an unencrypted ECDSA key on the curve P-256 is wanted")]
     Unusable,
+    /// Signing needs a random nonce; the key itself is usable.
+    #[error(
+        "the operating system gave no random numbers for a signature: check that getrandom(2) is allowed"
+    )]
+    NoEntropy,
 }
 
 impl std::fmt::Debug for SigningKey {
@@ -46,7 +51,7 @@ impl SigningKey {
 
     /// Signs the message. Fails only if the system provides no entropy.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, KeyError> {
-        let signature = self.pair.sign(&self.random, message).map_err(|_| KeyError::Unusable)?;
+        let signature = self.pair.sign(&self.random, message).map_err(|_| KeyError::NoEntropy)?;
         Ok(signature.as_ref().to_vec())
     }
 
