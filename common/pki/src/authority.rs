@@ -104,7 +104,7 @@ pub enum AuthorityError {
     #[error("the CA key does not belong to the CA certificate: both must come from the same create-ca")]
     KeyMismatch,
     /// The file has to contain exactly the root.
-    #[error("the CA certificate file holds {0} certificates; exactly one is wanted")]
+    #[error("the CA certificate file holds {0} certificates; expected exactly one")]
     SeveralRoots(usize),
     /// This CA cannot issue the requested certificate. Holds the complete message.
     #[error("{0}")]

@@ -70,7 +70,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CheckError> {
     if der.len() > CERTIFICATE_BYTES_MAX {
         let bytes = der.len();
         return Err(CheckError::unreadable(format!(
-            "it has {bytes} bytes; at most {CERTIFICATE_BYTES_MAX} are looked at"
+            "it has {bytes} bytes; at most {CERTIFICATE_BYTES_MAX} are accepted"
         )));
     }
     let (rest, certificate) = X509Certificate::from_der(der).map_err(CheckError::unreadable)?;
@@ -80,7 +80,7 @@ pub(crate) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CheckError> {
     // Keys and signatures are whole bytes; allowing unused bits would give one certificate several encodings.
     let bits = [&certificate.signature_value, &certificate.tbs_certificate.subject_pki.subject_public_key];
     if bits.iter().any(|bits| bits.unused_bits != 0) {
-        return Err(CheckError::unreadable("a bit string is not of whole bytes"));
+        return Err(CheckError::unreadable("its key or signature has unused bits"));
     }
     Ok(certificate)
 }
@@ -288,7 +288,7 @@ pub(crate) type Validity = (Timestamp, Timestamp);
 pub(crate) fn validity(certificate: &X509Certificate<'_>) -> Result<Validity, CheckError> {
     let time = |at: ASN1Time| {
         Timestamp::from_second(at.timestamp())
-            .map_err(|_| CheckError::unreadable("its validity lies outside the calendar"))
+            .map_err(|_| CheckError::unreadable("its validity dates are out of range"))
     };
     Ok((time(certificate.validity().not_before)?, time(certificate.validity().not_after)?))
 }

@@ -44,7 +44,7 @@ pub(crate) fn check_name(
     };
     let authority = authority.subject();
     Err(CheckError::NameConstraint(format!(
-        "the certificate of {subject} bears the name {name}, for which its authority {authority} may not vouch (name constraints)"
+        "the certificate of {subject} has the name {name}, which the name constraints of its authority {authority} do not permit"
     )))
 }
 

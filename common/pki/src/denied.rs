@@ -128,7 +128,7 @@ impl Denied {
             return Ok(());
         }
         if self.bans.len() == BANS_MAX {
-            return Err(format!("there are {BANS_MAX} bans before it, which is the most"));
+            return Err(format!("there are {BANS_MAX} bans before it, which is the limit"));
         }
         self.bans.push((subject, name));
         Ok(())
@@ -136,7 +136,7 @@ impl Denied {
 
     fn revoke(&mut self, peer: SpiffeId, issued_before: Option<Timestamp>) -> Result<(), String> {
         if self.revoked.len() == REVOKED_MAX && !self.revoked.contains_key(&peer) {
-            return Err(format!("there are {REVOKED_MAX} revoked peers before it, which is the most"));
+            return Err(format!("there are {REVOKED_MAX} revoked peers before it, which is the limit"));
         }
         // If two lines name the same peer, the stricter one applies.
         let known = self.revoked.entry(peer).or_insert(issued_before);

@@ -160,7 +160,7 @@ pub fn write_authority(directory: &Path, authority: &Authority) -> Result<(), Fi
     if certificate.exists() || key.exists() {
         let directory = directory.display();
         return Err(FileError::Unsuitable(format!(
-            "{directory} holds a CA already: it is not overwritten, since every certificate hangs on it; choose another directory"
+            "{directory} holds a CA already: overwriting it would invalidate every certificate that it issued; choose another directory"
         )));
     }
     write(&key, authority.key_pem().as_bytes(), 0o600)?;

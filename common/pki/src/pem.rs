@@ -26,7 +26,7 @@ const CODED: &str = "LS0tLS1CRUdJTi";
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
     /// No section with the label CERTIFICATE.
-    #[error("it holds no certificate: a PEM text with '-----BEGIN CERTIFICATE-----' is wanted")]
+    #[error("it holds no certificate: expected a PEM text with '-----BEGIN CERTIFICATE-----'")]
     None,
     /// Part of the text cannot be read, or it holds too many certificates. Holds the complete message.
     #[error("{0}")]
@@ -76,7 +76,7 @@ fn explain(error: &rustls_pki_types::pem::Error) -> String {
             format!("'{}' does not end in five dashes", sorcha_text::excerpt(&String::from_utf8_lossy(line)))
         }
         Error::Base64Decode(_) => {
-            "a certificate is damaged: what stands between its lines is not base64".to_owned()
+            "a certificate is damaged: the text between its BEGIN and END lines is not base64".to_owned()
         }
         other => other.to_string(),
     }

@@ -17,11 +17,11 @@ pub const REQUEST_BYTES_MAX: usize = 4 * 1024;
 pub enum RequestError {
     /// Not PKCS #10.
     #[error(
-        "the signing request cannot be read: PKCS #10 in DER of at most {REQUEST_BYTES_MAX} bytes is wanted"
+        "the signing request cannot be read: expected PKCS #10 in DER of at most {REQUEST_BYTES_MAX} bytes"
     )]
     Unreadable,
     /// RSA, P-384, Ed25519, ...
-    #[error("the signing request is for another key than ECDSA P-256; only that is issued for")]
+    #[error("the signing request is for another key than ECDSA P-256; only that is accepted")]
     KeyType,
     /// The sender does not prove that it has the key.
     #[error("the signing request is not signed by its own key")]

@@ -21,10 +21,10 @@ pub struct SigningKey {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
     /// No PEM section with a private key.
-    #[error("it holds no private key: a PEM text with '-----BEGIN PRIVATE KEY-----' is wanted")]
+    #[error("it holds no private key: expected a PEM text with '-----BEGIN PRIVATE KEY-----'")]
     None,
     /// RSA, P-384, Ed25519, an encrypted or a damaged key.
-    #[error("its key is not usable: an unencrypted ECDSA key on the curve P-256 is wanted")]
+    #[error("its key is not usable: expected an unencrypted ECDSA key on the curve P-256")]
     Unusable,
     /// Signing needs a random nonce; the key itself is usable.
     #[error(

@@ -99,7 +99,7 @@ impl TrustBundle {
         if certificates.len() > ROOTS_MAX {
             let count = certificates.len();
             return Err(TrustError::Invalid(format!(
-                "the trust bundle holds {count} roots; at most {ROOTS_MAX} are taken"
+                "the trust bundle holds {count} roots; at most {ROOTS_MAX} are accepted"
             )));
         }
         let mut roots: Vec<Root> = Vec::with_capacity(certificates.len());
@@ -157,7 +157,7 @@ impl TrustBundle {
         if intermediates.len() > INTERMEDIATES_MAX {
             let count = intermediates.len();
             return Err(CheckError::Invalid(format!(
-                "the certificate comes with {count} intermediates; at most {INTERMEDIATES_MAX} are looked at"
+                "the certificate comes with {count} intermediates; at most {INTERMEDIATES_MAX} are accepted: shorten the chain"
             )));
         }
         let leaf = parse(leaf)?;
