@@ -232,9 +232,9 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
         ValueKind::Secret => {
             let is_secret =
                 !text.is_empty() && text.len() <= SECRET_BYTES_MAX && !text.contains(char::is_control);
-            is_secret
-                .then(|| CheckedValue::new(text.to_owned()))
-                .ok_or_else(|| format!("it is no secret: write one line of at most {SECRET_BYTES_MAX} bytes"))
+            is_secret.then(|| CheckedValue::new(text.to_owned())).ok_or_else(|| {
+                format!("it is not a valid secret: write one line of at most {SECRET_BYTES_MAX} bytes")
+            })
         }
         ValueKind::LogFilter => Ok(CheckedValue::new(parse_log_filter(text)?)),
         ValueKind::Boolean => Ok(CheckedValue::new(parse_boolean(text)?)),

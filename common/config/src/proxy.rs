@@ -35,7 +35,7 @@ impl ProxyChoice {
             _ if text.eq_ignore_ascii_case(NONE) => Ok(Self::None),
             _ if text.eq_ignore_ascii_case(ENVIRONMENT) => Ok(Self::Environment),
             _ if parts(text).1.is_some() => Err(format!(
-                "the proxy at '{}' is given with a name or a password: configuration is shown to others; put them in proxy.credentialsDirectory",
+                "the proxy at '{}' is given with a name or a password: the configuration is not secret, so put them in proxy.credentialsDirectory",
                 excerpt(parts(text).2)
             )),
             _ => parse_url(text).map(|(address, _)| Self::At(address)),
@@ -142,7 +142,7 @@ impl Except {
         let name = below.unwrap_or(host).trim_end_matches('.').to_ascii_lowercase();
         if !is_host_name(&name) {
             return refused(
-                "is no host: write a name, .name for all below it, an address, or a block of them",
+                "is not a host: write a name, .name for all below it, an address, or a block of them",
             );
         }
         Ok(Self { hosts: if below.is_some() { Hosts::Below(name) } else { Hosts::Domain(name) }, port })
@@ -197,7 +197,7 @@ pub(crate) fn parse_url(text: &str) -> Result<(String, Credentials), String> {
         "http" => {}
         "https" | "socks4" | "socks5" | "socks5h" => {
             return Err(format!(
-                "the proxy at '{shown}' is to be spoken to by {scheme}: give one that speaks http://"
+                "the proxy at '{shown}' uses {scheme}, which is not supported: give one that speaks http://"
             ));
         }
         _ => return Err(format!("'{shown}' is no proxy: write http://host:port")),
@@ -212,7 +212,7 @@ pub(crate) fn parse_url(text: &str) -> Result<(String, Credentials), String> {
             Ok((address, Credentials::Given { user, password }))
         }
         _ => Err(format!(
-            "the name or the password for the proxy at '{shown}' cannot be read: write name:password@, signs other than letters and digits as %XX"
+            "the name or the password for the proxy at '{shown}' cannot be read: write name:password@, with characters other than letters and digits as %XX"
         )),
     }
 }
@@ -223,13 +223,13 @@ pub(crate) fn parse_collector(text: &str) -> Result<String, String> {
     let host = without_http(text);
     if host == text {
         return Err(format!(
-            "'{shown}' is no collector: write http://host:port. One that wants TLS is told by an agent beside the peer"
+            "'{shown}' is not a collector address: write http://host:port; for a collector that needs TLS, run an agent beside the peer"
         ));
     }
     let address = parse_host_port(host, Some(4318));
     address
         .map(|address| address.to_string())
-        .map_err(|error| format!("'{shown}' is no collector: {}", error.advice()))
+        .map_err(|error| format!("'{shown}' is not a collector address: {}", error.advice()))
 }
 
 /// Reads `http://host:port` of a service beside the program, without a slash at its end.
@@ -237,12 +237,12 @@ pub(crate) fn parse_service(text: &str) -> Result<String, String> {
     let (text, shown) = (text.trim(), excerpt(text));
     let host = without_http(text);
     if host == text {
-        return Err(format!("'{shown}' is no address of a service: write http://host:port"));
+        return Err(format!("'{shown}' is not a service address: write http://host:port"));
     }
     let address = parse_host_port(host, Some(80));
     address
         .map(|address| format!("http://{address}"))
-        .map_err(|error| format!("'{shown}' is no address of a service: {}", error.advice()))
+        .map_err(|error| format!("'{shown}' is not a service address: {}", error.advice()))
 }
 
 /// Scheme, `name:password` and host with port.
@@ -324,14 +324,14 @@ mod tests {
     #[test]
     fn what_is_no_exception_is_refused() {
         for (text, said) in [
-            ("", "is no host"),
-            ("a b", "is no host"),
+            ("", "is not a host"),
+            ("a b", "is not a host"),
             ("bob:0", "port"),
             ("bob:x", "port"),
             ("10.0.0.0/33", "10.0.0.0/8"),
             ("x/8", "10.0.0.0/8"),
             ("/var/run/docker.sock", "10.0.0.0/8"),
-            ("..", "is no host"),
+            ("..", "is not a host"),
         ] {
             let refused = Except::parse(text).expect_err(text);
             assert!(refused.contains(said) && refused.starts_with(&format!("'{text}'")), "{refused}");

@@ -149,7 +149,7 @@ fn every_ipv4_address_takes_ipv6_too_where_a_file_asks_for_it() {
 fn a_collector_is_an_address_without_tls() {
     let refused = |url: &str| everything().with("traces.collector", url).check().unwrap_err().to_string();
     assert!(refused("https://collector.example").contains("write http://host:port"));
-    assert!(refused("http://collector.example/v1/traces").contains("is no collector: "));
+    assert!(refused("http://collector.example/v1/traces").contains("is not a collector address: "));
 }
 
 fn proxy_of(more: &str, variables: &[(&str, &str)]) -> Result<Option<Proxy>, String> {
