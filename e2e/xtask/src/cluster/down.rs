@@ -25,7 +25,11 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
     if root.exists() {
         // It cannot be a directory of something else: only `up` makes this file, and only in an empty one.
         let is_own = layout.path(MARK).exists();
-        ensure!(is_own, "{} is not the directory of a node: it is left alone", root.display());
+        ensure!(
+            is_own,
+            "{} is not the directory of a node: it was not removed; check --state",
+            root.display()
+        );
         std::fs::remove_dir_all(root).with_context(|| format!("{} cannot be removed", root.display()))?;
     }
     say("the node is down, nothing of it is left");
@@ -45,7 +49,7 @@ pub(super) fn end(layout: &Layout) -> Result<()> {
         let mut all = processes::descendants(pid.cast_unsigned());
         all.insert(pid);
         processes::signal(pid, Signal::KILL);
-        processes::wait_until_ended(&all, GONE_MAX).context("the node does not end")?;
+        processes::wait_until_ended(&all, GONE_MAX).context("the node's processes did not exit")?;
     }
     retry(GONE_MAX, PAUSE, || {
         let exists = || Path::new("/sys/class/net").join(LINK_HERE).exists();
@@ -53,7 +57,7 @@ pub(super) fn end(layout: &Layout) -> Result<()> {
             // It may go with the node's network at the same moment.
             let _gone = Command::new("ip").args(["link", "delete", LINK_HERE]).output();
         }
-        ensure!(!exists(), "the interface {LINK_HERE} does not go");
+        ensure!(!exists(), "the interface {LINK_HERE} cannot be removed");
         Ok(())
     })?;
     super::cgroups().iter().filter(|cgroup| cgroup.exists()).try_for_each(|cgroup| {

@@ -35,7 +35,7 @@ its own network without a way out, its own mounts and processes, and its files b
 pub(crate) struct Args {
     #[command(subcommand)]
     verb: Verb,
-    /// Where everything of the node lies.
+    /// Directory for all of the node's files.
     #[arg(long, global = true, value_name = "DIR", default_value = "/var/lib/sorcha-cluster")]
     state: PathBuf,
 }
@@ -44,11 +44,11 @@ pub(crate) struct Args {
 enum Verb {
     /// Start the node, or say that it runs; build and import the images of both programs.
     Up(up::Args),
-    /// End the node and remove everything of it.
+    /// Stop the node and remove its files.
     Down,
-    /// Whether it runs, and what runs on it.
+    /// Show whether the node runs, and its pods.
     Status,
-    /// Whether this machine can hold a node; says what is missing, and changes nothing.
+    /// Check whether this machine can run a node, without changing anything.
     Check,
     /// Test the operator and the network on the node, or on the cluster of KUBECONFIG.
     Test(test::Args),

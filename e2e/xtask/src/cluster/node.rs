@@ -124,10 +124,10 @@ fn start(layout: &Layout, command: &mut Command) -> Result<i32> {
 /// Whether this machine can hold the node at all; an error says what is missing.
 pub(super) fn check_machine() -> Result<()> {
     let is_root = rustix::process::geteuid().is_root();
-    ensure!(is_root, "a node needs root: run it as root, or set KUBECONFIG to a cluster that is there");
+    ensure!(is_root, "a node needs root: run it as root, or set KUBECONFIG to an existing cluster");
     let mut probe = Command::new("unshare");
     probe.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "true"]);
-    output(&mut probe).context("this machine gives no namespaces, which a node needs")?;
+    output(&mut probe).context("this machine cannot create the namespaces that a node needs")?;
     // One of a node that runs is proof enough.
     for directory in super::cgroups().into_iter().filter(|directory| !directory.exists()) {
         let made = std::fs::create_dir(&directory).and_then(|()| std::fs::remove_dir(&directory));

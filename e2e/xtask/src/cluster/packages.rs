@@ -33,7 +33,10 @@ fn missing() -> Vec<&'static str> {
 pub(super) fn check() -> Result<()> {
     let missing = missing().join(" ");
     let can_install = missing.is_empty() || is_there("apt-get");
-    ensure!(can_install, "a node needs programs that are missing here: install what Debian calls {missing}");
+    ensure!(
+        can_install,
+        "a node needs programs that are missing here: install the Debian packages {missing}, or their equivalents"
+    );
     Ok(())
 }
 

@@ -19,7 +19,7 @@ pub(super) struct Args {
     /// Only the short ones: installation, a network, a transaction, an upgrade.
     #[arg(long)]
     smoke: bool,
-    /// A cluster that is there and has the images [default: KUBECONFIG, else the test node]
+    /// An existing cluster that has the images [default: KUBECONFIG, else the test node]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
 }

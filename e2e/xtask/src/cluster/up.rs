@@ -70,7 +70,7 @@ fn start(layout: &Layout, programs: &[PathBuf]) -> Result<()> {
     let is_empty = std::fs::read_dir(root).map_or(true, |mut entries| entries.next().is_none());
     if !is_empty {
         let is_node = layout.path(MARK).exists();
-        ensure!(is_node, "{} holds something else: say with --state where the node may lie", root.display());
+        ensure!(is_node, "{} holds other files: choose an empty directory with --state", root.display());
         // Left by a node that was not ended by `down`.
         std::fs::remove_dir_all(root)?;
     }
