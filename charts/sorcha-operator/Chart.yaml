@@ -2,7 +2,7 @@ apiVersion: v2
 name: sorcha-operator
 description: Runs networks of Sorcha peers from SorchaPeerNetwork manifests.
 type: application
-# The chart moves with the programs: one version for all of them.
+# The chart has the same version as the programs.
 version: 0.1.0
 appVersion: 0.1.0
 keywords:

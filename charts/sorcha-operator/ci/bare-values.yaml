@@ -1,4 +1,4 @@
-# Nothing that can be left out: accounts, rights and policies are somebody else's matter.
+# Everything optional is off: service accounts, RBAC and policies are managed outside the chart.
 serviceAccount:
   create: false
   name: existing

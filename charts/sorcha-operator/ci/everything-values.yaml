@@ -1,4 +1,4 @@
-# Every value set to something else than its default, as far as they go together.
+# Every value differs from its default, as far as the values can be combined.
 image:
   repository: registry.example:5000/sorcha/sorcha-operator
   tag: 9.9.9

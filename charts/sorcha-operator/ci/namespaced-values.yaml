@@ -1,4 +1,4 @@
-# Two namespaces alone; images by digest; the definition installed by somebody else.
+# Only two namespaces, images by digest, and the CRD installed separately.
 watchNamespaces: [ledger, trade]
 crds:
   install: false

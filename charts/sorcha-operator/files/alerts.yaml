@@ -249,8 +249,8 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} uses {{ $value | humanizePercentage }} of the files and
         connections that it may have open.
       runbook_url: docs/runbooks.md#sorchapeerfilesnearlyout
-  # Peers without any link have an alert of their own; those that are kept out are among them. Networks in several namespaces may have
-  # one name.
+  # Peers without any link have their own alert; that includes banned and revoked peers. Networks in different namespaces may have
+  # the same name.
   - alert: SorchaNetworkPartitionSuspected
     expr: |
       count by (namespace, network) (count by (namespace, network, name) (

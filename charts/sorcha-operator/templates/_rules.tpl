@@ -6,19 +6,19 @@ Kubernetes cannot restrict `list` and `watch` to an object's metadata, nor to ob
 Secrets by metadata and label alone, and reads (`get`) only those of its own networks; the rules have to allow more.
 */}}
 {{- define "sorcha-operator.rules" -}}
-# The networks. Status alone is written.
+# The networks. The operator writes only their status.
 - apiGroups: [sorcha.org]
   resources: [sorchapeernetworks]
   verbs: [get, list, watch]
 - apiGroups: [sorcha.org]
   resources: [sorchapeernetworks/status]
   verbs: [patch]
-# Not a call: API servers with OwnerReferencesPermissionEnforcement ask for it where an object is made that holds up
-# the deletion of the network which owns it.
+# The operator never makes this call. API servers with OwnerReferencesPermissionEnforcement require the permission to
+# create an object that blocks the deletion of its owner, the network.
 - apiGroups: [sorcha.org]
   resources: [sorchapeernetworks/finalizers]
   verbs: [update]
-# What a network is made of.
+# The objects of a network.
 - apiGroups: [""]
   resources: [configmaps, secrets, serviceaccounts, services]
   verbs: [get, list, watch, create, patch, delete]
@@ -38,15 +38,15 @@ Secrets by metadata and label alone, and reads (`get`) only those of its own net
 - apiGroups: [cert-manager.io]
   resources: [certificaterequests]
   verbs: [get, create, delete]
-# Pods are replaced by deleting them; their StatefulSet makes them again. One that asks for a certificate is looked up.
+# The operator deletes a pod to have its StatefulSet replace it, and reads a pod that requests a certificate.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, delete]
-# Volumes grow. Whether one goes with its peer is the StatefulSet's own matter.
+# The operator expands volumes. The StatefulSet's retention policy decides whether they are deleted.
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [list, watch, patch]
-# Why a StatefulSet makes no pods, a pod does not start or a volume does not bind stands in Events.
+# Events explain why a StatefulSet creates no pods, a pod does not start or a volume does not bind.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]

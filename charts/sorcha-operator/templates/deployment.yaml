@@ -8,7 +8,7 @@ spec:
   strategy:
     type: RollingUpdate
     rollingUpdate:
-      # The new one is ready before the old one gives the Lease back.
+      # The new pod is ready before the old one releases the Lease.
       maxSurge: 1
       maxUnavailable: 0
   selector:

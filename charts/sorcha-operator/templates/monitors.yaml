@@ -10,7 +10,7 @@ spec:
   - port: metrics
     path: /metrics
     interval: {{ .interval }}
-    # Figures of networks name the network's namespace, not the operator's.
+    # Metrics of a network carry the network's namespace, not the operator's.
     honorLabels: true
 {{- else if .serviceMonitor }}
 {{- if not $.Values.service.enabled }}
@@ -26,7 +26,7 @@ spec:
   - port: metrics
     path: /metrics
     interval: {{ .interval }}
-    # Figures of networks name the network's namespace, not the operator's.
+    # Metrics of a network carry the network's namespace, not the operator's.
     honorLabels: true
 {{- end }}
 {{- end }}

@@ -18,7 +18,7 @@ spec:
     - namespaceSelector: {}
     {{- end }}
   {{- if .Values.enrolment.enabled }}
-  # Peers that come for their certificates.
+  # Peers that request certificates.
   - ports:
     - port: enrolment
       protocol: TCP
@@ -30,7 +30,7 @@ spec:
     {{- end }}
   {{- end }}
   egress:
-  # The API server, by the address that the kubelet tells every pod: no names are looked up.
+  # The API server, at the IP address that the kubelet gives every pod, so DNS is not needed.
   - ports:
     {{- range .Values.networkPolicy.apiServerPorts }}
     - port: {{ . }}

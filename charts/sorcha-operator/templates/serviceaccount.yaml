@@ -2,6 +2,6 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" (include "sorcha-operator.serviceAccount" .) "namespace" .Release.Namespace "annotations" .Values.serviceAccount.annotations) | nindent 2 }}
-# The pod that needs the token asks for it.
+# Pods that need the token mount it explicitly.
 automountServiceAccountToken: false
 {{- end }}

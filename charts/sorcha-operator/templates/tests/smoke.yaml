@@ -20,7 +20,7 @@ rules:
 - apiGroups: [""]
   resources: [pods]
   verbs: [list]
-# Speaks to the peers' local API, which listens on loopback alone.
+# Used to reach the peers' local API, which listens only on loopback.
 - apiGroups: [""]
   resources: [pods/portforward]
   verbs: [get, create]
