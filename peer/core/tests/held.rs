@@ -395,6 +395,18 @@ fn every_change_of_state_is_told_once() {
 }
 
 #[test]
+fn a_drain_says_why_it_waits_if_no_linked_peer_stores_durably() {
+    let mut network = Network::with(2, |at, config| config.durable = at == 0);
+    network.run_until(3 * SECOND, "both are linked", |network| network.linked() == [1, 1]);
+    network.submit(0, 1, b"small".to_vec());
+    network.run_for(SECOND);
+    drain(&mut network, 0, &[], false);
+    network.run_for(10 * SECOND);
+    let view = network.nodes[0].peer().status().drain.expect("it drains");
+    assert!(!view.drained && view.reason.contains("state.durable: false"), "{view:?}");
+}
+
+#[test]
 fn a_peer_that_keeps_nothing_is_no_holder() {
     let mut network = Network::with(3, |at, config| config.durable = at != 1);
     let all = |network: &Network| network.linked().iter().all(|linked| *linked == 2);

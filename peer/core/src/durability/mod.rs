@@ -406,15 +406,17 @@ impl Durability {
     pub(crate) fn drain_view(&self, links: &Links, ctx: &Context) -> Option<DrainView> {
         let drain = self.drain.as_ref()?;
         let drained = drain.is_done() && (!drain.leave || ctx.lifecycle.phase == Phase::Disconnected);
-        let staying = links.standing().any(|session| drain.counts(&session.peer.id));
+        let staying = || links.standing().filter(|session| drain.counts(&session.peer.id));
         let reason = if drained {
             ""
         } else if drain.is_done() {
             "the others are being told that this peer leaves"
         } else if drain.began.is_none() {
             "submissions that were accepted before are still being made durable"
-        } else if !staying {
+        } else if staying().next().is_none() {
             "no staying peer is linked"
+        } else if !staying().any(|session| session.keeps) {
+            "all staying peers that are linked have state.durable: false, so they do not count as holders"
         } else {
             ""
         };

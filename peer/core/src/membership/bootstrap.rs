@@ -28,22 +28,23 @@ const MET_ENOUGH: usize = 16;
 /// link up. Guess.
 const VISIT_WITHIN: Duration = Duration::from_secs(60);
 
+/// Which peer is at a bootstrap address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Found {
+enum AddressOwner {
     #[default]
-    Nobody,
+    Unknown,
     /// Unconfirmed: this peer claims the address. The address is dialled from the given time on.
     Claimed(PeerId, Time),
     /// This peer answered at the address.
     Peer(PeerId),
     /// The local peer's own address: never dialled again.
-    Myself,
+    Own,
 }
 
 #[derive(Debug, Default)]
 struct BootstrapAddress {
     address: Address,
-    found: Found,
+    owner: AddressOwner,
     dialling: bool,
     retry: Retry,
     /// Peers that answered here. Only a service name can have more than one.
@@ -79,8 +80,8 @@ impl Bootstrap {
     /// Records that `peer` claims these addresses. The claim is assumed true for a while at addresses where no peer is known yet.
     pub(crate) fn claimed(&mut self, addresses: &[Address], peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
         for seed in &mut self.seeds {
-            if seed.found == Found::Nobody && addresses.contains(&seed.address) {
-                seed.found = Found::Claimed(*peer, next_visit(now, rng));
+            if seed.owner == AddressOwner::Unknown && addresses.contains(&seed.address) {
+                seed.owner = AddressOwner::Claimed(*peer, next_visit(now, rng));
             }
         }
     }
@@ -132,17 +133,17 @@ impl Bootstrap {
                 // The name may resolve to other peers too.
                 seed.retry.failed_at_first(now, rng);
             } else {
-                seed.found = Found::Myself;
+                seed.owner = AddressOwner::Own;
             }
             return;
         }
         seed.retry.reset();
         let is_service = address.is_service();
         seed.met = if is_service { seed.met + 1 } else { 1 };
-        seed.found = if is_service && seed.met < MET_ENOUGH {
-            Found::Claimed(peer, next_visit(now, rng))
+        seed.owner = if is_service && seed.met < MET_ENOUGH {
+            AddressOwner::Claimed(peer, next_visit(now, rng))
         } else {
-            Found::Peer(peer)
+            AddressOwner::Peer(peer)
         };
     }
 
@@ -171,7 +172,7 @@ impl Bootstrap {
         (now, next): (Time, Time),
         rng: &mut ChaCha8Rng,
     ) -> Option<u32> {
-        self.seed(address)?.found = Found::Nobody;
+        self.seed(address)?.owner = AddressOwner::Unknown;
         let failures = self.failed(address, error, now, rng);
         self.seed(address)?.retry.hold_until(next);
         Some(failures)
@@ -180,7 +181,8 @@ impl Bootstrap {
     /// The link to `peer` was lost: blocks dials to its bootstrap addresses until `next`.
     pub(crate) fn lost(&mut self, peer: &PeerId, next: Time) {
         for seed in &mut self.seeds {
-            if matches!(&seed.found, Found::Claimed(there, _) | Found::Peer(there) if there == peer) {
+            if matches!(&seed.owner, AddressOwner::Claimed(there, _) | AddressOwner::Peer(there) if there == peer)
+            {
                 seed.retry.hold_until(next);
             }
         }
@@ -200,11 +202,11 @@ impl Bootstrap {
     pub(crate) fn views(&self, me: &PeerId) -> Vec<BootstrapView> {
         let view = |seed: &BootstrapAddress| BootstrapView {
             address: seed.address.clone(),
-            peer: match seed.found {
-                Found::Nobody if seed.is_mirror() => Some(*me),
-                Found::Nobody => None,
-                Found::Claimed(peer, _) | Found::Peer(peer) => Some(peer),
-                Found::Myself => Some(*me),
+            peer: match seed.owner {
+                AddressOwner::Unknown if seed.is_mirror() => Some(*me),
+                AddressOwner::Unknown => None,
+                AddressOwner::Claimed(peer, _) | AddressOwner::Peer(peer) => Some(peer),
+                AddressOwner::Own => Some(*me),
             },
             failures: seed.retry.failures,
             last_error: seed.last_error.clone(),
@@ -225,7 +227,7 @@ fn next_visit(now: Time, rng: &mut ChaCha8Rng) -> Time {
 impl BootstrapAddress {
     /// Whether the address has led only to the local peer.
     fn is_mirror(&self) -> bool {
-        self.found == Found::Myself || self.found == Found::Nobody && self.mirrored > 0
+        self.owner == AddressOwner::Own || self.owner == AddressOwner::Unknown && self.mirrored > 0
     }
 
     /// When to dial the address next, if at all. `met`: peers that have answered at bootstrap addresses.
@@ -233,12 +235,12 @@ impl BootstrapAddress {
         if self.dialling || own.contains(&self.address) {
             return None;
         }
-        match &self.found {
-            Found::Claimed(peer, visit) if settled(peer) => {
+        match &self.owner {
+            AddressOwner::Claimed(peer, visit) if settled(peer) => {
                 (met < MET_ENOUGH).then(|| self.retry.next.max(*visit))
             }
-            Found::Peer(peer) if settled(peer) => None,
-            Found::Myself => None,
+            AddressOwner::Peer(peer) if settled(peer) => None,
+            AddressOwner::Own => None,
             _ => Some(self.retry.next),
         }
     }

@@ -192,6 +192,9 @@ impl Dialer {
             }
             let Some(member) = directory.roster.get(&peer) else { continue };
             let addresses = &member.record.record.addresses;
+            if addresses.is_empty() {
+                continue;
+            }
             if addresses.iter().any(|address| self.bootstrap.is_dialling(address)) {
                 // A bootstrap dial to this peer is pending. Its end sets the timer again.
                 continue;
