@@ -263,6 +263,16 @@ fn what_is_submitted_at_a_replica_is_sealed_once_at_the_home_or_refused_with_the
     let reason = pair.replica_bridge.register().context("it answers")?["submissions"][0]["reason"].clone();
     ensure!(reason == "the payload does not match its hash", "{reason}");
 
+    // The refused one is corrected and submitted again under its id; the sealed one is repeated late.
+    submit(&pair.replica_bridge, &submission("wrong", now, &json!({})))?;
+    submit(&pair.replica_bridge, &submission("good", now, &json!({})))?;
+    let wanted = [("silently-refused", "accepted"), ("wrong", "accepted")]
+        .map(|(id, state)| (id.to_owned(), state.to_owned()));
+    wait::until("the corrected one is accepted", SOON, || {
+        (states(&pair.replica_bridge)? == wanted).then_some(())
+    })
+    .with_context(|| format!("{:?}", states(&pair.replica_bridge)))?;
+
     // The home is cut off meanwhile, and its bridge is killed.
     pair.home.set_faults(Faults { is_down: true, ..Faults::default() });
     // They were made before the cut, which is as long as a validator allows.
@@ -281,8 +291,8 @@ fn what_is_submitted_at_a_replica_is_sealed_once_at_the_home_or_refused_with_the
     .with_context(|| format!("{:?}\n{}", states(&pair.replica_bridge), pair.home_bridge.log()))?;
     pair.home.seal_pool(REGISTER);
     pair.await_height(3)?;
-    for number in 0..5 {
-        ensure!(pair.home.times_sealed(REGISTER, &format!("later-{number}")) == 1);
+    for id in (0..5).map(|number| format!("later-{number}")).chain(["good", "wrong"].map(str::to_owned)) {
+        ensure!(pair.home.times_sealed(REGISTER, &id) == 1, "{id}");
     }
     pair.ensure_equal()
 }

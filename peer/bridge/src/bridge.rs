@@ -1,18 +1,17 @@
 //! The parts of a running bridge, and what they share.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use sorcha_proto::v1::PeerInfo;
 
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::peer_api::{PeerApi, PeerError};
-use crate::registers::{Role, SharedRegister};
-use crate::serve::SorchaRequests;
+use crate::registers::SharedRegister;
 use crate::services::SorchaServices;
-use crate::{home, replica};
 
 /// How often the list of peers is read, from which Sorcha's calls are answered.
 const PEERS_INTERVAL: Duration = Duration::from_secs(2);
@@ -31,6 +30,15 @@ pub(crate) struct Bridge {
     pub(crate) sorcha_requests: SorchaRequests,
     pub(crate) metrics: Metrics,
     pub(crate) started: Instant,
+}
+
+/// What Sorcha's services and people have asked for. None of it decides what is replicated: the configuration does.
+#[derive(Debug, Default)]
+pub(crate) struct SorchaRequests {
+    /// Registers that the Register Service advertises.
+    pub(crate) advertised: Mutex<BTreeSet<String>>,
+    /// Registers without a configured home that a person has subscribed.
+    pub(crate) wanted: Mutex<BTreeSet<String>>,
 }
 
 impl Bridge {
@@ -69,19 +77,8 @@ impl Bridge {
         self.registers.iter().find(|register| register.id.eq_ignore_ascii_case(id))
     }
 
-    /// Keeps every register up to date until the process ends.
-    pub(crate) fn start(self: &Arc<Self>) {
-        tokio::spawn(Arc::clone(self).watch_peers());
-        for register in &self.registers {
-            tracing::info!(register = register.id, home = register.home, role = ?register.role, "shared");
-            match register.role {
-                Role::Home => home::start(self, register),
-                Role::Replica => replica::start(self, register),
-            }
-        }
-    }
-
-    async fn watch_peers(self: Arc<Self>) {
+    /// Keeps `peers` up to date until the process ends.
+    pub(crate) async fn watch_peers(self: Arc<Self>) {
         loop {
             match self.peer.peers().await {
                 Ok(peers) => *self.peers.write() = peers,

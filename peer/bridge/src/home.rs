@@ -2,6 +2,7 @@
 //!
 //! The Register Service and the network hold all state, so a bridge that is killed loses nothing.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
@@ -165,12 +166,20 @@ impl Home {
     /// Gives each transaction of a replica to the validator, once.
     async fn submit_for_replicas(&self) -> Result<Infallible, HomeError> {
         let mut submissions = self.follow(Topic::Submissions, "submissions").await?;
+        // Ids that the validator has accepted and may not have sealed yet: another replica may submit the same.
+        let mut accepted: VecDeque<(Instant, String)> = VecDeque::new();
         loop {
             let Some(message) = submissions.next().await? else { continue };
             match Submitted::parse(&message.body)
-                .filter(|submitted| submitted.register_id == self.register.id)
+                .filter(|submitted| submitted.register_id.eq_ignore_ascii_case(&self.register.id))
             {
-                Some(submitted) => self.submit(&submitted, &message).await?,
+                Some(submitted) => {
+                    accepted.retain(|(at, _)| at.elapsed() < SEALED_WITHIN);
+                    let is_repeated = accepted.iter().any(|(_, id)| *id == submitted.transaction_id);
+                    if self.submit(&submitted, &message, is_repeated).await? {
+                        accepted.push_back((Instant::now(), submitted.transaction_id));
+                    }
+                }
                 None => {
                     tracing::warn!(
                         from = message.header.origin,
@@ -183,25 +192,36 @@ impl Home {
         }
     }
 
-    async fn submit(&self, submitted: &Submitted, message: &Message) -> Result<(), HomeError> {
+    /// Returns whether the validator has accepted it now. `is_repeated`: it has accepted the same id a moment ago.
+    async fn submit(
+        &self,
+        submitted: &Submitted,
+        message: &Message,
+        is_repeated: bool,
+    ) -> Result<bool, HomeError> {
         let id = &submitted.transaction_id;
-        // If this was said before, an earlier attempt may have reached the validator.
-        let mut is_uncertain = self.tell(id, Stage::Arrived, String::new()).await?;
+        // If the replica was told before, an earlier attempt may have reached the validator.
+        let mut is_uncertain = self.tell(message, id, Stage::Arrived, String::new()).await? || is_repeated;
+        if !is_uncertain && self.bridge.services.has_transaction(&self.register.id, id).await? {
+            let reason = "a transaction with this id is sealed already".to_owned();
+            self.tell(message, id, Stage::Refused, reason).await?;
+            return Ok(false);
+        }
         loop {
             if is_uncertain && self.is_sealed_soon(id).await? {
-                return Ok(());
+                return Ok(false);
             }
             let error = match self.bridge.services.submit(message.body.clone()).await {
                 Ok(answer) => match answer.status {
                     StatusCode::OK => {
-                        self.tell(id, Stage::Accepted, String::new()).await?;
-                        return Ok(());
+                        self.tell(message, id, Stage::Accepted, String::new()).await?;
+                        return Ok(true);
                     }
                     status
                         if is_final(status) || (status == StatusCode::CONFLICT && has_expired(submitted)) =>
                     {
-                        self.tell(id, Stage::Refused, reason_of(&answer)).await?;
-                        return Ok(());
+                        self.tell(message, id, Stage::Refused, reason_of(&answer)).await?;
+                        return Ok(false);
                     }
                     status => {
                         // At a conflict the validator's pool holds it already, or is full.
@@ -233,13 +253,19 @@ impl Home {
         }
     }
 
-    /// Tells the replica, once. Returns whether it was told before.
-    async fn tell(&self, id: &str, stage: Stage, reason: String) -> Result<bool, HomeError> {
+    /// Tells the replica how far the submission in `message` is, once. Returns whether it was told before.
+    async fn tell(
+        &self,
+        message: &Message,
+        id: &str,
+        stage: Stage,
+        reason: String,
+    ) -> Result<bool, HomeError> {
         let word = format!("{stage:?}");
         let outcome = Outcome { transaction_id: id.to_owned(), stage, reason };
         let body = serde_json::to_vec(&outcome).expect("texts");
         let label = Topic::Outcomes.label(&self.register.id);
-        let key = key_of(&["outcome", &self.register.id, id, &word]);
+        let key = key_of(&["outcome", &hex::encode(&message.header.id), &word]);
         Ok(self.bridge.peer.publish(&label, &key, body.into()).await?)
     }
 

@@ -149,7 +149,7 @@ impl PeerApi {
         let open = SubscribeRequest { request: Some(subscribe_request::Request::Open(open)) };
         requests.try_send(open).expect("the queue is new");
         let events = self.0.node.clone().subscribe(ReceiverStream::new(queue)).await?.into_inner();
-        Ok(Subscription { events, requests, partial: None })
+        Ok(Subscription { events, requests, partial: None, has_gap: false })
     }
 }
 
@@ -159,6 +159,7 @@ pub(crate) struct Subscription {
     requests: mpsc::Sender<SubscribeRequest>,
     /// A message whose body is still arriving.
     partial: Option<(Transaction, BytesMut)>,
+    has_gap: bool,
 }
 
 impl Subscription {
@@ -191,10 +192,15 @@ impl Subscription {
                     }
                 }
                 Some(Event::CaughtUp(_)) => return Ok(None),
-                // Dockets have numbers, which show what is missing.
+                Some(Event::Gap(_) | Event::OriginGap(_)) => self.has_gap = true,
                 _ => {}
             }
         }
+    }
+
+    /// Whether the peer has reported missing messages since the last call.
+    pub(crate) fn take_gap(&mut self) -> bool {
+        std::mem::take(&mut self.has_gap)
     }
 
     /// Says that this message and all earlier ones are handled.

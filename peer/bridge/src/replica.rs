@@ -108,7 +108,7 @@ async fn read_back_submissions(bridge: &Bridge, register: &SharedRegister) -> Re
     let ids: Vec<String> = register.submissions.lock().ids().cloned().collect();
     for id in ids {
         if bridge.services.has_transaction(&register.id, &id).await? {
-            register.submissions.lock().seal(&id);
+            register.submissions.lock().remove(&id);
         }
     }
     Ok(())
@@ -190,6 +190,10 @@ impl<'a> Replica<'a> {
                     None => has_caught_up = true,
                 },
                 Err(_) => self.check_height().await?,
+            }
+            if messages.take_gap() {
+                // The newest docket may be among the missing messages, and no later one would show that.
+                self.asked_at = None;
             }
             if has_caught_up {
                 self.ask_for_missing().await?;
@@ -290,7 +294,7 @@ impl<'a> Replica<'a> {
             sleep(WRITE_PAUSE * attempts).await;
         }
         let mut submissions = self.register.submissions.lock();
-        docket.transaction_ids.iter().for_each(|id| submissions.seal(id));
+        docket.transaction_ids.iter().for_each(|id| submissions.remove(id));
         drop(submissions);
         self.register.add_docket(number, docket.transaction_ids.len(), root.is_none());
         self.register.clear_error("dockets");

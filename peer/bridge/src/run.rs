@@ -1,5 +1,7 @@
 //! `sorcha-bridge run`.
 
+use std::sync::Arc;
+
 use sorcha_cli::Failure;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -9,7 +11,9 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::bridge::Bridge;
 use crate::config::Config;
+use crate::registers::Role;
 use crate::serve::serve;
+use crate::{home, replica};
 
 /// Runs a bridge until it is told to stop.
 pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -> Result<(), Failure> {
@@ -27,7 +31,14 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
     };
     let serving = async {
         let bridge = Bridge::connect(&config).await;
-        bridge.start();
+        tokio::spawn(Arc::clone(&bridge).watch_peers());
+        for register in &bridge.registers {
+            tracing::info!(register = register.id, home = register.home, role = ?register.role, "shared");
+            match register.role {
+                Role::Home => home::start(&bridge, register),
+                Role::Replica => replica::start(&bridge, register),
+            }
+        }
         tracing::info!(http = %config.listen_http, grpc = %config.listen_grpc, "serving");
         serve(&config, &bridge, &stop).await
     };

@@ -72,10 +72,12 @@ pub(crate) struct Submissions {
 }
 
 impl Submissions {
-    pub(crate) fn add(&mut self, id: &str, now: u64) {
-        if self.by_id.contains_key(id) {
-            return;
+    /// Adds a submission; one that was refused begins again. Returns false for a repeated request.
+    pub(crate) fn add(&mut self, id: &str, now: u64) -> bool {
+        if self.by_id.get(id).is_some_and(|known| known.shown(now).0 != SubmissionState::Refused) {
+            return false;
         }
+        self.remove(id);
         let number = self.next_number;
         self.next_number += 1;
         let submission = Submission {
@@ -92,6 +94,13 @@ impl Submissions {
         {
             self.by_id.remove(&oldest);
         }
+        true
+    }
+
+    /// When an earlier attempt with this id was submitted, if that was refused.
+    pub(crate) fn refused_attempt(&self, id: &str, now: u64) -> Option<u64> {
+        let known = self.by_id.get(id).filter(|known| known.shown(now).0 == SubmissionState::Refused)?;
+        Some(known.submitted_unix_ms)
     }
 
     /// Applies what the home says. Only submissions of this installation are known here.
@@ -105,8 +114,8 @@ impl Submissions {
         (submission.since_unix_ms, submission.reason) = (now, outcome.reason);
     }
 
-    /// Forgets a transaction that is in a docket.
-    pub(crate) fn seal(&mut self, id: &str) {
+    /// Forgets a transaction: it is in a docket, or was not sent.
+    pub(crate) fn remove(&mut self, id: &str) {
         if let Some(submission) = self.by_id.remove(id) {
             self.order.remove(&submission.number);
         }
@@ -150,7 +159,7 @@ impl Submission {
                 age / 60_000
             )
         } else {
-            "the home's validator accepted it, but did not seal it: its log says why. Submit it again when that is mended"
+            "the home's validator accepted it, but did not seal it: its log says why. Submit it again when that is fixed"
                 .to_owned()
         };
         (SubmissionState::Refused, reason)
@@ -175,7 +184,7 @@ mod tests {
         submissions.update(outcome("silent", Stage::Accepted, ""), 2_000);
         submissions.update(outcome("late", Stage::Accepted, ""), 2 * AGE_MAX_MS);
         submissions.update(outcome("of another installation", Stage::Accepted, ""), 2_000);
-        submissions.seal("sealed");
+        submissions.remove("sealed");
         let shown = |now| -> Vec<(String, &str, String)> {
             let list = submissions.list(now).into_iter();
             list.map(|it| (it.transaction_id, it.state.as_str(), it.reason)).collect()
@@ -186,6 +195,19 @@ mod tests {
         let later = shown(2 * AGE_MAX_MS + SEALED_WITHIN_MS);
         assert!(later[1].1 == "refused" && later[1].2.contains("its log says why"), "{later:?}");
         assert!(later[2].1 == "refused" && later[2].2.contains("119 minutes"), "{later:?}");
+    }
+
+    #[test]
+    fn only_a_refused_submission_begins_again() {
+        let mut submissions = Submissions::default();
+        assert!(submissions.add("a", 1_000) && !submissions.add("a", 2_000));
+        submissions.update(outcome("a", Stage::Accepted, ""), 3_000);
+        assert!(!submissions.add("a", 4_000) && submissions.refused_attempt("a", 4_000).is_none());
+        let later = 3_000 + SEALED_WITHIN_MS;
+        assert_eq!(submissions.refused_attempt("a", later), Some(1_000));
+        assert!(submissions.add("a", later));
+        let listed = submissions.list(later);
+        assert_eq!((listed.len(), listed[0].state), (1, SubmissionState::Sent));
     }
 
     #[test]

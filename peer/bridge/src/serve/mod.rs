@@ -20,7 +20,6 @@ use crate::bridge::Bridge;
 use crate::config::Config;
 
 pub(crate) use own::REGISTERS_PATH;
-pub(crate) use peer_service::SorchaRequests;
 
 /// Sorcha's services take 30 MB.
 const BODY_BYTES_MAX: usize = 30_000_000;

@@ -9,7 +9,6 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use bytes::Bytes;
 use http::StatusCode;
-use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use sorcha_cli::text::{now_unix_ms, span, time};
 use sorcha_proto::v1::PeerInfo;
@@ -19,15 +18,6 @@ use crate::registers::{RegisterStatus, Role, SharedRegister, State as RegisterSt
 
 /// Ids that are remembered of requests.
 const REMEMBERED_MAX: usize = 10_000;
-
-/// What Sorcha's services and people have asked for. None of it decides what is replicated: the configuration does.
-#[derive(Debug, Default)]
-pub(crate) struct SorchaRequests {
-    /// Registers that the Register Service advertises.
-    advertised: Mutex<BTreeSet<String>>,
-    /// Registers without a configured home that a person has subscribed.
-    wanted: Mutex<BTreeSet<String>>,
-}
 
 type Shared = State<Arc<Bridge>>;
 

@@ -16,7 +16,7 @@ use serde_json::json;
 use sorcha_cli::text::{now_unix_ms, time};
 
 use crate::bridge::Bridge;
-use crate::messages::Topic;
+use crate::messages::{Outcome, Stage, Topic};
 use crate::peer_api::key_of;
 use crate::registers::{Role, SharedRegister};
 use crate::services::VALIDATE_PATH;
@@ -51,13 +51,33 @@ async fn send_home(
     body: Bytes,
 ) -> Response {
     let id = &submitted.transaction_id;
-    // Before it is sent, since the home may answer at once.
-    register.submissions.lock().add(id, now_unix_ms());
-    let key = key_of(&["submission", &register.id, id]);
+    let (refused_attempt, is_new) = {
+        let (mut submissions, now) = (register.submissions.lock(), now_unix_ms());
+        // Before it is sent, since the home may answer at once.
+        (submissions.refused_attempt(id, now), submissions.add(id, now))
+    };
+    // The id of an action is the hash of its payload, so it is the same when a refused one is submitted again.
+    let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
+    let key = key_of(&["submission", &register.id, id, &attempt]);
     match bridge.peer.publish(&Topic::Submissions.label(&register.id), &key, body).await {
-        Ok(_) => accepted(submitted),
+        Ok(is_duplicate) => {
+            // A request may be repeated after its transaction was sealed and taken off the list.
+            if is_duplicate
+                && is_new
+                && bridge.services.has_transaction(&register.id, id).await.unwrap_or(false)
+            {
+                register.submissions.lock().remove(id);
+            }
+            accepted(submitted)
+        }
         Err(error) => {
-            register.submissions.lock().seal(id);
+            if refused_attempt.is_some() {
+                let (transaction_id, reason) = (id.clone(), format!("it was not sent again: {error}"));
+                let outcome = Outcome { transaction_id, stage: Stage::Refused, reason };
+                register.submissions.lock().update(outcome, now_unix_ms());
+            } else if is_new {
+                register.submissions.lock().remove(id);
+            }
             let problem = json!({ "title": "The transaction was not sent to the register's home", "status": 503, "detail": error.to_string() });
             (StatusCode::SERVICE_UNAVAILABLE, Json(problem)).into_response()
         }
