@@ -25,6 +25,11 @@ pub(crate) enum Platform {
 }
 
 impl Platform {
+    /// The platform whose programs run here.
+    pub(crate) fn of_this_machine() -> Self {
+        if cfg!(target_arch = "aarch64") { Self::Arm } else { Self::X86 }
+    }
+
     /// Rust's name, with glibc.
     fn target(self) -> &'static str {
         match self {
@@ -55,7 +60,8 @@ pub(crate) fn build(workspace: &Workspace, platform: Platform, programs: &[(&str
     for (package, program) in programs {
         cargo.args(["--package", package, "--bin", program]);
     }
-    if platform == Platform::Arm && cfg!(not(target_arch = "aarch64")) {
+    if platform == Platform::Arm {
+        // Debian's gcc has this name on arm64 too.
         cargo.env(platform.variable("LINKER"), "aarch64-linux-gnu-gcc").env(ARM_PAGES.0, ARM_PAGES.1);
     }
     run(cargo.env(platform.variable("RUSTFLAGS"), flags()))?;

@@ -66,11 +66,17 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     std::fs::create_dir_all(&output).with_context(|| format!("{} cannot be made", output.display()))?;
     let (version, architecture) = (env!("CARGO_PKG_VERSION"), args.target.architecture());
 
-    let mut peer = program_files(&built, "sorcha-peer")?;
+    // Completions and manual pages come from running the programs, so they need programs for this machine.
+    let runnable = match Platform::of_this_machine() {
+        own if own == args.target => built.clone(),
+        own => build(workspace, own, &PROGRAMS)?,
+    };
+    let program_files = |name| program_files(&built, &runnable, name);
+    let mut peer = program_files("sorcha-peer")?;
     peer.push(service());
-    let mut operator = program_files(&built, "sorcha-operator")?;
-    operator.extend(program_files(&built, "kubectl-sorcha")?);
-    let bridge = program_files(&built, "sorcha-bridge")?;
+    let mut operator = program_files("sorcha-operator")?;
+    operator.extend(program_files("kubectl-sorcha")?);
+    let bridge = program_files("sorcha-bridge")?;
     let [peer, operator, bridge] =
         [&peer, &operator, &bridge].map(|files| files.iter().collect::<Vec<&File>>());
 
@@ -115,11 +121,11 @@ fn service() -> File {
 }
 
 /// A program with its completions, manual pages and licence.
-fn program_files(built: &Path, name: &str) -> Result<Vec<File>> {
-    let program = built.join(name);
+fn program_files(built: &Path, runnable: &Path, name: &str) -> Result<Vec<File>> {
+    let program = runnable.join(name);
     let file = |path: String, content: Vec<u8>| File { path, mode: 0o644, content };
     let mut files = vec![
-        File { path: format!("bin/{name}"), mode: 0o755, content: read_static(&program)? },
+        File { path: format!("bin/{name}"), mode: 0o755, content: read_static(&built.join(name))? },
         file(format!("share/doc/{name}/copyright"), LICENCE.into()),
     ];
     for (shell, path) in [
