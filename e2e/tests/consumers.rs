@@ -1,4 +1,7 @@
-//! The client libraries, with publishers, consumers and peers that are killed: each event is handled once.
+//! The client libraries, with publishers, consumers and peers that are killed: each event is handled once. And how fast they read.
+//!
+//! As a measurement, with nothing beside it:
+//! `SORCHA_MEASURE=1 SORCHA_EVENTS=50000 SORCHA_BIN_DIR=target/x86_64-unknown-linux-gnu/image cargo test --workspace --test consumers -- --nocapture --test-threads 1`.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -7,7 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use sorcha_e2e::network::{Network, kill};
-use sorcha_e2e::{figure, programs, skip, wait};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::{figure, plain, programs, skip, wait};
 
 /// Events in a test; `SORCHA_EVENTS` sets another number.
 const EVENTS: u32 = 3_000;
@@ -18,8 +22,29 @@ const PAUSE: Duration = Duration::from_millis(700);
 /// Between two kills of peers in a long run.
 const PEER_PAUSE_MAX: Duration = Duration::from_secs(20);
 
+/// Events of 200 bytes that each client reads a second, in a measurement.
+const READ_RATE_MIN: f64 = 20_000.0;
+/// Threads that submit these events, so that the peer writes them in groups.
+const SUBMITTERS: u32 = 50;
+
+fn events() -> anyhow::Result<u32> {
+    Ok(std::env::var("SORCHA_EVENTS").map_or(Ok(EVENTS), |number| number.parse())?)
+}
+
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// A worker program with its arguments.
+fn command(program: &[String], arguments: &[&str]) -> Command {
+    let mut command = Command::new(&program[0]);
+    command.args(&program[1..]).args(arguments);
+    command.env("PYTHONPATH", repository().join("clients/python/src")).env("PYTHONDONTWRITEBYTECODE", "1");
+    command
+}
+
+fn python_worker() -> [String; 2] {
+    ["python3".to_owned(), repository().join("e2e/tests/clients/worker.py").display().to_string()]
 }
 
 /// A worker that is started again whenever it is killed.
@@ -30,11 +55,8 @@ struct Worker {
 
 impl Worker {
     fn start(program: &[String], arguments: &[&str], log: &Path) -> anyhow::Result<Self> {
-        let mut command = Command::new(&program[0]);
-        command.args(&program[1..]).args(arguments).stdin(Stdio::null()).stdout(Stdio::null());
-        command
-            .env("PYTHONPATH", repository().join("clients/python/src"))
-            .env("PYTHONDONTWRITEBYTECODE", "1");
+        let mut command = command(program, arguments);
+        command.stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(std::fs::File::options().create(true).append(true).open(log)?);
         let child = command.spawn().with_context(|| format!("{} does not start", program[0]))?;
         Ok(Self { command, child })
@@ -64,10 +86,7 @@ impl Drop for Worker {
 
 /// Events in the database, and how many of them are different.
 fn report(database: &str) -> anyhow::Result<(u32, u32)> {
-    let mut python = Command::new("python3");
-    python.arg(repository().join("e2e/tests/clients/worker.py")).args(["report", "-", "-", database]);
-    python.env("PYTHONPATH", repository().join("clients/python/src")).env("PYTHONDONTWRITEBYTECODE", "1");
-    let said = programs::run(&mut python)?;
+    let said = programs::run(&mut command(&python_worker(), &["report", "-", "-", database]))?;
     // No consumer has made the table yet.
     let text = if said.code == Some(0) { said.text() } else { "0 0".to_owned() };
     let mut numbers = text.split_whitespace().map(str::parse);
@@ -76,7 +95,7 @@ fn report(database: &str) -> anyhow::Result<(u32, u32)> {
 
 /// Runs publishers and consumers while all of them, and their peers, are killed in turn.
 fn each_event_is_handled_once(name: &str, program: &[String], consumers: usize) -> anyhow::Result<()> {
-    let events = std::env::var("SORCHA_EVENTS").map_or(Ok(EVENTS), |number| number.parse())?;
+    let events = events()?;
     let network = Network::start(name, 3)?;
     network.await_linked(3)?;
     let path = |file: String| network.path().join(file).display().to_string();
@@ -126,7 +145,43 @@ fn each_event_is_handled_once(name: &str, program: &[String], consumers: usize) 
     .with_context(|| format!("{:?} of {all}: {}", report(&database).ok(), failed()))?;
     let (counted, different) = report(&database)?;
     ensure!(counted == different, "{counted} were handled, and {different} of them are different");
-    figure(name, &format!("{all} events, {kills} kills, {:.0} s", begin.elapsed().as_secs_f64()))
+    figure(name, &format!("{all} events, {kills} kills, {:.0} s", begin.elapsed().as_secs_f64()))?;
+    drop((consumers, network));
+    measure_reading(name, program)
+}
+
+/// Lets the client read events of 200 bytes in batches, three times.
+fn measure_reading(name: &str, program: &[String]) -> anyhow::Result<()> {
+    let (peer, each) = (Solo::prepare("reader")?, events()? / SUBMITTERS);
+    let (_running, api) = (peer.start()?, peer.api());
+    let submit = || {
+        (0..each).try_for_each(|_| {
+            let answer = plain::request(
+                &api,
+                "POST",
+                "/v1/transactions?register=bulk",
+                None,
+                &[b'x'; 200],
+                Duration::from_secs(60),
+            )?;
+            ensure!(answer.code == 201, "{}", answer.body);
+            Ok(())
+        })
+    };
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..SUBMITTERS).map(|_| scope.spawn(submit)).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no thread panics"))
+    })?;
+    let (count, mut rates) = (each * SUBMITTERS, Vec::new());
+    for cursor in ["first", "second", "third"] {
+        let mut reader = command(program, &["read", &api, cursor, &count.to_string()]);
+        let seconds: f64 = programs::run(&mut reader)?.ok()?.text().trim().parse()?;
+        rates.push(f64::from(count) / seconds);
+    }
+    rates.sort_by(f64::total_cmp);
+    let median = rates[1];
+    ensure!(std::env::var_os("SORCHA_MEASURE").is_none() || median >= READ_RATE_MIN, "{rates:.0?} a second");
+    figure(name, &format!("{count} events of 200 bytes read at {median:.0} a second"))
 }
 
 fn is_missing(program: &str, argument: &str) -> bool {
@@ -138,8 +193,7 @@ fn in_python_each_event_is_handled_once() -> anyhow::Result<()> {
     if is_missing("python3", "--version") {
         skip!("in_python_each_event_is_handled_once", "python3 is missing");
     }
-    let worker = repository().join("e2e/tests/clients/worker.py");
-    each_event_is_handled_once("python", &["python3".to_owned(), worker.display().to_string()], CONSUMERS)
+    each_event_is_handled_once("python", &python_worker(), CONSUMERS)
 }
 
 #[test]

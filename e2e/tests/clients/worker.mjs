@@ -1,4 +1,4 @@
-// As worker.py: publish ADDRESS STATE COUNT, or consume ADDRESS CURSOR DATABASE.
+// As worker.py: publish ADDRESS STATE COUNT, consume ADDRESS CURSOR DATABASE, or read ADDRESS CURSOR COUNT.
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { Peer } from "sorcha";
@@ -29,6 +29,14 @@ if (job === "publish") {
     writeFileSync(`${first}.new`, String(number + 1));
     renameSync(`${first}.new`, first);
   }
+} else if (job === "read") {
+  const began = performance.now();
+  let left = Number(second);
+  for await (const batch of peer.batches(first, { register: "bulk" })) {
+    for (const event of batch) if ((await event.body()).length > 0) left--;
+    if (left === 0) break;
+  }
+  console.log((performance.now() - began) / 1000);
 } else {
   const database = await open(second);
   database.exec("PRAGMA busy_timeout = 60000");

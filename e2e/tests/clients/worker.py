@@ -2,12 +2,14 @@
 
     worker.py publish ADDRESS STATE COUNT
     worker.py consume ADDRESS CURSOR DATABASE
+    worker.py read ADDRESS CURSOR COUNT  # prints the seconds that it takes
     worker.py report - - DATABASE        # how many were written, and how many different ones
 """
 
 import pathlib
 import sqlite3
 import sys
+import time
 
 from sorcha import Peer
 
@@ -32,11 +34,22 @@ def consume(peer: Peer, cursor: str, path: str) -> None:
                 database.execute("INSERT INTO handled VALUES (?)", (event.body.decode(),))
 
 
+def read(peer: Peer, cursor: str, count: int) -> None:
+    began = time.monotonic()
+    for batch in peer.batches(cursor, register="bulk"):
+        count -= sum(1 for event in batch if event.body)
+        if count == 0:
+            break
+    print(time.monotonic() - began)
+
+
 if __name__ == "__main__":
     job, address, first, second = sys.argv[1:]
     if job == "publish":
         publish(Peer(address), pathlib.Path(first), int(second))
     elif job == "consume":
         consume(Peer(address), first, second)
+    elif job == "read":
+        read(Peer(address), first, int(second))
     else:
         print(*sqlite3.connect(second).execute("SELECT count(*), count(DISTINCT event) FROM handled").fetchone())

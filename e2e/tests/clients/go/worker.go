@@ -1,9 +1,10 @@
-// Command worker does what worker.py does: publish ADDRESS STATE COUNT, or consume ADDRESS CURSOR DATABASE.
+// Command worker does what worker.py does: publish ADDRESS STATE COUNT, consume ADDRESS CURSOR DATABASE, or read ADDRESS CURSOR COUNT.
 package main
 
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"log"
 	"os"
 	"path/filepath"
@@ -18,8 +19,11 @@ import (
 func main() {
 	client, ctx := peer.New(os.Args[2]), context.Background()
 	work := consume
-	if os.Args[1] == "publish" {
+	switch os.Args[1] {
+	case "publish":
 		work = publish
+	case "read":
+		work = read
 	}
 	if err := work(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
@@ -46,6 +50,29 @@ func publish(ctx context.Context, client *peer.Client, state, last string) error
 			return err
 		}
 	}
+	return nil
+}
+
+func read(ctx context.Context, client *peer.Client, cursor, count string) error {
+	left, err := strconv.Atoi(count)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	for batch, err := range client.Batches(ctx, cursor, peer.SubscribeOptions{Registers: []string{"bulk"}}) {
+		if err != nil {
+			return err
+		}
+		for _, event := range batch {
+			if _, err := event.Body(ctx); err != nil {
+				return err
+			}
+		}
+		if left -= len(batch); left == 0 {
+			break
+		}
+	}
+	fmt.Println(time.Since(began).Seconds())
 	return nil
 }
 
