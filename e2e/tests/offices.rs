@@ -11,7 +11,7 @@ use sorcha_e2e::clock::Clock;
 use sorcha_e2e::lab::{self, Host, Lab, Ports};
 use sorcha_e2e::network::kill;
 use sorcha_e2e::programs::{self, Said};
-use sorcha_e2e::{figure, skip, wait};
+use sorcha_e2e::{figure, plain, skip, wait};
 
 /// Nothing here takes longer on a machine that is not broken.
 const SOON: Duration = Duration::from_secs(40);
@@ -87,11 +87,13 @@ impl Office {
         self.status().and_then(|status| status["peersLinked"].as_u64()).unwrap_or(0)
     }
 
-    /// State of a member, as this peer lists it.
+    /// A member, as this peer lists it.
+    fn member(&self, name: &str) -> Option<Value> {
+        self.json("members")?["members"].as_array()?.iter().find(|member| member["name"] == name).cloned()
+    }
+
     fn state_of(&self, name: &str) -> Option<String> {
-        let members = self.json("members")?;
-        let member = members["members"].as_array()?.iter().find(|member| member["name"] == name)?.clone();
-        Some(member["state"].as_str()?.to_owned())
+        Some(self.member(name)?["state"].as_str()?.to_owned())
     }
 
     /// Invites a machine, which joins.
@@ -160,7 +162,7 @@ fn five_offices(lab: &Lab, behind_nat: usize) -> anyhow::Result<Vec<Office>> {
 }
 
 #[test]
-fn five_offices_are_one_network_whoever_is_behind_a_nat() -> anyhow::Result<()> {
+fn five_offices_are_one_network_with_two_or_all_behind_nats() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&[]) {
         skip!("offices::five", reason);
     }
@@ -187,6 +189,50 @@ fn five_offices_are_one_network_whoever_is_behind_a_nat() -> anyhow::Result<()> 
         figure("offices::five", &format!("{behind_nat} of 5 behind NATs: one network after {took:.1?}"))?;
     }
     Ok(())
+}
+
+#[test]
+fn a_member_whose_line_is_cut_is_soon_shown_as_away_also_by_members_without_a_link_to_it()
+-> anyhow::Result<()> {
+    if let Some(reason) = lab::lacks(&[]) {
+        skip!("offices::away", reason);
+    }
+    let lab = Lab::new()?;
+    let homes = [lab.public.gateway(Ports::Random)?, lab.public.gateway(Ports::Random)?];
+    let office = Office::start("office", lab.public.host()?, &["init", "acme", "--name", "office"])?;
+    let (berlin, paris) =
+        (office.admit("berlin", homes[0].lan.host()?)?, office.admit("paris", homes[1].lan.host()?)?);
+    await_everywhere(&[&office, &berlin, &paris], "hello")?;
+    let reported = wait::until("the office passes the report of paris on to berlin", SOON, || {
+        berlin.member("paris").filter(|paris| paris["transactions"] == 3)
+    })?;
+    ensure!(
+        reported["linked"] == false && reported["behind"] == 0 && reported["dashboard"] == "",
+        "{reported}"
+    );
+
+    // No connection is closed, so only the silence tells.
+    paris.host.fall_silent()?;
+    paris
+        .host
+        .script("nft 'add chain inet silent out { type filter hook output priority 0; policy drop; }'")?;
+    let began = Instant::now();
+    let metric = r#"sorcha_peer_member_away_seconds{member="paris"}"#;
+    for member in [&office, &berlin] {
+        let is_away = || (member.status()?["away"][0]["name"] == "paris").then_some(());
+        wait::until(&format!("{} shows paris as away", member.name), SOON, is_away)?;
+    }
+    let took = began.elapsed();
+    // Other tests delay the commands that look.
+    let limit = Duration::from_secs(if std::env::var_os("SORCHA_MEASURE").is_some() { 5 } else { 10 });
+    ensure!(took < limit, "it took {took:?}");
+    wait::until("the metric counts", SOON, || {
+        berlin.host.enter(|| plain::metric("127.0.0.1:7452", metric)).ok()?.filter(|seconds| *seconds > 0)
+    })?;
+    await_everywhere(&[&office, &berlin], "meanwhile")?;
+    let away = berlin.member("paris").context("it is listed")?;
+    ensure!(away["state"] == "away" && away["behind"] == 2, "{away}");
+    figure("offices::away", &format!("shown everywhere after {took:.1?}"))
 }
 
 #[test]
@@ -299,7 +345,7 @@ const STEP_DAYS: i64 = 8;
 const DAYS: i64 = 120;
 
 #[test]
-fn a_network_needs_nobody_while_its_offices_come_and_go_for_months() -> anyhow::Result<()> {
+fn a_network_needs_no_person_while_its_offices_come_and_go_for_months() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&[]) {
         skip!("offices::months", reason);
     }

@@ -1,6 +1,6 @@
 //! Logs on standard error, as text or JSON.
 //!
-//! Levels: `error`: the peer cannot do its work. `warn`: somebody has to act. `info`: links, peers, start and stop. `debug`: single
+//! Levels: `error`: the peer cannot do its work. `warn`: a person has to act. `info`: links, peers, start and stop. `debug`: single
 //! transactions, and dials with their addresses. `trace`: frames.
 //!
 //! A thread writes the lines. Lines are lost when it cannot keep up or write, because neither a blocked pipe nor a full disk may stop the peer.

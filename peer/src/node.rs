@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
@@ -11,11 +12,11 @@ use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, StatusView};
+use sorcha_proto::v1::MembersResponse;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::history::{History, NodeEvent};
-use crate::members::MembersView;
 use crate::reach::ReachHandle;
 use crate::removed_while_away::RemovedWhileAway;
 use crate::store::{CursorLagCounter, Store};
@@ -151,7 +152,7 @@ pub struct NodeHandle {
     history: History,
     cursor_lag: Arc<CursorLagCounter>,
     removed_while_away: RemovedWhileAway,
-    members: MembersView,
+    members: Arc<ArcSwap<MembersResponse>>,
 }
 
 impl NodeHandle {
@@ -173,7 +174,7 @@ impl NodeHandle {
             history: History::new(events),
             cursor_lag: Arc::default(),
             removed_while_away: RemovedWhileAway::default(),
-            members: MembersView::default(),
+            members: Arc::default(),
         }
     }
 
@@ -202,9 +203,14 @@ impl NodeHandle {
         &self.removed_while_away
     }
 
-    /// The members of a network without an operator.
-    pub fn members(&self) -> &MembersView {
-        &self.members
+    /// The members of a network without an operator; none in other networks.
+    pub fn members(&self) -> Arc<MembersResponse> {
+        self.members.load_full()
+    }
+
+    /// Replaces what [`Self::members`] returns.
+    pub fn set_members(&self, members: MembersResponse) {
+        self.members.store(Arc::new(members));
     }
 
     /// Recent events.

@@ -35,6 +35,7 @@ use crate::metrics::Metrics;
 use crate::node::{Identity, NodeHandle, SubmitSettings};
 use crate::reach::{self, ReachHandle};
 use crate::readiness::Readiness;
+use crate::reports::Reports;
 use crate::store::{RecoveredState, Store, StoreOptions};
 use crate::tls::TlsState;
 use crate::transport::{Timeouts, Transport, TransportConfig};
@@ -279,11 +280,16 @@ pub(crate) async fn serve(
             state_directory: config.state_directory.clone(),
         },
     ));
+    let heartbeat = config.heartbeat_interval;
+    let reports =
+        Arc::new(Reports::new(node.clone(), transport.clone(), readiness.clone(), admin_address, heartbeat));
+    let reports_task = tokio::spawn(Arc::clone(&reports).serve());
     let members_task = members.map(|members| {
         let upkeep = members::Upkeep {
             tls: Arc::clone(&tls),
             transport: transport.clone(),
             node: node.clone(),
+            reports: Arc::clone(&reports),
             readiness: readiness.clone(),
             bootstrap: config.bootstrap.clone(),
             proxy: config.proxy.clone(),
@@ -300,7 +306,14 @@ pub(crate) async fn serve(
             state_directory: config.state_directory.clone(),
             refresh: config.refresh_interval,
         };
-        reach::detect(settings, reach, transport.clone(), node.clone(), tell, stopping.clone())
+        let node = node.clone();
+        let peers: reach::ListPeers = Box::new(move || {
+            let node = node.clone();
+            Box::pin(
+                async move { node.peers().await.into_iter().flatten().map(|known| known.peer).collect() },
+            )
+        });
+        reach::detect(settings, reach, transport.clone(), peers, tell, stopping.clone())
     });
     let has_retention = config.retention_age.is_some() || config.retention_bytes.is_some();
     let removed_task = has_retention.then(|| {
@@ -314,11 +327,10 @@ pub(crate) async fn serve(
         tokio::spawn(crate::traces::follow(traces, node.clone(), metrics.clone(), stopping.clone()))
     });
     let auth = ApiAuth::new(config.token_file.clone());
-    let api_task =
-        tokio::spawn(api::serve_local(api, auth.clone(), node.clone(), readiness.clone(), stopping.clone()));
+    let local = LocalApi::new(node.clone(), readiness.clone(), stopping.clone()).with_reports(reports);
+    let api_task = tokio::spawn(api::serve_local(api, auth.clone(), local.clone()));
     started(&node)?;
     let history = node.history().clone();
-    let local = LocalApi::new(node.clone(), readiness.clone(), stopping.clone());
     let dashboard = dashboard::routes(local, &file.settings);
     let state = AdminState { node, metrics: metrics.clone(), readiness };
     let admin_task = tokio::spawn(api::serve_admin(admin, auth, state, dashboard, stopping.clone()));
@@ -342,6 +354,7 @@ pub(crate) async fn serve(
     notify_systemd(sd_notify::NotifyState::Stopping);
     stopping.cancel();
     certificates_task.abort();
+    reports_task.abort();
     members_task.inspect(tokio::task::JoinHandle::abort);
     removed_task.inspect(tokio::task::JoinHandle::abort);
     let rest = until.saturating_duration_since(Instant::now());

@@ -12,14 +12,14 @@ use crate::print_list;
 /// The subcommands of `cursors`.
 #[derive(Debug, Subcommand)]
 pub enum CursorsVerb {
-    /// All of them
+    /// List all cursors
     List,
-    /// One of them
+    /// Show one cursor
     Show {
         /// Its name
         name: String,
     },
-    /// Delete one, and end whoever subscribes with it
+    /// Delete a cursor, and end its subscription
     Delete {
         /// Its name
         name: String,
@@ -61,8 +61,9 @@ fn print(
             Cell::new(cursor.ahead.to_string()),
             Cell::new(cursor.behind.to_string()),
             subscribed,
+            if cursor.gap { Cell::toned("yes", Tone::Bad) } else { Cell::toned("no", Tone::Dim) },
         ]
     };
-    let head = ["NAME", "POSITION", "AHEAD", "BEHIND", "SUBSCRIBED"];
+    let head = ["NAME", "POSITION", "AHEAD", "BEHIND", "SUBSCRIBED", "GAP"];
     print_list(console, format, value, cursors, "there is no cursor", &head, row)
 }

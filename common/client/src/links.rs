@@ -33,8 +33,8 @@ pub async fn links(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fail
     let client = ask.connect().await?;
     let mut linked = ListPeersResponse { peers: known(&client).await? };
     let none = match linked.peers.as_slice() {
-        [] => "no link stands: no other peer is known",
-        _ => "no link stands: `peers` says why, LAST ERROR",
+        [] => "no links: no other peer is known",
+        _ => "no links: `peers` shows why under LAST ERROR",
     };
     linked.peers.retain(|peer| peer.linked);
     let row = |peer: &PeerInfo| {

@@ -1,4 +1,4 @@
-//! `members`: who belongs to a network without an operator, and who is away.
+//! `members`: the members of the network, which of them are away, and how far each is behind.
 
 use sorcha_cli::text;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
@@ -17,18 +17,20 @@ pub async fn members(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fa
             "away" => Tone::Warning,
             _ => Tone::Dim,
         };
-        let expires = member.certificate_not_after_unix_ms;
+        let time = |unix_ms| Cell::new(if unix_ms == 0 { String::new() } else { text::second(unix_ms) });
+        let is_lag_known = member.reported || member.behind > 0;
         vec![
             Cell::new(&member.name),
             Cell::toned(&member.state, tone),
-            Cell::new(text::second(member.since_unix_ms)),
+            time(member.since_unix_ms),
+            Cell::new(if is_lag_known { member.behind.to_string() } else { String::new() }),
             Cell::new(if member.issuer { "yes" } else { "" }),
-            Cell::new(if expires == 0 { String::new() } else { text::second(expires) }),
+            time(member.certificate_not_after_unix_ms),
+            Cell::toned(&member.problem, Tone::Bad),
         ]
     };
-    let head = ["NAME", "STATE", "SINCE", "ISSUER", "CERTIFICATE UNTIL"];
-    let none = "an operator runs this network, or its certificates were issued by hand: `peers` lists the known peers";
-    print_list(console, ask.output(), &answer, &answer.members, none, &head, row)?;
+    let head = ["NAME", "STATE", "SINCE", "BEHIND", "ISSUER", "CERTIFICATE UNTIL", "PROBLEM"];
+    print_list(console, ask.output(), &answer, &answer.members, "there is no member", &head, row)?;
     if ask.output() == Format::Table && !answer.warning.is_empty() {
         writeln!(console.err, "{}", console.tone(Tone::Warning, &answer.warning))?;
     }

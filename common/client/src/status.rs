@@ -2,8 +2,7 @@
 
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
-use sorcha_proto::v1::{BootstrapAddress, ListMembersRequest, MemberInfo, MembersResponse, Status};
-use tonic::Response;
+use sorcha_proto::v1::{BootstrapAddress, MemberInfo, Status};
 
 use crate::client::Ask;
 
@@ -19,9 +18,6 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
     if ask.output() != Format::Table {
         return console.value(ask.output(), &status);
     }
-    // Earlier versions do not know this call.
-    let members = client.answer(client.node.clone().list_members(ListMembersRequest {})).await;
-    let members = members.map(Response::into_inner).unwrap_or_default();
     let state = status.state().word();
     let word = toned(console, tone(&state), &state);
     let state = match (state.as_str(), &status.state_reason) {
@@ -32,7 +28,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         (_, reason) => format!("{word}: {reason}"),
     };
     let grid = match status.rows {
-        0 | 1 => "one row: everyone is sent everything".to_owned(),
+        0 | 1 => "one row: all peers get each transaction directly".to_owned(),
         rows => format!("row {} of {rows}", status.row),
     };
     let store = match status.store_fault.as_str() {
@@ -56,8 +52,8 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("clock", toned(console, Tone::Bad, &status.clock_fault)),
         ("held back", some(status.held_back, "dated more than 5 minutes ahead of this clock")),
         ("peers linked", format!("{} of {} known", status.peers_linked, status.peers_known)),
-        ("away", away(console, &members)),
-        ("issuers", toned(console, Tone::Warning, &members.warning)),
+        ("away", away(console, &status.away)),
+        ("issuers", toned(console, Tone::Warning, &status.issuer_warning)),
         ("grid", grid),
         ("addresses", escape::text(&status.addresses.join(", "))),
         ("reach", reach(console, &status)),
@@ -79,10 +75,9 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
 }
 
 /// The members of a network without an operator that are away, each with the time since when.
-fn away(console: &Console<'_>, members: &MembersResponse) -> String {
-    let away = members.members.iter().filter(|member| member.state == "away");
+fn away(console: &Console<'_>, away: &[MemberInfo]) -> String {
     let line = |member: &MemberInfo| format!("{} since {}", member.name, text::second(member.since_unix_ms));
-    toned(console, Tone::Warning, &away.map(line).collect::<Vec<_>>().join(", "))
+    toned(console, Tone::Warning, &away.iter().map(line).collect::<Vec<_>>().join(", "))
 }
 
 /// Prints names and values in two columns, without empty values.
@@ -110,21 +105,21 @@ fn reach(console: &Console<'_>, status: &Status) -> String {
                 Some(1) | None => "a peer has".to_owned(),
                 Some(more) => format!("{more} peers have"),
             };
-            toned(console, Tone::Good, &format!("{peers} come through{nat}"))
+            toned(console, Tone::Good, &format!("{peers} dialled this one{nat}"))
         }
         "unreachable" => {
             let error = reach.addresses.iter().map(|it| it.last_error.as_str()).find(|it| !it.is_empty());
-            let error = error.unwrap_or("nobody comes through");
+            let error = error.unwrap_or("no peer can dial this one");
             let sentence = format!(
                 "only by the links that it dials: {error}{nat}. To let others in, forward the peer port and name it in `advertise`, or set nat.portMapping"
             );
             toned(console, Tone::Warning, &sentence)
         }
         "unknown" if status.peers_linked == 0 && !status.bootstrap.is_empty() => {
-            let sentence = "nobody was met: a network needs at least one peer that others can dial";
+            let sentence = "no other peer was found: a network needs at least one peer that others can dial";
             toned(console, Tone::Warning, sentence)
         }
-        "unknown" => format!("nobody has tried yet{}", escape::text(&nat)),
+        "unknown" => format!("not tested yet{}", escape::text(&nat)),
         _ => String::new(),
     }
 }
@@ -150,7 +145,7 @@ fn disk(console: &Console<'_>, status: &Status) -> String {
     let found = transactions(status.damaged);
     let (tone, state) = match (status.damaged, status.damaged_missing) {
         (0, _) => return String::new(),
-        (_, 0) => (Tone::Warning, ", and none of them is known to be missing: look after it".to_owned()),
+        (_, 0) => (Tone::Warning, ", and none of them is known to be missing: check the disk".to_owned()),
         (_, missing) => (Tone::Bad, format!("; not come again from other peers yet: {missing}")),
     };
     toned(console, tone, &format!("{found} had changed on it{state}"))

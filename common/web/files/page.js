@@ -1,14 +1,14 @@
-// Elements and words. Every text goes in as text, never as HTML: names and messages of other peers are hostile input.
+// Builds elements and formats values. Texts are never inserted as HTML: names and messages of other peers are untrusted input.
 
 export const $ = (id) => document.getElementById(id);
 
-/** Control characters but for white space, and what shows nothing but changes how the rest looks, direction marks first of all: as `common/client/src/escape.rs` has it. */
+/** Control characters except white space, and invisible characters such as direction marks; the same as in the command line. */
 const INVISIBLE = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u00ad\u034f\u061c\u180e\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb\u{e0000}-\u{e0fff}]/gu;
 /** Accents beyond the third on one letter: no language has them, and they would cover the lines around. */
 const STACKED = /(?<=[\u0300-\u036f\u1ab0-\u1aff\u1dc0-\u1dff\u20d0-\u20ff\ufe20-\ufe2f]{3})[\u0300-\u036f\u1ab0-\u1aff\u1dc0-\u1dff\u20d0-\u20ff\ufe20-\ufe2f]/gu;
 const escaped = (character) => `\\u{${character.codePointAt(0).toString(16)}}`;
 
-/** A text that looks like what it is: `file\u{202e}gpj.exe` shows its direction mark instead of obeying it. */
+/** Writes out invisible characters, so that `file\u{202e}gpj.exe` shows its direction mark instead of applying it. */
 export const plain = (text) => String(text).replace(STACKED, escaped).replace(INVISIBLE, escaped);
 
 /** Attributes that people read. */
@@ -85,12 +85,35 @@ export function name(peers) {
   for (const peer of peers) names.set(peer.peerId, peer.name);
 }
 
-/** A peer's name, of its SPIFFE URI or its id; the beginning of an id that nobody has named. */
+/** The name of the peer with this SPIFFE URI or id; the beginning of the id if the name is unknown. */
 export function short(peer) {
   return peer.startsWith("spiffe://") ? peer.slice(peer.lastIndexOf("/") + 1) : (names.get(peer) ?? peer.slice(0, 12));
 }
 
-/** A table's rows by key: kept, changed in place, moved only where their order has changed. */
+/** Replaces the children of `parent` only if `content` has changed, so that selected text stays selected. */
+function redraw(parent, content, draw) {
+  const text = JSON.stringify(content);
+  if (parent.drawn === text) return;
+  parent.drawn = text;
+  parent.replaceChildren(...content.map(draw));
+}
+
+/** Shows large figures, each as `[label, value, note, tone of the note]`. */
+export function showTiles(parent, tiles) {
+  redraw(parent, tiles, ([label, value, note, tone]) => el("div", { class: "tile" }, el("span", {}, label), el("strong", {}, value), el("small", { class: tone }, note)));
+}
+
+/** Problems that are listed; the rest are counted. */
+const PROBLEMS_MAX = 6;
+
+/** Shows what needs attention, each as `[text, tone]`, the most urgent first. */
+export function showProblems(list, problems) {
+  const more = problems.length > PROBLEMS_MAX ? [[`and ${count(problems.length - PROBLEMS_MAX)} more`, "warn"]] : [];
+  const shown = problems.length > 0 ? [...problems.slice(0, PROBLEMS_MAX), ...more] : [["Problems: none", "good"]];
+  redraw(list, shown, ([text, tone]) => el("li", { class: tone }, text));
+}
+
+/** The rows of a table by key. They are changed in place, and moved only if their order has changed. */
 export class Rows {
   constructor(table, columns) {
     this.body = el("tbody");
@@ -101,9 +124,9 @@ export class Rows {
     table.replaceChildren(el("thead", {}, el("tr", {}, ...this.heads)), this.body);
   }
 
-  made({ number, long, press, link }, key) {
-    const place = el("td", { class: (number && "number") || (long && "long") });
-    if (link) place.append(el("a", { href: link(key) }));
+  createCell({ number, long, dot, press, link }, key) {
+    const place = el("td", { class: (number && "number") || (long && "long") || (dot && "dot") });
+    if (link) place.append(el("a"));
     if (press) {
       const button = el("button", { type: "button" });
       button.addEventListener("click", () => press(this.items.get(key)));
@@ -112,7 +135,7 @@ export class Rows {
     return place;
   }
 
-  /** `items`: in the order wanted, each with a `key`. A column with `press` has buttons, one with `link` leads to where it says for a key. */
+  /** `items`: in the order wanted, each with a `key`. A column with `press` has buttons; `link` returns the URL of an item, if it has one. */
   show(items) {
     this.items = new Map(items.map((item) => [item.key, item]));
     const wanted = new Set(items.map((item) => item.key));
@@ -126,12 +149,15 @@ export class Rows {
     for (const item of items) {
       let row = this.rows.get(item.key);
       if (!row) {
-        row = el("tr", {}, ...this.columns.map((column) => this.made(column, item.key)));
+        row = el("tr", {}, ...this.columns.map((column) => this.createCell(column, item.key)));
         this.rows.set(item.key, row);
       }
-      this.columns.forEach(({ cell }, at) => {
+      this.columns.forEach(({ cell, link }, at) => {
         const [text, tone] = [cell(item)].flat();
         const place = row.children[at];
+        const url = link?.(item);
+        if (url) place.firstElementChild.href = url;
+        else if (link) place.firstElementChild.removeAttribute("href");
         if (place.firstElementChild) place.firstElementChild.hidden = !text;
         say(place.firstElementChild ?? place, text, tone);
       });

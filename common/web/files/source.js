@@ -1,18 +1,18 @@
-// Where figures come from: the APIs of this port, asked again and again, and its stream of events.
+// Reads data from the APIs of this port: by polling, and from its stream of events.
 
-/** An answer is given up after this, and called old when the next has not come after twice as long. */
-const PATIENCE_MS = 5_000;
+/** The default timeout of a request. */
+const TIMEOUT_MS = 5_000;
 const RETRY_MIN_MS = 1_000;
 const RETRY_MAX_MS = 15_000;
-/** What was not wanted is asked for so soon after it is. */
+/** How often a paused poll checks whether it is wanted again. */
 const WANTED_MS = 100;
 
 const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
 const jittered = (ms) => ms * (0.5 + Math.random() / 2);
 
 /** The answer, or an error whose message is the peer's own sentence. */
-export async function ask(path, patience = PATIENCE_MS, method = "GET") {
-  const answer = await fetch(path, { method, signal: AbortSignal.timeout(patience), cache: "no-store" });
+export async function ask(path, timeoutMs = TIMEOUT_MS, method = "GET") {
+  const answer = await fetch(path, { method, signal: AbortSignal.timeout(timeoutMs), cache: "no-store" });
   if (!answer.ok) {
     const problem = await answer.json().catch(() => ({}));
     throw new Error(problem.detail ?? problem.title ?? `the peer answered ${answer.status}`);
@@ -20,9 +20,9 @@ export async function ask(path, patience = PATIENCE_MS, method = "GET") {
   return answer;
 }
 
-export const json = async (path, patience) => (await ask(path, patience)).json();
+export const json = async (path, timeoutMs) => (await ask(path, timeoutMs)).json();
 
-/** Asks while the page is seen and `wanted` says so; tells what came, and what went wrong. */
+/** Polls while the page is visible and `wanted` returns true. Passes results to `got` and errors to `failed`. */
 export async function watch(read, everyMs, { got, failed = () => {}, wanted = () => true }) {
   let wait = RETRY_MIN_MS;
   for (;;) {
@@ -42,7 +42,7 @@ export async function watch(read, everyMs, { got, failed = () => {}, wanted = ()
   }
 }
 
-/** Server-sent events of any name; `EventSource` tells only of names that are known before. */
+/** Reads server-sent events of any name; `EventSource` delivers only names that were registered. */
 export async function events(path, { got, opened, closed }) {
   let wait = RETRY_MIN_MS;
   for (;;) {
@@ -64,7 +64,7 @@ export async function events(path, { got, opened, closed }) {
         }
       }
     } catch {
-      // Told below, and tried again.
+      // Reported below, and retried.
     }
     closed();
     await sleep(jittered(wait));

@@ -2,7 +2,7 @@
 
 import { Rows, count, search } from "./page.js";
 
-/** More rows than anybody reads make a page slow. */
+/** More rows make a page slow. */
 const SHOWN_MAX = 500;
 
 /**

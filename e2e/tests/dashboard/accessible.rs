@@ -1,5 +1,5 @@
-//! Whoever uses a keyboard, a screen reader or large type can use each view of both dashboards: axe-core, which knows WCAG 2.2 by
-//! heart, finds nothing serious in light and dark.
+//! Each view of both dashboards works with a keyboard, a screen reader and large type: axe-core, which checks WCAG 2.2,
+//! finds nothing serious in light and dark.
 //!
 //! Leaves pictures of all views, at the widths of a desk and of a phone, in `screenshots` beside the test's program.
 
@@ -12,20 +12,21 @@ use sorcha_e2e::{apiserver, figure, programs, skip};
 use super::{NO_BROWSER, NOTICED, says};
 
 /// Views of a peer's page, and what is there once each is.
-const VIEWS: [(&str, &str); 6] = [
+const VIEWS: [(&str, &str); 7] = [
+    ("network", "up to date"),
     ("peers", "stream"),
     ("grid", "row"),
     ("transactions", "orders"),
     ("events", "Pause"),
     ("configuration", "listen.admin"),
-    // A rate takes two looks.
+    // A rate needs two samples.
     ("overview", "/s"),
 ];
 
 /// Widths of windows, in CSS pixels.
 const WIDTHS: [(&str, u32); 2] = [("desk", 1280), ("phone", 390)];
 
-/// What is wrong with the page as it is now, one line for each fault that keeps somebody out.
+/// The serious accessibility faults of the page as it is now, one line each.
 fn faults(browser: &Browser, axe: &str, where_: &str) -> anyhow::Result<Vec<String>> {
     let mut faults = Vec::new();
     for scheme in ["light", "dark"] {
@@ -50,7 +51,7 @@ fn faults(browser: &Browser, axe: &str, where_: &str) -> anyhow::Result<Vec<Stri
 }
 
 #[test]
-fn nothing_keeps_anybody_out() -> anyhow::Result<()> {
+fn no_view_has_a_serious_accessibility_fault() -> anyhow::Result<()> {
     let Some(browser) = Browser::start(1280, 900)? else {
         skip!("dashboard", NO_BROWSER);
     };
@@ -64,7 +65,7 @@ fn nothing_keeps_anybody_out() -> anyhow::Result<()> {
     network.cli("0", &["submit", "--register", "orders", "--text", "hello"])?.ok()?;
     browser.open(&format!("http://{}/", network.dashboard()?))?;
     browser.until("all peers", NOTICED, &says("page-peers-2"))?;
-    let mut found = faults(&browser, &axe, "network")?;
+    let mut found = faults(&browser, &axe, "operator")?;
 
     browser.open(&format!("http://{}/dashboard/", network.endpoint("-0")?.admin))?;
     for (view, text) in VIEWS {

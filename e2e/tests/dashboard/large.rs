@@ -153,7 +153,7 @@ fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// How long it takes until somebody who looks for a few peers sees these alone.
+/// How long it takes until a filter shows only the matching peers.
 fn filter(browser: &Browser, rows: u32) -> anyhow::Result<Duration> {
     let search = |text: &str| {
         browser.run(&format!(

@@ -17,6 +17,8 @@ use sorcha_e2e::{skip, wait};
 const SHOWN: Duration = Duration::from_secs(2);
 /// The same where it takes the peers some time to notice.
 const NOTICED: Duration = Duration::from_secs(20);
+/// An absent member, and lag, are shown within this.
+const ABSENCE_SHOWN: Duration = Duration::from_secs(5);
 /// Why tests are skipped.
 const NO_BROWSER: &str = "ChromeDriver is not installed (`apt-get install chromium-driver`)";
 /// A text that would be markup, and would run, if it were taken for HTML.
@@ -46,13 +48,61 @@ fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()>
     let frozen = network.endpoints()?.into_iter().next_back().context("a peer")?;
     kill(frozen.pid, Signal::STOP);
     let silent =
-        browser.until("which peer is silent", NOTICED, &told("facts", &format!("{}: ", frozen.name)));
+        browser.until("which peer is silent", NOTICED, &told("problems", &format!("{}: ", frozen.name)));
     kill(frozen.pid, Signal::CONT);
     silent?;
     browser.until("that it is back", NOTICED, &told("where", "3 of 3 peers are online"))?;
     let (code, said) = ask(&address, "/v1/networks/local/another").context("it answers")?;
     ensure!(code == 404 && said.contains("there is no network local/another"), "{code}: {said}");
     Ok(())
+}
+
+#[test]
+fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(1280, 900)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let alice = Solo::prepare("alice")?;
+    let (bob, carol) = (alice.beside("bob")?, alice.beside("carol")?);
+    for peer in [&bob, &carol] {
+        peer.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", alice.peer_address()))?;
+    }
+    let (_alice, _bob, running) = (alice.start()?, bob.start()?, carol.start()?);
+    browser.open(&format!("http://{}/", alice.admin()))?;
+    let row = |name: &str, text: &str| {
+        let rows = "[...document.querySelectorAll('#members-table tbody tr')]";
+        format!("{rows}.find((row) => row.cells[0].textContent === '{name}')?.innerText.includes('{text}')")
+    };
+    browser.until(
+        "all members",
+        NOTICED,
+        &format!("{} && {}", says("3 of 3"), row("carol", "up to date")),
+    )?;
+    browser.until("that there is no problem", SHOWN, &says("Problems: none"))?;
+    let link = browser.run("return document.querySelector('#members-table a[href]').href")?;
+    ensure!(link == format!("http://{}/dashboard/", bob.admin()), "{link}");
+
+    running.stop()?;
+    browser.until("that carol is away", ABSENCE_SHOWN, &row("carol", "away since"))?;
+    for text in ["one", "two", "three"] {
+        bob.submit(text)?.ok()?;
+    }
+    browser.until("what carol lacks", ABSENCE_SHOWN, &row("carol", "3 behind"))?;
+    let _carol = carol.start()?;
+    browser.until("that carol has caught up", NOTICED, &row("carol", "up to date"))?;
+
+    let _subscriber = sorcha_e2e::plain::request(
+        &alice.api(),
+        "POST",
+        "/v1/cursors/billing/take?max=1",
+        None,
+        &[],
+        NOTICED,
+    )?;
+    browser.until("the lag of a subscriber", ABSENCE_SHOWN, &says("billing is 3 behind"))?;
+    browser.run("location.hash = 'transactions'")?;
+    let cursor = "document.querySelector('#cursors-table tbody tr')?.lastChild.textContent === 'connected'";
+    browser.until("that the cursor is in use", ABSENCE_SHOWN, cursor)
 }
 
 #[test]

@@ -99,7 +99,8 @@ async fn scrape(State(admin): State<AdminState>) -> Response {
         status: status.as_ref(),
         store: admin.node.store().stats(),
         cursors: &cursors,
-        members: &admin.node.members().get(),
+        members: &admin.node.members(),
+        missed: admin.node.removed_while_away().count(),
         certificate: admin.readiness.certificate(),
     };
     let text = admin.metrics.render(&snapshot);

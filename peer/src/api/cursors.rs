@@ -21,10 +21,10 @@ pub(super) async fn get(local: &LocalApi, name: &str) -> Result<v1::Cursor, ApiE
 async fn read(local: &LocalApi, name: Option<String>) -> Result<Vec<v1::Cursor>, ApiError> {
     let lag = local.node.cursor_lag();
     let found = read_store(local.node.store(), move |store| lag.count(store, name.as_deref())).await?;
-    let cursor = |CursorLag { name, state, behind }| {
+    let cursor = |CursorLag { name, state, behind, has_gap }| {
         let (subscribed, generation) = local.subscriptions.reader(&name);
         let (position, ahead) = (state.position, state.ahead_len());
-        v1::Cursor { name, position, ahead, behind, subscribed, generation }
+        v1::Cursor { name, position, ahead, behind, subscribed, generation, gap: has_gap }
     };
     Ok(found.into_iter().map(cursor).collect())
 }

@@ -11,10 +11,11 @@ use sorcha_text::excerpt;
 use crate::api::LocalApi;
 use crate::api::bans::own_identity;
 use crate::api::error::ApiError;
-use crate::api::shared_cursor::BODY_BYTES_MAX;
 use crate::bans::parse_subject;
 use crate::store::{CursorFilter, LogItem, Store, StoredTransaction};
 
+/// Consumers of a shared cursor get no larger bodies in their batches; they read them as streams.
+const SHARED_BODY_BYTES_MAX: u64 = 64 * 1024;
 /// Larger bodies are not read with their headers. 256 KiB for a batch.
 const BATCH_BODY_BYTES_MAX: u64 = 4 * 1024;
 
@@ -34,7 +35,7 @@ impl SubscriptionFilter {
         let wants = CursorFilter { registers: open.registers.clone(), origins };
         let body_bytes_max = match (open.headers_only, is_shared) {
             (true, _) => 0,
-            (false, true) => BODY_BYTES_MAX,
+            (false, true) => SHARED_BODY_BYTES_MAX,
             (false, false) => u64::MAX,
         };
         Ok(Self { wants, body_bytes_max })

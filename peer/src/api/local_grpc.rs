@@ -20,7 +20,9 @@ use crate::api::ack_level::{self, AckLevel};
 use crate::api::error::{ApiError, ErrorKind, GrpcResult};
 use crate::api::store_reads::BodyReader;
 use crate::api::trace::IdPrefix;
-use crate::api::{bans, cursors, operate, outbox, shared_cursor, submit_stream, subscription, trace, view};
+use crate::api::{
+    bans, cursors, members, operate, outbox, shared_cursor, submit_stream, subscription, trace, view,
+};
 
 /// Bytes of a message besides its body: register, key, framing.
 const OVERHEAD_BYTES: usize = 64 * 1024;
@@ -215,7 +217,7 @@ impl Node for LocalApi {
     }
 
     async fn list_members(&self, _: Request<v1::ListMembersRequest>) -> GrpcResult<v1::MembersResponse> {
-        Ok(Response::new(self.node.members().get().as_ref().clone()))
+        Ok(Response::new(members::list(self).await?))
     }
 
     async fn watch_events(

@@ -27,8 +27,8 @@ use crate::api::store_reads::{BodyReader, read_store};
 use crate::api::submit_stream::{PART_TIMEOUT, part_timed_out};
 use crate::api::transaction_pages::Search;
 use crate::api::{
-    bans, cursors, guard, openapi, operate, outbox, reference_page, sse as stream, trace, transaction_pages,
-    view,
+    bans, cursors, event_json, guard, members, openapi, operate, outbox, reference_page, sse as stream,
+    trace, transaction_pages, view,
 };
 
 /// All REST routes, and refusals for everything else.
@@ -123,7 +123,7 @@ async fn answer(
                 done: query.text("done").to_owned(),
                 processed: number("processed") as usize,
             };
-            json(stream::batch(shared_cursor::take(&local, request).await?))
+            json(event_json::batch(shared_cursor::take(&local, request).await?))
         }
         "listOutbox" => json(outbox::list(node, number("limit")).await?),
         "retryOutbox" => json(outbox::retry(node, ids(&query)?).await?),
@@ -139,7 +139,7 @@ async fn answer(
         "retryQuarantine" => json(local.quarantine(true).await?),
         "getStatus" => json(local.status().await?),
         "listPeers" => json(local.peers().await?),
-        "listMembers" => json(node.members().get().as_ref().clone()),
+        "listMembers" => json(members::list(&local).await?),
         "watchEvents" => {
             let recent = usize::try_from(number("recent")).unwrap_or(usize::MAX);
             let events = local

@@ -10,6 +10,7 @@ mod body_budget;
 mod cursors;
 mod deliveries;
 pub mod error;
+mod event_json;
 mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -17,6 +18,7 @@ pub mod guard;
 pub mod listen;
 mod local_grpc;
 pub mod local_rest;
+mod members;
 mod openapi;
 pub mod operate;
 mod operations;
@@ -53,8 +55,6 @@ use crate::api::admin::AdminState;
 use crate::api::auth::ApiAuth;
 use crate::api::guard::BrowserGuard;
 use crate::api::listen::{BindError, Caller, Listener};
-use crate::node::NodeHandle;
-use crate::readiness::Readiness;
 use crate::unread_body::discard_unread_body;
 
 pub use self::state::LocalApi;
@@ -64,17 +64,11 @@ const DISCARDED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Open connections are dropped this long after the shutdown signal.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Serves the local API (gRPC, REST, health, reflection) until `shutdown`. Then ends open streams with a reason, and
+/// Serves the local API (gRPC, REST, health, reflection) until the peer stops. Then ends open streams with a reason, and
 /// returns when the connections are closed or after `SHUTDOWN_TIMEOUT`.
-pub async fn serve_local(
-    listener: Listener,
-    auth: ApiAuth,
-    node: NodeHandle,
-    readiness: Readiness,
-    shutdown: CancellationToken,
-) -> Result<(), BindError> {
+pub async fn serve_local(listener: Listener, auth: ApiAuth, local: LocalApi) -> Result<(), BindError> {
     let guard = BrowserGuard::local(listener.bound().map_err(socket_error)?);
-    let local = LocalApi::new(node, readiness.clone(), shutdown.clone());
+    let (readiness, shutdown) = (local.readiness.clone(), local.shutdown.clone());
     let health = HealthReporter::default();
     let app = local_grpc::routes(&local, &health).merge(local_rest::routes(local));
     let app = app.layer(from_fn(auth::require_auth));

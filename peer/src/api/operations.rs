@@ -6,11 +6,11 @@ use sorcha_proto::v1;
 
 use crate::api::ack_level::{HOLDERS_MAX, WAIT_MS_DEFAULT, WAIT_MS_MAX};
 use crate::api::bans::REASON_CHARS_MAX;
+use crate::api::event_json::BatchJson;
 use crate::api::operate::DRAIN_WAIT_MS_MAX;
 use crate::api::outbox::{IDS_MAX, LISTED_DEFAULT, LISTED_MAX};
 use crate::api::parameters::{Parameter, ValueType, millis, number, text};
 use crate::api::shared_cursor::{BATCH_MAX, LEASE_MS_DEFAULT, LEASE_MS_MAX};
-use crate::api::sse::BatchJson;
 use crate::api::subscription::{CURSOR_CHARS_MAX, FILTER_MAX};
 use crate::api::trace::{PONG_MS_DEFAULT, PONG_MS_MAX};
 use crate::api::transaction_pages::Page;
@@ -351,8 +351,8 @@ pub(super) const OPERATIONS: &[Operation] = &[
         .schema::<v1::ListPeersResponse>()
         .example("curl http://HOST/v1/peers"),
     Operation::new("get", "/v1/members", "listMembers")
-        .summary("List the members of a network without an operator")
-        .description("Also those that are away, each with the time since when. The list is empty in networks that an operator runs.")
+        .summary("List the members of the network, and how far each is behind")
+        .description("The peer asks the others for their state, which takes up to a second. In a network without an operator, members stay in the list however long they are away.")
         .schema::<v1::MembersResponse>()
         .example("curl http://HOST/v1/members"),
     Operation::new("get", "/v1/events", "watchEvents")

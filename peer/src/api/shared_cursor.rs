@@ -29,8 +29,6 @@ pub(super) const BATCH_MAX: usize = 1_000;
 /// Transactions that all consumers of a cursor work on at a time. Each may be a run of its own in the stored cursor,
 /// which has room for 4,096.
 const LEASED_MAX: usize = 4_000;
-/// Larger bodies are left out: consumers read them as streams.
-pub(super) const BODY_BYTES_MAX: u64 = 64 * 1024;
 /// Bytes of bodies in a batch, which has to fit into a gRPC message of 4 MiB.
 const BATCH_BODY_BYTES: usize = 2 * 1024 * 1024;
 /// The longest time that a consumer may work on a batch: half a day.

@@ -6,17 +6,12 @@
 use std::time::Duration;
 
 use axum::response::sse;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use futures::{Stream, StreamExt};
 use http::HeaderMap;
-use schemars::JsonSchema;
-use serde::Serialize;
 use serde_json::{Value, json};
 use sorcha_peer_core::delivery::parse_resume_token;
-use sorcha_proto::v1::subscribe_event::Event;
+use sorcha_proto::v1::SubscribeOpen;
 use sorcha_proto::v1::subscribe_open::Start;
-use sorcha_proto::v1::{self, SubscribeOpen};
 use sorcha_text::excerpt;
 use sorcha_text::parse_time;
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,6 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::api::LocalApi;
 use crate::api::deliveries::OutgoingEvent;
 use crate::api::error::ApiError;
+use crate::api::event_json::describe;
 use crate::api::guard::ClientKind;
 use crate::api::query::Query;
 use crate::api::subscription::{self, SubscriptionRequest};
@@ -103,52 +99,4 @@ fn event(made: OutgoingEvent) -> Option<sse::Event> {
     let (name, data) = describe(made.event)?;
     let event = named(name, &data);
     Some(if made.token.is_empty() { event } else { event.id(made.token) })
-}
-
-/// What a consumer of a shared cursor gets.
-#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
-#[serde(rename = "Batch", rename_all = "camelCase")]
-pub(super) struct BatchJson {
-    /// Send it as `done` when the batch is processed. Empty: nothing came in time.
-    pub(super) batch: String,
-    /// Whether `done` was acknowledged; otherwise its transactions come again.
-    pub(super) acknowledged: bool,
-    /// As in `/v1/subscribe`, each with its name in `event`.
-    pub(super) events: Vec<Value>,
-}
-
-/// The batch of a consumer: the same events, each with its name in `event`.
-pub(super) fn batch(batch: v1::Batch) -> BatchJson {
-    let events = batch.events.into_iter().filter_map(|event| {
-        let (name, mut data) = describe(event.event?)?;
-        data["event"] = name.into();
-        Some(data)
-    });
-    BatchJson { batch: batch.batch, acknowledged: batch.acknowledged, events: events.collect() }
-}
-
-/// The name and the data of an event.
-fn describe(event: Event) -> Option<(&'static str, Value)> {
-    Some(match event {
-        Event::Delivery(v1::Delivery { position, transaction, more, late }) => {
-            let transaction = v1::Transaction { position, ..transaction.unwrap_or_default() };
-            let body = STANDARD.encode(&transaction.body);
-            let with_body = !transaction.body.is_empty() || transaction.body_bytes == 0;
-            let mut data = json!(transaction);
-            if with_body {
-                data["body"] = body.into();
-                data["more"] = more.into();
-            }
-            data["late"] = late.into();
-            ("transaction", data)
-        }
-        Event::BodyPart(v1::BodyPart { position, body, more }) => {
-            ("body", json!({ "position": position, "body": STANDARD.encode(&body), "more": more }))
-        }
-        Event::CaughtUp(caught_up) => ("caught-up", json!(caught_up)),
-        Event::Gap(gap) => ("gap", json!(gap)),
-        Event::OriginGap(gap) => ("origin-gap", json!(gap)),
-        // Acknowledgements by POST have their own responses.
-        Event::AckDurable(_) => return None,
-    })
 }

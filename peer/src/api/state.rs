@@ -19,12 +19,15 @@ use crate::api::view;
 use crate::clock::wall_now;
 use crate::node::NodeHandle;
 use crate::readiness::Readiness;
+use crate::reports::Reports;
 
-/// State of the local API on one listener. Cheap to clone.
+/// State of the local API, which the dashboard shares. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct LocalApi {
     pub(super) node: NodeHandle,
-    readiness: Readiness,
+    pub(super) readiness: Readiness,
+    /// `None`: the peer has no links.
+    pub(super) reports: Option<Arc<Reports>>,
     pub(super) body_budget: BodyBudget,
     pub(super) subscriptions: Arc<SubscriptionRegistry>,
     pub(super) shared_cursors: Arc<SharedCursors>,
@@ -43,12 +46,19 @@ impl LocalApi {
         Self {
             node,
             readiness,
+            reports: None,
             body_budget,
             subscriptions,
             shared_cursors: Arc::default(),
             holder_waits,
             shutdown,
         }
+    }
+
+    /// Lets the list of members ask other peers.
+    #[must_use]
+    pub fn with_reports(self, reports: Arc<Reports>) -> Self {
+        Self { reports: Some(reports), ..self }
     }
 
     pub(super) async fn peers(&self) -> Result<v1::ListPeersResponse, ApiError> {

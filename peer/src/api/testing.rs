@@ -204,15 +204,14 @@ impl TestPeer {
             not_after: WallTime::from_unix_ms(now + 3_600_000),
         });
         let ((local, api), (admin, admin_address)) = (listener().await, listener().await);
-        let serving =
-            super::serve_local(local, ApiAuth::default(), node.clone(), readiness.clone(), shutdown.clone());
+        let state = LocalApi::new(node.clone(), readiness.clone(), shutdown.clone());
+        let serving = super::serve_local(local, ApiAuth::default(), state.clone());
         let settings = [Setting {
             key: "limits.linksMax",
             value: "<script>alert(1)</script>".to_owned(),
             origin: Origin::Line(7),
         }];
-        let dashboard_api = LocalApi::new(node.clone(), readiness.clone(), shutdown.clone());
-        let dashboard = crate::dashboard::routes(dashboard_api, &settings);
+        let dashboard = crate::dashboard::routes(state, &settings);
         let state =
             AdminState { node: node.clone(), metrics: Metrics::default(), readiness: readiness.clone() };
         let admin = super::serve_admin(admin, ApiAuth::default(), state, dashboard, shutdown.clone());
@@ -245,13 +244,8 @@ impl TestPeer {
     /// Serves the local API at another address too, until the shutdown.
     pub(crate) async fn serve_also(&self, at: &ApiAddress) -> tokio::task::JoinHandle<()> {
         let listener = Listener::bind(at).await.expect("free");
-        let serving = super::serve_local(
-            listener,
-            ApiAuth::default(),
-            self.node.clone(),
-            Readiness::default(),
-            self.shutdown.clone(),
-        );
+        let state = LocalApi::new(self.node.clone(), Readiness::default(), self.shutdown.clone());
+        let serving = super::serve_local(listener, ApiAuth::default(), state);
         tokio::spawn(async move { serving.await.expect("the server ends in order") })
     }
 

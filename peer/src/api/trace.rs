@@ -162,7 +162,7 @@ pub(super) async fn ping(node: &NodeHandle, who: &str, wait_ms: u64) -> Result<v
                 Some(rtt) => ((rtt.as_micros() as u64).max(1), String::new()),
                 None => (0, "the link ended before the answer came".to_owned()),
             },
-            Err(_) => (0, format!("the link stands, and no answer came within {wait_ms} ms")),
+            Err(_) => (0, format!("there is a link, but no answer came within {wait_ms} ms")),
         }
     } else {
         (0, not_linked(&peer.peer))
@@ -181,10 +181,12 @@ fn unknown(node: &NodeHandle, id: PeerId, who: &str) -> ApiError {
 fn not_linked(peer: &PeerView) -> String {
     match (&peer.last_error, peer.is_banned) {
         (_, true) => "it is banned here".to_owned(),
-        (Some(error), _) => format!("no link stands, and the last try failed: {error}"),
+        (Some(error), _) => format!("there is no link, and the last dial failed: {error}"),
         (None, _) if peer.addresses.is_empty() => {
-            "no link stands: it can be dialled nowhere, and has not dialled this peer".to_owned()
+            "there is no link: it has no address to dial, and has not dialled this peer".to_owned()
         }
-        (None, _) => "no link stands, and none is wanted: transactions reach it by others".to_owned(),
+        (None, _) => {
+            "there is no link, and none is needed: transactions reach it through other peers".to_owned()
+        }
     }
 }

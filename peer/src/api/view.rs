@@ -12,6 +12,7 @@ pub(super) use self::origins::{cached_uri, origin_uri};
 use crate::clock::wall_now;
 use crate::history::NodeEvent;
 use crate::node::{NodeHandle, PeerInfo};
+use crate::presence::name_of;
 use crate::reach::ReachView;
 use crate::readiness::Readiness;
 use crate::store::StoredTransaction;
@@ -59,6 +60,7 @@ pub(super) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
 /// The status of this peer.
 pub(super) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness) -> v1::Status {
     let (identity, stats) = (node.identity(), node.store().stats());
+    let members = node.members();
     let state = match view.state {
         State::Online => v1::status::State::Online,
         State::Degraded => v1::status::State::Degraded,
@@ -105,14 +107,18 @@ pub(super) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         clock_offset_ms: view.clock.offset_ms.unwrap_or_default(),
         clock_peers: view.clock.peers as u32,
         held_back: view.held_back as u64,
+        away: members.members.iter().filter(|member| member.state == "away").cloned().collect(),
+        issuer_warning: members.warning.clone(),
     }
 }
 
 fn state_reason(view: &StatusView) -> String {
     match (view.state, view.outbox) {
         (State::Online, _) => String::new(),
-        (State::Degraded, _) => "some of the links that it wants do not stand".to_owned(),
-        (State::Offline, _) => "no link stands; what is submitted is kept, and sent when one does".to_owned(),
+        (State::Degraded, _) => "some of the links that it needs are missing".to_owned(),
+        (State::Offline, _) => {
+            "there is no link; submissions are stored, and sent when there is one".to_owned()
+        }
         (State::Draining, 0) => "submissions are refused; other peers hold everything".to_owned(),
         (State::Draining, left) => {
             format!("submissions are refused; transactions that no other peer holds yet: {left}")
@@ -162,7 +168,7 @@ pub(super) fn peer(known: &PeerInfo) -> v1::PeerInfo {
     v1::PeerInfo {
         peer_id: view.id.as_bytes().to_vec().into(),
         uri: view.uri.clone(),
-        name: view.uri.rsplit('/').next().unwrap_or_default().to_owned(),
+        name: name_of(&view.uri).to_owned(),
         linked: link.is_some(),
         dialled: link.is_some_and(|link| link.dialled),
         address: address.map(ToString::to_string).unwrap_or_default(),

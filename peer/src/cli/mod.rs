@@ -68,7 +68,7 @@ enum Command {
     Invite(membership::InviteArgs),
     /// Join the network of an invitation, and start this peer
     Join(membership::JoinArgs),
-    /// List the members of a network without an operator, also those that are away
+    /// List the members of the network: which are away, and how far each is behind
     Members,
     /// Remove a member, whose certificates are refused from then on
     Remove(membership::RemoveArgs),

@@ -6,7 +6,8 @@ export function cursors() {
   const rows = new Rows($("cursors-table"), [
     { name: "Cursor", long: true, cell: (cursor) => cursor.name },
     { name: "Behind", number: true, cell: (cursor) => [String(cursor.behind), cursor.behind > 1000 ? "warn" : ""] },
-    { name: "Subscriber", cell: (cursor) => (cursor.subscribed ? ["reads", "good"] : ["none", "quiet"]) },
+    { name: "Gap", cell: (cursor) => (cursor.gap ? ["retention removed unread transactions", "bad"] : "") },
+    { name: "Subscriber", dot: true, cell: (cursor) => (cursor.subscribed ? ["connected", "good"] : ["not connected", "quiet"]) },
   ]);
   return (answer) => {
     rows.show(answer.cursors.map((cursor) => ({ ...cursor, key: cursor.name })));

@@ -5,7 +5,7 @@ import { charts } from "./charts.js";
 import { cursors } from "./cursors.js";
 import { events } from "./events.js";
 import { grid } from "./grid.js";
-import { members } from "./members.js";
+import { network } from "./network.js";
 import { $, clock, name, say } from "./page.js";
 import { peers } from "./peers.js";
 import { settings } from "./settings.js";
@@ -17,19 +17,21 @@ import { transactions } from "./transactions.js";
 const OLD_MS = 4_000;
 /** How often other views read the names of peers. */
 const NAMES_MS = 20_000;
-const VIEWS = ["overview", "peers", "grid", "transactions", "events", "configuration"];
+const VIEWS = ["network", "overview", "peers", "grid", "transactions", "events", "configuration"];
 
 const log = events();
 const found = transactions(log.of);
 const bans = banned();
 const [showStatus, showPeers, showGrid, showSettings, drawn] = [status(), peers(bans.open), grid(), settings(), charts()];
+const [showNetwork, showCursors] = [network(), cursors()];
+let subscribers = [];
 let [view, latest, answered, named, error] = ["", undefined, Date.now(), 0, ""];
 
 function open() {
   // The skip link, which the browser handles.
   if (location.hash === "#view") return;
   const [wanted, ...rest] = decodeURIComponent(location.hash.slice(1)).split("/");
-  const next = VIEWS.includes(wanted) ? wanted : "overview";
+  const next = VIEWS.includes(wanted) ? wanted : "network";
   const moved = view !== "" && next !== view;
   view = next;
   for (const each of VIEWS) $(`${each}-view`).hidden = each !== view;
@@ -72,8 +74,14 @@ watch(() => json("/v1/peers"), 1_500, {
   },
 });
 watch(bans.read, 1_500, { wanted: () => view === "peers", got: bans.show });
-watch(() => json("/v1/members"), 1_500, { wanted: () => view === "peers", got: members() });
-watch(() => json("/v1/cursors"), 1_500, { wanted: () => view === "transactions", got: cursors() });
+watch(() => json("/v1/members"), 500, { wanted: () => view === "network", got: (answer) => showNetwork(answer, latest, subscribers) });
+watch(() => json("/v1/cursors"), 1_500, {
+  wanted: () => view === "network" || view === "transactions",
+  got(answer) {
+    subscribers = answer.cursors;
+    showCursors(answer);
+  },
+});
 watch(found.read, 1_000, { wanted: () => view === "transactions" && !found.isSearch(), got: found.got });
 watch(() => json("/dashboard/settings"), 30_000, { got: showSettings });
 stream(log.path, log);

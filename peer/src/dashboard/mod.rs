@@ -23,7 +23,7 @@ const FILES: &[File] = &[
     ("status.js", SCRIPT, include_str!("status.js")),
     ("charts.js", SCRIPT, include_str!("charts.js")),
     ("peers.js", SCRIPT, include_str!("peers.js")),
-    ("members.js", SCRIPT, include_str!("members.js")),
+    ("network.js", SCRIPT, include_str!("network.js")),
     ("bans.js", SCRIPT, include_str!("bans.js")),
     ("grid.js", SCRIPT, include_str!("grid.js")),
     ("transactions.js", SCRIPT, include_str!("transactions.js")),

@@ -1,4 +1,4 @@
-// The facts of the overview.
+// The status of this peer.
 
 import { $, bytes, count, el, moment, say, span } from "./page.js";
 
@@ -38,8 +38,9 @@ function facts(status) {
     ["store", status.storeFault || "accepts transactions", status.storeFault ? "bad" : "good"],
     ["caught up", status.caughtUp ? "yes" : "no: fetching missed transactions", status.caughtUp ? "" : "warn"],
     ["not yet replicated", status.outbox > 0 ? count(status.outbox) : "", "warn"],
+    ["missed", status.removedWhileAway > 0 ? `${count(status.removedWhileAway)}: removed by retention while this peer was away` : "", "bad"],
     ["quarantined", status.quarantined > 0 ? `${count(status.quarantined)}: signer not trusted` : "", "warn"],
-    ["bans", status.bans > 0 ? `${count(status.bans)}: see Peers` : "", "warn"],
+    ["bans", status.bans > 0 ? `${count(status.bans)}: see Links` : "", "warn"],
     [
       "certificate",
       status.certificateNotAfterUnixMs === 0 ? "none" : `until ${moment(status.certificateNotAfterUnixMs)}, ${left > 0 ? `${span(left)} left` : "expired"}`,

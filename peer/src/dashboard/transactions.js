@@ -14,7 +14,7 @@ const HOLDERS_WAIT_MS = 2_000;
 const latency = (one) => Math.max(0, one.receivedUnixMs - one.publishedUnixMs);
 const COLUMNS = [
   { name: "Received", cell: (one) => clock(one.receivedUnixMs) },
-  { name: "Transaction", cell: (one) => one.id.slice(0, 16), link: (id) => `#transactions/${id}` },
+  { name: "Transaction", cell: (one) => one.id.slice(0, 16), link: (one) => `#transactions/${one.id}` },
   { name: "Origin", cell: (one) => short(one.origin) },
   { name: "Register", cell: (one) => one.register },
   { name: "Size", number: true, cell: (one) => bytes(one.bodyBytes) },

@@ -21,6 +21,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::files::{MemberFiles, MembersError};
+use super::presence::LinksOfOthers;
+use crate::presence::name_of;
 use crate::tls::TlsState;
 use crate::transport::{PeerInfo, printable};
 
@@ -54,6 +56,10 @@ pub(super) fn client(channel: Channel) -> MembersClient<Channel> {
 pub struct RosterExchange {
     pub(super) files: Arc<MemberFiles>,
     pub(super) roster: watch::Sender<Arc<Roster>>,
+    /// The names of the members that this peer is linked to, for all linked peers.
+    pub(super) links: watch::Sender<Vec<String>>,
+    /// The same, from the linked peers.
+    pub(super) links_of_others: watch::Sender<LinksOfOthers>,
     tls: Arc<TlsState>,
     /// From new members that have reached this peer, for all linked peers.
     joins: broadcast::Sender<v1::JoinRequest>,
@@ -65,7 +71,8 @@ impl RosterExchange {
     pub fn new(files: MemberFiles, tls: Arc<TlsState>) -> Result<Self, MembersError> {
         let roster = watch::Sender::new(Arc::new(files.roster()?));
         let (joins, refusals) = (broadcast::Sender::new(JOINS_MAX), broadcast::Sender::new(JOINS_MAX));
-        Ok(Self { files: Arc::new(files), roster, tls, joins, refusals })
+        let (links, links_of_others) = Default::default();
+        Ok(Self { files: Arc::new(files), roster, links, links_of_others, tls, joins, refusals })
     }
 
     /// The service for the peer port.
@@ -111,28 +118,35 @@ impl RosterExchange {
     }
 
     /// Shares the roster over a link that this side has dialled, until it ends.
-    pub(super) async fn share_over(&self, channel: Channel) -> Result<(), Status> {
+    pub(super) async fn share_over(&self, remote_uri: &str, channel: Channel) -> Result<(), Status> {
         let mut client = client(channel);
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
         let incoming = client.share(ReceiverStream::new(messages)).await?.into_inner();
-        self.share_with(incoming, outgoing).await;
+        self.share_with(remote_uri, incoming, outgoing).await;
         Ok(())
     }
 
     async fn share_with(
         &self,
+        remote_uri: &str,
         mut incoming: impl Stream<Item = Result<v1::ShareMessage, Status>> + Unpin,
         outgoing: mpsc::Sender<v1::ShareMessage>,
     ) {
         let send = async |content| outgoing.send(v1::ShareMessage { content: Some(content) }).await.is_ok();
         let (mut roster, mut joins) = (self.roster.subscribe(), self.joins.subscribe());
+        let mut links = self.links.subscribe();
         roster.mark_changed();
+        links.mark_changed();
         let mut known_there = v1::Roster::default();
         loop {
             let is_open = tokio::select! {
                 _ = roster.changed() => {
                     let roster = roster.borrow_and_update().to_message();
                     roster == known_there || send(Content::Roster(roster)).await
+                }
+                _ = links.changed() => {
+                    let names = links.borrow_and_update().clone();
+                    send(Content::Linked(v1::LinkedMembers { names })).await
                 }
                 // After a lag the new member asks again.
                 Ok(join) = joins.recv() => send(Content::Join(join)).await,
@@ -157,6 +171,10 @@ impl RosterExchange {
                         let _ = self.refusals.send(refusal);
                         true
                     }
+                    Some(Some(Content::Linked(linked))) => {
+                        self.set_links_of(name_of(remote_uri), linked.names);
+                        true
+                    }
                     // Of a later version.
                     Some(None) => true,
                 },
@@ -165,6 +183,13 @@ impl RosterExchange {
                 return;
             }
         }
+    }
+
+    /// Keeps only names of the roster, which bounds their number.
+    fn set_links_of(&self, member: &str, names: Vec<String>) {
+        let roster = Arc::clone(&self.roster.borrow());
+        let names = names.into_iter().filter(|name| roster.member(name).is_some()).collect();
+        self.links_of_others.send_modify(|links| drop(links.insert(member.to_owned(), names)));
     }
 
     /// Admits a new member. False if another peer has created its invitation.
@@ -197,12 +222,13 @@ impl Members for RosterExchange {
         &self,
         request: Request<Streaming<v1::ShareMessage>>,
     ) -> Result<Response<Self::ShareStream>, Status> {
-        if request.extensions().get::<PeerInfo>().is_none() {
+        let Some(remote_uri) = request.extensions().get::<PeerInfo>().map(|info| info.peer.uri.clone())
+        else {
             return Err(Status::unauthenticated("the connection has no certificate"));
-        }
+        };
         let (outgoing, messages) = mpsc::channel(MESSAGES_MAX);
         let exchange = self.clone();
-        tokio::spawn(async move { exchange.share_with(request.into_inner(), outgoing).await });
+        tokio::spawn(async move { exchange.share_with(&remote_uri, request.into_inner(), outgoing).await });
         Ok(Response::new(ReceiverStream::new(messages).map(Ok).boxed()))
     }
 

@@ -11,5 +11,4 @@ mod upkeep;
 pub use caller::{JoinNetworkError, join};
 pub use exchange::RosterExchange;
 pub use files::{MemberFiles, MembersError};
-pub use presence::MembersView;
 pub use upkeep::{Upkeep, keep_up};

@@ -1,34 +1,21 @@
-//! Which members are connected, and since when the others are away.
+//! Which members of the roster are connected, and since when the others are away.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-use arc_swap::ArcSwap;
+use sorcha_peer_core::view::PeerView;
 use sorcha_pki::SpiffeId;
 use sorcha_pki::files::{read_optional, write};
 use sorcha_proto::v1;
 use sorcha_roster::Roster;
 
 use super::files::{MemberFiles, MembersError};
-use crate::node::PeerInfo;
+use crate::presence::{Presence, name_of};
 
 /// When each member was last connected, Unix time in milliseconds.
 const LAST_SEEN_FILE: &str = "last-seen.json";
 
-/// The members for the APIs; empty in networks with an operator. Clones share one state.
-#[derive(Debug, Clone, Default)]
-pub struct MembersView(Arc<ArcSwap<v1::MembersResponse>>);
-
-impl MembersView {
-    /// The current state.
-    pub fn get(&self) -> Arc<v1::MembersResponse> {
-        self.0.load_full()
-    }
-
-    pub(super) fn set(&self, members: v1::MembersResponse) {
-        self.0.store(Arc::new(members));
-    }
-}
+/// For each linked member, the names of the members that it is linked to.
+pub(super) type LinksOfOthers = BTreeMap<String, BTreeSet<String>>;
 
 /// When each member was last connected. It outlasts restarts.
 #[derive(Debug, Default)]
@@ -37,13 +24,15 @@ pub(super) struct LastSeen {
     saved: BTreeMap<String, u64>,
     /// Connected members, each with the time since when.
     connected: BTreeMap<String, u64>,
+    /// Members that a linked peer has named since the start.
+    named_by_others: BTreeSet<String>,
 }
 
 impl LastSeen {
     pub(super) fn load(files: &MemberFiles) -> Self {
         let text = read_optional(&files.directory().join(LAST_SEEN_FILE)).unwrap_or_default();
         let by_name: BTreeMap<String, u64> = serde_json::from_slice(&text).unwrap_or_default();
-        Self { saved: by_name.clone(), by_name, connected: BTreeMap::new() }
+        Self { saved: by_name.clone(), by_name, ..Self::default() }
     }
 
     /// A crash loses at most what was added since.
@@ -56,40 +45,43 @@ impl LastSeen {
         Ok(())
     }
 
-    /// The members with their states.
-    pub(super) fn view(
-        &mut self,
-        roster: &Roster,
-        own: &SpiffeId,
-        (peers, is_full_mesh): (&[PeerInfo], bool),
-        now_unix_ms: u64,
-    ) -> v1::MembersResponse {
+    /// Notes which members are connected now: to this peer, or to one that is linked to it.
+    pub(super) fn update(&mut self, peers: &[PeerView], presence: &Presence, others: &LinksOfOthers) {
+        let now_unix_ms = presence.now.as_unix_ms();
+        let answering = peers.iter().filter(|peer| presence.answers(peer));
+        let named: BTreeSet<&String> =
+            answering.filter_map(|peer| others.get(name_of(&peer.uri))).flatten().collect();
+        self.named_by_others.extend(named.iter().map(|name| (*name).clone()));
         let mut connected = BTreeMap::new();
-        for known in peers {
-            let name = known.peer.uri.rsplit('/').next().unwrap_or_default();
-            let link_since = known.peer.link.as_ref().map(|link| link.since.as_unix_ms());
-            // Without a link it counts as long as others know it and no dial has failed. Where all peers are linked that can be, none ends a link
-            // to one that stays.
-            let is_lost = known.peer.last_error.is_some() || (is_full_mesh && known.peer.last_seen.is_some());
-            if link_since.is_some() || !is_lost {
-                let since = self.connected.get(name).copied().or(link_since).unwrap_or(now_unix_ms);
-                connected.insert(name.to_owned(), since);
-                self.by_name.insert(name.to_owned(), now_unix_ms);
+        for peer in peers {
+            let name = name_of(&peer.uri).to_owned();
+            // In a small network no peer gives up a link, so a member that others no longer name is gone.
+            let was_dropped = presence.is_full_mesh && self.named_by_others.contains(&name);
+            if presence.answers(peer) || named.contains(&name) || (presence.is_there(peer) && !was_dropped) {
+                let link_since = peer.link.as_ref().map(|link| link.since.as_unix_ms());
+                let since = self.connected.get(&name).copied().or(link_since).unwrap_or(now_unix_ms);
+                connected.insert(name.clone(), since);
+                self.by_name.insert(name, now_unix_ms);
             }
         }
         self.connected = connected;
+    }
+
+    /// The members with their states.
+    pub(super) fn view(&self, roster: &Roster, own: &SpiffeId) -> v1::MembersResponse {
         let issuers: Vec<&str> = roster.active_issuers().map(|issuer| issuer.peer.as_str()).collect();
         let member = |(name, member): (&str, &sorcha_roster::Member)| {
             let admitted = member.since.as_millisecond().max(0) as u64;
             let last_seen = self.by_name.get(name).copied().unwrap_or(admitted);
             let (state, since_unix_ms) = match (&member.certificate, self.connected.get(name)) {
                 (None, _) => ("removed", admitted),
+                (Some(_), _) if name == own.peer() => ("this peer", admitted),
                 (Some(_), Some(since)) => ("connected", *since),
-                (Some(_), None) if name == own.peer() => ("this peer", admitted),
                 (Some(_), None) => ("away", last_seen),
             };
             v1::MemberInfo {
                 name: name.to_owned(),
+                uri: format!("spiffe://{}/{}/{name}", own.trust_domain(), own.network()),
                 state: state.to_owned(),
                 since_unix_ms,
                 issuer: issuers.contains(&name),
@@ -97,6 +89,7 @@ impl LastSeen {
                     .certificate
                     .as_ref()
                     .map_or(0, |certificate| certificate.not_after.as_millisecond().max(0) as u64),
+                ..v1::MemberInfo::default()
             }
         };
         let members = roster.members().into_iter().map(member).collect();

@@ -17,7 +17,9 @@ use super::files::MemberFiles;
 use super::presence::LastSeen;
 use crate::clock::wall_now;
 use crate::node::NodeHandle;
+use crate::presence::name_of;
 use crate::readiness::Readiness;
+use crate::reports::Reports;
 use crate::tls::TlsState;
 use crate::transport::Transport;
 
@@ -38,7 +40,7 @@ const CALL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 const CALLS_MAX: usize = 8;
 const ADDRESSES_MAX: usize = 64;
 /// Between two checks of who is connected.
-const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
+const PRESENCE_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two writes of when members were last connected.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -51,6 +53,8 @@ pub struct Upkeep {
     pub transport: Transport,
     /// The peers that are known.
     pub node: NodeHandle,
+    /// Tells which of them are there.
+    pub reports: Arc<Reports>,
     /// Gets what is wrong with the certificate.
     pub readiness: Readiness,
     /// `bootstrap.addresses`.
@@ -114,15 +118,15 @@ async fn share_with_dialled_peers(exchange: &RosterExchange, transport: &Transpo
     let mut shares: BTreeMap<_, (Instant, JoinHandle<()>)> = BTreeMap::new();
     loop {
         let dialled = transport.dialled_links();
-        let links: BTreeSet<_> = dialled.iter().map(|(link, _)| *link).collect();
+        let links: BTreeSet<_> = dialled.iter().map(|(link, ..)| *link).collect();
         shares.retain(|link, (begun, task)| {
             links.contains(link) && !(task.is_finished() && begun.elapsed() > SHARE_AGAIN_AFTER)
         });
-        for (link, channel) in dialled {
+        for (link, uri, channel) in dialled {
             shares.entry(link).or_insert_with(|| {
                 let exchange = exchange.clone();
                 let sharing = async move {
-                    if let Err(status) = exchange.share_over(channel).await {
+                    if let Err(status) = exchange.share_over(&uri, channel).await {
                         tracing::debug!("a linked peer does not share its roster: {}", status.message());
                     }
                 };
@@ -260,11 +264,16 @@ async fn watch_presence(exchange: &RosterExchange, upkeep: &Upkeep) {
     let files = Arc::clone(&exchange.files);
     let mut last_seen = LastSeen::load(&files);
     let mut saved = Instant::now();
+    let mut links_of_others = exchange.links_of_others.subscribe();
     loop {
-        if let (Ok(peers), Ok(status)) = (upkeep.node.peers().await, upkeep.node.status().await) {
-            let roster = Arc::clone(&exchange.roster.borrow());
-            let now = wall_now().as_unix_ms();
-            upkeep.node.members().set(last_seen.view(&roster, &files.uri, (&peers, status.rows <= 1), now));
+        if let Ok((peers, presence)) = upkeep.reports.peers().await {
+            let answering = peers.iter().filter(|peer| presence.answers(peer));
+            let links: Vec<String> = answering.map(|peer| name_of(&peer.uri).to_owned()).collect();
+            if *exchange.links.borrow() != links {
+                exchange.links.send_replace(links);
+            }
+            last_seen.update(&peers, &presence, &links_of_others.borrow_and_update());
+            upkeep.node.set_members(last_seen.view(&exchange.roster.borrow(), &files.uri));
         }
         if saved.elapsed() > SAVE_INTERVAL {
             saved = Instant::now();
@@ -272,6 +281,6 @@ async fn watch_presence(exchange: &RosterExchange, upkeep: &Upkeep) {
                 tracing::warn!("cannot save when members were last connected: {error}");
             }
         }
-        sleep(PRESENCE_INTERVAL).await;
+        let _unchanged = timeout(PRESENCE_INTERVAL, links_of_others.changed()).await;
     }
 }

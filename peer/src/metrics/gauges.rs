@@ -39,6 +39,8 @@ pub struct Snapshot<'a> {
     pub disk_space: Option<DiskSpace>,
     /// The members of a network without an operator.
     pub members: &'a MembersResponse,
+    /// Transactions that retention removed from all peers while this one was away.
+    pub missed: u64,
     /// `None` where none is loaded.
     pub certificate: Option<Certificate>,
 }
@@ -91,6 +93,8 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(snapshot.status?.fetches_pending as f64)),
     ("cursors", "Named cursors of subscribers.",
         |snapshot| Some(snapshot.cursors.len() as f64)),
+    ("missed_transactions", "Transactions that retention removed from all peers while this one was away, before this start.",
+        |snapshot| Some(snapshot.missed as f64)),
     ("member_issuers", "Members that issue certificates, in a network without an operator; 0 in other networks.",
         |snapshot| Some(snapshot.members.members.iter().filter(|member| member.issuer).count() as f64)),
     ("store_writable", "1 while the store accepts transactions.",
@@ -143,6 +147,7 @@ pub(super) struct Gauges {
     links: IntGaugeVec,
     reach: IntGaugeVec,
     cursor_behind: IntGaugeVec,
+    cursor_gap: IntGaugeVec,
     member_away: IntGaugeVec,
 }
 
@@ -178,7 +183,12 @@ impl Gauges {
             ),
             cursor_behind: registry.gauges(
                 "cursor_behind_transactions",
-                "Transactions that the subscriber of a cursor wants and has not acknowledged; only the 100 cursors that are furthest behind.",
+                "Transactions that the subscriber of a cursor wants and has not acknowledged; only 100 cursors: those with a gap, and those that are furthest behind.",
+                &["cursor"],
+            ),
+            cursor_gap: registry.gauges(
+                "cursor_gap",
+                "1 while retention has removed transactions that the subscriber of a cursor wants and has not acknowledged; only for the cursors of `cursor_behind_transactions`.",
                 &["cursor"],
             ),
             member_away: registry.gauges(
@@ -216,11 +226,13 @@ impl Gauges {
         self.reach.with_label_values(&["given"]).set(i64::from(snapshot.has_configured_address));
         // Removes the series of deleted cursors.
         self.cursor_behind.reset();
+        self.cursor_gap.reset();
         let mut cursors: Vec<&CursorLag> = snapshot.cursors.iter().collect();
-        cursors.sort_by_key(|cursor| std::cmp::Reverse(cursor.behind));
+        cursors.sort_by_key(|cursor| std::cmp::Reverse((cursor.has_gap, cursor.behind)));
         for cursor in cursors.into_iter().take(CURSORS_SHOWN_MAX) {
             let behind = i64::try_from(cursor.behind).unwrap_or(i64::MAX);
             self.cursor_behind.with_label_values(&[&cursor.name]).set(behind);
+            self.cursor_gap.with_label_values(&[&cursor.name]).set(i64::from(cursor.has_gap));
         }
         // Removes the series of former members.
         self.member_away.reset();

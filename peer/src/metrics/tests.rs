@@ -12,7 +12,7 @@ use crate::store::{CursorState, DiskSpace, StoreStats};
 use sorcha_peer_core::address::Reachability;
 
 fn cursor(name: &str, behind: u64) -> CursorLag {
-    CursorLag { name: name.to_owned(), state: CursorState::default(), behind }
+    CursorLag { name: name.to_owned(), state: CursorState::default(), behind, has_gap: false }
 }
 
 fn rendered() -> String {
@@ -37,6 +37,7 @@ fn rendered() -> String {
         outbox_age: std::time::Duration::from_millis(2_500),
         cursors: &[cursor("billing", 3), cursor("quiet", 0)],
         members: &sorcha_proto::v1::MembersResponse::default(),
+        missed: 0,
         disk_space: Some(DiskSpace { size_bytes: 100, free_bytes: 30 }),
         reach: Reachability::Reachable,
         identity: &crate::api::testing::identity(),

@@ -5,10 +5,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures::future::{join_all, pending};
+use futures::future::{BoxFuture, join_all, pending};
 use sorcha_config::Nat;
 use sorcha_peer_core::address::Reachability;
 use sorcha_peer_core::types::Address;
+use sorcha_peer_core::view::PeerView;
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::{sleep, sleep_until};
@@ -18,7 +19,6 @@ use super::ReachHandle;
 use crate::nat::interfaces::{self, LocalAddress};
 use crate::nat::mapping::{self, Gateway, PortMapping};
 use crate::nat::stun;
-use crate::node::NodeHandle;
 use crate::transport::Transport;
 
 /// While there is no peer to ask. Guess.
@@ -43,16 +43,19 @@ pub struct Settings {
     pub refresh: Duration,
 }
 
+/// Returns the known peers. Linked ones serve as STUN servers.
+pub type ListPeers = Box<dyn Fn() -> BoxFuture<'static, Vec<PeerView>> + Send + Sync>;
+
 /// Runs until `stop`, and then releases the port mapping. `publish` gets each new list of addresses.
 pub async fn detect(
     settings: Settings,
     handle: ReachHandle,
     transport: Transport,
-    node: NodeHandle,
+    peers: ListPeers,
     publish: impl Fn(Vec<Address>) + Sync,
     stop: CancellationToken,
 ) {
-    let detector = Detector { settings, handle, transport, node, publish, changed: Notify::new() };
+    let detector = Detector { settings, handle, transport, peers, publish, changed: Notify::new() };
     let (mapping_changes, mappings) = watch::channel(PortMapping::default());
     let (firewall_changes, firewall) = watch::channel(PortMapping::default());
     let mapping = async {
@@ -121,7 +124,7 @@ struct Detector<P> {
     settings: Settings,
     handle: ReachHandle,
     transport: Transport,
-    node: NodeHandle,
+    peers: ListPeers,
     publish: P,
     /// Notified when the addresses of this machine or the port mapping have changed.
     changed: Notify,
@@ -221,8 +224,8 @@ impl<P: Fn(Vec<Address>) + Sync> Detector<P> {
         if !self.settings.nat.stun_servers.is_empty() {
             return self.settings.nat.stun_servers.clone();
         }
-        let peers = self.node.peers().await.unwrap_or_default();
-        let linked = peers.iter().map(|known| &known.peer).filter(|peer| peer.link.is_some());
+        let peers = (self.peers)().await;
+        let linked = peers.iter().filter(|peer| peer.link.is_some());
         let addresses = linked.filter_map(|peer| peer.addresses.first());
         addresses.take(PEERS_ASKED).map(ToString::to_string).collect()
     }

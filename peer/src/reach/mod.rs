@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use sorcha_peer_core::address::{AddressView, DialBackResult, DialBackResults, Reachability};
 use sorcha_peer_core::types::Address;
 
-pub use detection::{Settings, detect};
+pub use detection::{ListPeers, Settings, detect};
 
 use crate::clock::Clock;
 use crate::nat::mapping::PortMapping;

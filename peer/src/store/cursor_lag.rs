@@ -23,6 +23,8 @@ pub struct CursorLag {
     pub state: CursorState,
     /// Unacknowledged transactions that match the filter of its subscriber.
     pub behind: u64,
+    /// Whether retention has removed such transactions.
+    pub has_gap: bool,
 }
 
 /// Counts with cached labels, which all requests share.
@@ -63,11 +65,16 @@ impl CursorLagCounter {
             // Transactions that retention has removed do not count.
             let mut left = state.clone();
             left.add_up_to(earliest);
-            let behind = match wants_of(&name) {
-                Some(wants) => window.behind(store, &left, wants)?,
-                None => store.count_unacknowledged(&left)?,
+            let unacknowledged = store.count_unacknowledged(&left)?;
+            let has_lost = state.position < earliest && store.count_unacknowledged(&state)? > unacknowledged;
+            let (behind, has_gap) = match wants_of(&name) {
+                Some(wants) => (
+                    window.behind(store, &left, wants)?,
+                    has_lost && store.may_have_removed(state.position + 1, wants)?,
+                ),
+                None => (unacknowledged, has_lost),
             };
-            Ok(CursorLag { name, state, behind })
+            Ok(CursorLag { name, state, behind, has_gap })
         };
         cursors.into_iter().map(lag).collect()
     }

@@ -30,7 +30,7 @@ impl RateLimit {
         self.full_at.saturating_duration_since(now + burst)
     }
 
-    /// Takes it only if nobody has to wait for it.
+    /// Takes it only if the caller need not wait for it.
     pub(crate) fn try_take(&mut self, cost: Duration, burst: Duration, now: Instant) -> bool {
         let mut taken = *self;
         let is_allowed = taken.take(cost, burst, now).is_zero();

@@ -14,7 +14,7 @@ use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{LinkOrigin, LinkUp};
 use sorcha_peer_core::types::{Address, LinkId};
 use sorcha_proto::v1;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
@@ -22,6 +22,7 @@ use tonic::{Status, Streaming};
 use super::connection_error::printable;
 use super::message_cost::MessageCostLimit;
 use super::peer_stream::PeerInfo;
+use super::reports::{LinkReports, ReportRequest};
 use super::send_queue::{QueuedBytes, SendQueue};
 use super::settings::FRAME_BYTES_MAX;
 
@@ -31,6 +32,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// From the last frame's way out of the queue until TCP has it. Guess: HTTP/2 and TLS write at once.
 const FLUSH_TIME: Duration = Duration::from_millis(100);
+
+/// Requests for reports that wait for their answer. Guess: every link of a large network asks at once.
+const REPORT_REQUESTS_MAX: usize = 128;
 
 /// Bytes of the frames of one link.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -53,6 +57,7 @@ pub(super) struct Link {
     pub(super) outdated: Notify,
     /// For further calls on the connection of a link that this side has dialled.
     pub(super) channel: OnceLock<Channel>,
+    pub(super) reports: LinkReports,
     /// Why this side closed it; the first reason counts.
     close_reason: OnceLock<String>,
     /// The task that reads the link has ended.
@@ -105,6 +110,7 @@ pub(super) struct Links {
     max_count: usize,
     inputs: mpsc::Sender<Input>,
     queued: QueuedBytes,
+    pub(super) report_requests: broadcast::Sender<ReportRequest>,
     /// Notified whenever a link is removed.
     removed: Notify,
 }
@@ -117,6 +123,7 @@ impl Links {
             max_count,
             inputs,
             queued: QueuedBytes::default(),
+            report_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
             removed: Notify::new(),
         }
     }
@@ -141,10 +148,11 @@ impl Links {
         links.find(|(_, link)| link.channel.get().is_some()).map(|(id, link)| (*id, Arc::clone(link)))
     }
 
-    /// The links that this side has dialled, each with the channel for further calls.
-    pub(super) fn dialled(&self) -> Vec<(LinkId, Channel)> {
+    /// The links that this side has dialled, each with the URI of the remote peer and the channel for further calls.
+    pub(super) fn dialled(&self) -> Vec<(LinkId, String, Channel)> {
         let by_id = self.by_id.lock();
-        by_id.iter().filter_map(|(id, link)| Some((*id, link.channel.get()?.clone()))).collect()
+        let dialled = by_id.iter().filter_map(|(id, link)| Some((*id, link, link.channel.get()?.clone())));
+        dialled.map(|(id, link, channel)| (id, link.info.peer.uri.clone(), channel)).collect()
     }
 
     /// Closes links whose local address this machine no longer has. Nothing else reports that they are dead.
@@ -184,6 +192,7 @@ impl Links {
             own_certificate_sha256,
             outdated: Notify::new(),
             channel: OnceLock::new(),
+            reports: LinkReports::default(),
             close_reason: OnceLock::new(),
             read_ended: CancellationToken::new(),
         });
@@ -253,6 +262,10 @@ impl Links {
                 break format!("{bytes} bytes, the maximum is {FRAME_BYTES_MAX}");
             }
             link.received.fetch_add(bytes as u64, Ordering::Relaxed);
+            let Some(frame) = link.reports.receive(id, frame, &self.report_requests) else {
+                tokio::time::sleep(costs.take_report(Instant::now())).await;
+                continue;
+            };
             let input = match sorcha_peer_wire::frame_from_proto(frame) {
                 Ok(frame) => {
                     let delay = costs.take(&frame.message, Instant::now());

@@ -32,6 +32,8 @@ const OPENING: usize = 200;
 const RANGE: usize = 5;
 /// A request for records (guess: all members are compared).
 const RECORDS: usize = 400;
+/// A request for reports, or its answer (guess: all peers are listed, as for a request for records).
+const REPORT: usize = RECORDS;
 /// A transaction beyond [`REPEATS_MAX`]: allows 100 a second.
 const REPEATED: usize = 600;
 /// How often one transaction may arrive on one link. Twice is normal, after a missing certificate or a late answer. Guess: four times
@@ -78,6 +80,11 @@ impl MessageCostLimit {
             Message::Push(push) => self.take_transaction(&push.envelope.id(), now),
             message => self.take_units(cost(message), now),
         }
+    }
+
+    /// Returns how long to wait after a frame about reports.
+    pub(super) fn take_report(&mut self, now: Instant) -> Duration {
+        self.take_units(REPORT, now)
     }
 
     fn take_transaction(&mut self, id: &TxId, now: Instant) -> Duration {

@@ -24,6 +24,7 @@ mod message_cost;
 mod peer_stream;
 mod probe;
 mod replace;
+mod reports;
 mod resolver;
 mod selector;
 mod send_queue;
@@ -52,6 +53,7 @@ use sorcha_peer_core::ban::{Ban, Network, Subject};
 use sorcha_peer_core::event::{DialError, LinkOrigin, SendPriority, TransportKind};
 use sorcha_peer_core::message::Frame;
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
+use sorcha_proto::v1;
 use sorcha_web::listen::listen;
 use tokio::sync::{Semaphore, broadcast, mpsc};
 use tokio::task::JoinHandle;
@@ -64,6 +66,7 @@ pub(crate) use limits::RateLimit;
 pub use link::Traffic;
 pub use peer_stream::PeerInfo;
 pub(crate) use probe::probe;
+pub use reports::ReportRequest;
 pub(crate) use resolver::Resolver;
 pub use settings::Timeouts;
 
@@ -208,7 +211,9 @@ impl Transport {
     pub fn send(&self, link: LinkId, class: SendPriority, frame: &Frame) -> Option<usize> {
         let link = self.inner.links.get(link)?;
         let bytes = sorcha_peer_wire::frame_len(frame);
-        match link.queue.push(class, sorcha_peer_wire::frame_to_proto(frame), bytes) {
+        let mut frame = sorcha_peer_wire::frame_to_proto(frame);
+        reports::offer(&mut frame);
+        match link.queue.push(class, frame, bytes) {
             Ok(()) => {
                 link.sent.fetch_add(bytes as u64, Ordering::Relaxed);
                 Some(bytes)
@@ -220,8 +225,26 @@ impl Transport {
         }
     }
 
-    /// The links that this side has dialled, each with the channel for further calls.
-    pub(crate) fn dialled_links(&self) -> Vec<(LinkId, tonic::transport::Channel)> {
+    /// Asks a linked peer for reports, and waits for its answer. `None` if the link is closed or that peer gives none.
+    pub async fn request_reports(&self, link: LinkId, request: v1::ReportRequest) -> Option<v1::Reports> {
+        let link = self.inner.links.get(link)?;
+        link.reports.request(&link.queue, request).await
+    }
+
+    /// The requests for reports of all links. A slow subscriber misses the oldest.
+    pub fn subscribe_report_requests(&self) -> broadcast::Receiver<ReportRequest> {
+        self.inner.links.report_requests.subscribe()
+    }
+
+    /// Answers a request for reports. The answer is dropped if the link is closed or too slow.
+    pub fn send_reports(&self, link: LinkId, reports: v1::Reports) {
+        if let Some(link) = self.inner.links.get(link) {
+            link.reports.send(&link.queue, v1::frame::Body::Reports(reports));
+        }
+    }
+
+    /// The links that this side has dialled, each with the URI of the remote peer and the channel for further calls.
+    pub(crate) fn dialled_links(&self) -> Vec<(LinkId, String, tonic::transport::Channel)> {
         self.inner.links.dialled()
     }
 

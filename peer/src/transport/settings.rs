@@ -7,8 +7,10 @@ use sorcha_settings::setting;
 /// One encoded frame; gRPC refuses longer ones before it reads them.
 pub(super) use sorcha_peer_core::types::bounds::FRAME_BYTES_MAX;
 
+/// Data of one call or answer of a tunnel. Guess: 16 TLS records; many proxies buffer less than 1 MiB.
+pub(super) const SEGMENT_BYTES_MAX: usize = 128 * 1024;
 /// One encoded call of a tunnel: its segment and room for the other fields.
-pub(super) const CALL_BYTES_MAX: usize = super::tunnel::SEGMENT_BYTES_MAX + 1024;
+pub(super) const CALL_BYTES_MAX: usize = SEGMENT_BYTES_MAX + 1024;
 /// HTTP/2 flow-control window of a stream and of a connection: allows 100 Mbit/s at a round trip of 160 ms. The core bounds the bulk
 /// data in front of urgent frames (docs/internals/flow-control.md).
 pub(super) const WINDOW_BYTES: u32 = 2 * 1024 * 1024;

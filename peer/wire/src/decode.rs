@@ -262,6 +262,8 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             Message::Missed { peers: missed.peers.into_iter().map(missing).collect::<Result<_, _>>()? }
         }
         Body::Sync(sync) => Message::Sync(self::sync(sync)?),
+        // The transport handles these without the core.
+        Body::ReportRequest(_) | Body::Reports(_) => Message::Unknown,
     })
 }
 

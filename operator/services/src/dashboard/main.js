@@ -1,4 +1,4 @@
-// Which network is shown, and what each part of the page is told of it.
+// Chooses the network that is shown, and passes its data to the parts of the page.
 
 import { overview } from "./overview.js";
 import { $, clock, el, say } from "./page.js";
@@ -7,7 +7,7 @@ import { picture } from "./picture.js";
 import { json, watch } from "./source.js";
 import { test } from "./test.js";
 
-/** What is shown is called old after this without an answer. */
+/** Without an answer for this long, the page shows a warning. */
 const OLD_MS = 5_000;
 
 const wanted = new URLSearchParams(location.search).get("network");
@@ -22,12 +22,12 @@ function freshness() {
   const old = !document.hidden && Date.now() - answered > OLD_MS;
   document.body.classList.toggle("is-stale", old);
   $("stale").hidden = !old;
-  if (old) say($("stale"), `There is no answer${error ? ` (${error})` : ""}: what is shown is of ${clock(answered)}.`);
+  if (old) say($("stale"), `The operator does not answer${error ? ` (${error})` : ""}: last update at ${clock(answered)}.`);
 }
 setInterval(freshness, 500);
 document.addEventListener("visibilitychange", () => (answered = document.hidden ? answered : Date.now()));
 
-const failed = (failure) => (error = failure.name === "TimeoutError" ? "no answer in time" : failure.message);
+const failed = (failure) => (error = failure.name === "TimeoutError" ? "timed out" : failure.message);
 
 which.addEventListener("change", () => {
   history.replaceState(null, "", `?network=${encodeURIComponent(which.value)}`);

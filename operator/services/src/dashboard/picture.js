@@ -6,7 +6,7 @@ import { stateOf } from "./peers.js";
 const [MIDDLE_X, MIDDLE_Y, WIDE, HIGH] = [500, 210, 400, 165];
 /** With more of them, names would lie over one another. */
 const NAMES_MAX = 40;
-const TONES = { online: "good", degraded: "warn", asked: "" };
+const TONES = { online: "good", degraded: "warn", connecting: "" };
 
 function svg(tag, attributes, ...children) {
   const made = document.createElementNS("http://www.w3.org/2000/svg", tag);
@@ -41,7 +41,7 @@ export function picture() {
 
     const groups = new Set(sorted.map(group)).size;
     const lower = [...links.values()].filter((transport) => transport !== "stream").length;
-    say($("picture-about"), `${count(links.size)} links between ${count(peers.length)} peers${groups > 1 ? ` in ${count(groups)} pools and sites` : ""}${lower > 0 ? `, ${count(lower)} of them by single calls` : ""}.`);
+    say($("picture-about"), `${count(links.size)} links between ${count(peers.length)} peers${groups > 1 ? ` in ${count(groups)} pools and sites` : ""}${lower > 0 ? `, ${count(lower)} of them over a fallback transport` : ""}.`);
     const line = (streams) => {
       const some = [...links].filter(([, transport]) => (transport === "stream") === streams);
       const path = some.map(([ends]) => `M${ends.split("\n").map((uri) => places.get(uri).map((at) => at.toFixed(1)).join(" ")).join("L")}`);

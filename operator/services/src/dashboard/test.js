@@ -1,10 +1,10 @@
-// A transaction of one's own through the network, and how soon each peer has it.
+// Sends a test transaction, and shows how soon each peer has it.
 
 import { $, count, el, say } from "./page.js";
 import { ask, json } from "./source.js";
 
-/** Who has not got it by then is named. */
-const PATIENCE_MS = 10_000;
+/** Peers that do not have it by then are named. */
+const TIMEOUT_MS = 10_000;
 const EVERY_MS = 250;
 
 /** `path`: of the network that is shown. */
@@ -27,7 +27,7 @@ export function test(path) {
     try {
       arrived = new Map();
       const { id } = await (await ask(`${path()}/tests?peer=${encodeURIComponent($("test-from").value)}`, undefined, "POST")).json();
-      const until = Date.now() + PATIENCE_MS;
+      const until = Date.now() + TIMEOUT_MS;
       for (;;) {
         const { peers } = await json(`${path()}/tests/${id}`);
         arrived = new Map(peers.map(({ name, afterMs }) => [name, afterMs]));

@@ -23,6 +23,14 @@ async fn behind(peer: &TestPeer, name: &str) -> u64 {
     behind
 }
 
+/// `gap` of a cursor, by REST and in the metrics.
+async fn has_gap(peer: &TestPeer, name: &str) -> bool {
+    let gap = get(&peer.api, &format!("/v1/cursors/{name}")).await.json()["gap"] == true;
+    let line = format!("sorcha_peer_cursor_gap{{cursor=\"{name}\"}} {}", u8::from(gap));
+    assert!(get(&peer.admin, "/metrics").await.text().lines().any(|found| found == line), "{line}");
+    gap
+}
+
 async fn submit(peer: &TestPeer, register: &str, count: u32) {
     for number in 0..count {
         peer.submit(register, format!("{register} {number}")).await;
@@ -62,7 +70,7 @@ async fn a_reader_that_has_read_its_register_is_not_behind() {
 }
 
 #[tokio::test]
-async fn what_retention_has_taken_is_no_longer_before_a_cursor() {
+async fn what_retention_has_removed_is_a_gap_and_no_lag() {
     let peer = TestPeer::start().await;
     let (old, young) = (WallTime::from_unix_ms(1_000), WallTime::from_unix_ms(3_000));
     for (at, published) in [old, old, old, young].into_iter().enumerate() {
@@ -70,12 +78,17 @@ async fn what_retention_has_taken_is_no_longer_before_a_cursor() {
     }
     let logs = SubscribeOpen { registers: vec!["logs".to_owned()], ..cursor() };
     let all = SubscribeOpen { cursor: "all".to_owned(), ..SubscribeOpen::default() };
-    for open in [logs, all] {
+    let orders =
+        SubscribeOpen { cursor: "orders".to_owned(), registers: vec!["orders".to_owned()], ..all.clone() };
+    for open in [logs, all, orders] {
         Reader::open(&peer, open).await.next().await;
     }
     assert_eq!((behind(&peer, "app").await, behind(&peer, "all").await), (4, 4));
+    assert!(!has_gap(&peer, "app").await && !has_gap(&peer, "all").await);
     peer.expire(WallTime::from_unix_ms(2_000)).await;
     assert_eq!((behind(&peer, "app").await, behind(&peer, "all").await), (1, 1));
+    assert!(has_gap(&peer, "app").await && has_gap(&peer, "all").await);
+    assert!(!has_gap(&peer, "orders").await, "nothing of its register was removed");
 }
 
 #[tokio::test]

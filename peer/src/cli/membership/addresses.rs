@@ -8,6 +8,7 @@ use sorcha_client::Client;
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_config::Config;
 use sorcha_proto::v1::{GetStatusRequest, ListPeersRequest};
+use sorcha_settings::setting;
 
 use crate::cli::nat;
 use crate::nat::interfaces::{self, Scope};
@@ -16,6 +17,17 @@ use crate::nat::interfaces::{self, Scope};
 const ADDRESSES_MAX: usize = 8;
 /// Linked peers among them, which pass the request of a new member on.
 const PEERS_MAX: usize = 3;
+
+/// The port of new peers, whose configuration does not set `listen.peer`.
+pub(super) fn default_port() -> u16 {
+    let address = sorcha_text::parse_listen_address(setting("listen.peer").default);
+    address.expect("the default is valid").port()
+}
+
+/// Reads an address that a person has typed, with or without the port.
+pub(super) fn parse(text: &str) -> Result<String, sorcha_text::ValueError> {
+    sorcha_text::parse_host_port(text, Some(default_port())).map(|address| address.to_string())
+}
 
 /// Tells a person whether others can reach this machine, and what to do if not.
 pub(super) async fn report_reach(

@@ -9,8 +9,6 @@ use sorcha_cli::{Console, Failure};
 use sorcha_config::ConfigFile;
 use sorcha_pki::SpiffeId;
 use sorcha_roster::{Invitation, RecoveryCode, Roster};
-use sorcha_settings::setting;
-use sorcha_text::parse_host_port;
 
 use super::{addresses, owner, write_config};
 use crate::cli::config_file::{FILE_DEFAULT, host_name, proxy_of_environment};
@@ -22,11 +20,14 @@ const SERVICE: &str = "sorcha-peer.service";
 const SERVICE_DIRECTORIES: [&str; 3] =
     ["/usr/lib/systemd/system", "/lib/systemd/system", "/etc/systemd/system"];
 
+/// Shorter than the default, so that a member whose line is cut shows as away within 5 s. Such networks have few links.
+const HEARTBEAT_INTERVAL: &str = "2s";
+
 /// What a new peer consists of.
 #[derive(Debug, Clone, Args)]
 struct NewPeerArgs {
     /// Address at which other machines reach this one; can be repeated [default: found out]
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = addresses::parse)]
     advertise: Vec<String>,
     /// Configuration file to write
     #[arg(long, value_name = "FILE", default_value = FILE_DEFAULT)]
@@ -79,22 +80,17 @@ impl NewPeerArgs {
 
     /// Writes the configuration, and gives all files to the user that the peer runs as.
     fn write(&self, uri: &SpiffeId, bootstrap: &[String]) -> Result<(), Failure> {
-        let mut advertise = Vec::new();
-        for address in &self.advertise {
-            let address = parse_host_port(address, Some(default_port()));
-            advertise
-                .push(address.map_err(|error| Failure::Usage(format!("--advertise: {error}")))?.to_string());
-        }
         let path = |path: &Path| std::path::absolute(path).map(|path| path.display().to_string());
         let mut file = ConfigFile::default()
             .with("networkId", uri.network())
             .with("trustDomain", uri.trust_domain())
             .with("name", uri.peer())
             .with("nat.portMapping", true)
+            .with("discovery.heartbeatInterval", HEARTBEAT_INTERVAL)
             .with("tls.directory", path(&self.tls())?)
             .with("state.directory", path(&self.state)?);
-        if !advertise.is_empty() {
-            file = file.with("advertise", advertise);
+        if !self.advertise.is_empty() {
+            file = file.with("advertise", self.advertise.clone());
         }
         if !bootstrap.is_empty() {
             file = file.with("bootstrap.addresses", bootstrap.to_vec());
@@ -132,12 +128,6 @@ impl NewPeerArgs {
             ))),
         }
     }
-}
-
-/// The port of new peers, whose configuration does not set `listen.peer`.
-fn default_port() -> u16 {
-    let address = sorcha_text::parse_listen_address(setting("listen.peer").default);
-    address.expect("the default is valid").port()
 }
 
 /// A valid name made of the host's name, such as `berlin-pc` of `Berlin_PC.local`.
@@ -180,7 +170,7 @@ pub(in crate::cli) async fn init(
         console.out,
         "Write it down and keep it away from this machine. It is shown only now, and replaces a lost or stolen machine that issues certificates.\n"
     )?;
-    addresses::report_reach(&args.peer.advertise, default_port(), console).await?;
+    addresses::report_reach(&args.peer.advertise, addresses::default_port(), console).await?;
     writeln!(console.out, "\nInvite another machine: sorcha-peer invite NAME")?;
     args.peer.start(console)
 }

@@ -23,7 +23,7 @@ pub(in crate::cli) struct InviteArgs {
     #[arg(long = "for", value_name = "TIME", value_parser = duration, default_value = "24h")]
     validity: Duration,
     /// Address at which the new peer reaches this one; can be repeated [default: those that the running peer knows]
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = addresses::parse)]
     address: Vec<String>,
     #[command(flatten)]
     config: ConfigArgs,

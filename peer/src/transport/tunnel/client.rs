@@ -12,8 +12,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Calls;
 use super::stream::{Segment, SegmentBuffer, TunnelStream, tunnel_end};
-use super::{POLL_TIME_MAX, SEGMENT_BYTES_MAX, SESSION_ID_BYTES};
+use super::{POLL_TIME_MAX, SESSION_ID_BYTES};
 use crate::random;
+use crate::transport::settings::SEGMENT_BYTES_MAX;
 
 /// A call, beside the time for which the server may hold it back.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);

@@ -23,8 +23,6 @@ pub(super) use stream::TunnelStream;
 pub(super) const EXCHANGE_PATH: &str = "/v1/exchange";
 /// Bytes of a session id. It is random and cannot be guessed.
 const SESSION_ID_BYTES: usize = 16;
-/// Data of one call or answer. Guess: 16 TLS records; many proxies buffer less than 1 MiB.
-pub(super) const SEGMENT_BYTES_MAX: usize = 128 * 1024;
 /// How long the server may hold back an answer without data: less than the 30 to 60 s after which proxies usually end a silent
 /// request.
 pub(super) const POLL_TIME_MAX: Duration = Duration::from_secs(20);

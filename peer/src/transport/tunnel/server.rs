@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 
 use super::stream::{Segment, SegmentBuffer, TunnelStream, tunnel_end};
-use super::{POLL_TIME_MAX, SEGMENT_BYTES_MAX, SESSION_ID_BYTES};
+use super::{POLL_TIME_MAX, SESSION_ID_BYTES};
+use crate::transport::settings::SEGMENT_BYTES_MAX;
 
 /// A session without a call for this long is closed: longer than a poll and the backoff before the next.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,57 @@
+//! The events of subscriptions as JSON, for server-sent events and for batches.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+use sorcha_proto::v1;
+use sorcha_proto::v1::subscribe_event::Event;
+
+/// What a consumer of a shared cursor gets.
+#[derive(Debug, Clone, PartialEq, Serialize, JsonSchema)]
+#[serde(rename = "Batch", rename_all = "camelCase")]
+pub(super) struct BatchJson {
+    /// Send it as `done` when the batch is processed. Empty: nothing came in time.
+    pub(super) batch: String,
+    /// Whether `done` was acknowledged; otherwise its transactions come again.
+    pub(super) acknowledged: bool,
+    /// As in `/v1/subscribe`, each with its name in `event`.
+    pub(super) events: Vec<Value>,
+}
+
+/// The batch of a consumer: the same events, each with its name in `event`.
+pub(super) fn batch(batch: v1::Batch) -> BatchJson {
+    let events = batch.events.into_iter().filter_map(|event| {
+        let (name, mut data) = describe(event.event?)?;
+        data["event"] = name.into();
+        Some(data)
+    });
+    BatchJson { batch: batch.batch, acknowledged: batch.acknowledged, events: events.collect() }
+}
+
+/// The name and the data of an event.
+pub(super) fn describe(event: Event) -> Option<(&'static str, Value)> {
+    Some(match event {
+        Event::Delivery(v1::Delivery { position, transaction, more, late }) => {
+            let transaction = v1::Transaction { position, ..transaction.unwrap_or_default() };
+            let body = STANDARD.encode(&transaction.body);
+            let with_body = !transaction.body.is_empty() || transaction.body_bytes == 0;
+            let mut data = json!(transaction);
+            if with_body {
+                data["body"] = body.into();
+                data["more"] = more.into();
+            }
+            data["late"] = late.into();
+            ("transaction", data)
+        }
+        Event::BodyPart(v1::BodyPart { position, body, more }) => {
+            ("body", json!({ "position": position, "body": STANDARD.encode(&body), "more": more }))
+        }
+        Event::CaughtUp(caught_up) => ("caught-up", json!(caught_up)),
+        Event::Gap(gap) => ("gap", json!(gap)),
+        Event::OriginGap(gap) => ("origin-gap", json!(gap)),
+        // Acknowledgements by POST have their own responses.
+        Event::AckDurable(_) => return None,
+    })
+}

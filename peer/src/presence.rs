@@ -1,0 +1,43 @@
+//! Decides from this peer's own links and dials whether another peer is there. It says so sooner than the core closes a silent link.
+
+use std::time::Duration;
+
+use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::view::PeerView;
+
+/// How late the answer to a ping may be, beyond two round trips. Guess: longer than a busy machine stalls.
+const PONG_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// What the decision depends on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Presence {
+    /// `discovery.heartbeatInterval`: a link that is silent for this long is pinged.
+    pub(crate) heartbeat: Duration,
+    /// Whether the network is so small that peers keep every link that is possible.
+    pub(crate) is_full_mesh: bool,
+    /// The wall clock.
+    pub(crate) now: WallTime,
+}
+
+impl Presence {
+    /// Whether the peer is linked and answers pings.
+    pub(crate) fn answers(&self, peer: &PeerView) -> bool {
+        let (Some(link), Some(heard)) = (&peer.link, peer.last_seen) else { return false };
+        let silence = Duration::from_millis(self.now.as_unix_ms().saturating_sub(heard.as_unix_ms()));
+        silence <= self.heartbeat + PONG_DELAY_MAX + 2 * link.rtt.unwrap_or_default()
+    }
+
+    /// Whether the peer answers, or has no link and nothing says that it is gone.
+    pub(crate) fn is_there(&self, peer: &PeerView) -> bool {
+        if peer.link.is_some() {
+            return self.answers(peer);
+        }
+        let has_lost_link = self.is_full_mesh && peer.last_seen.is_some();
+        peer.last_error.is_none() && !has_lost_link
+    }
+}
+
+/// The last part of a SPIFFE URI.
+pub(crate) fn name_of(uri: &str) -> &str {
+    uri.rsplit('/').next().unwrap_or_default()
+}
