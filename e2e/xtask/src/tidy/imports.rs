@@ -1,10 +1,11 @@
-//! How modules of peer/core import one another (ARCHITECTURE.md, invariant 7): never in a circle, and a subsystem only those below it.
+//! Rules for imports (ARCHITECTURE.md, invariant 7): no cycles between the modules of a crate, and a subsystem of peer/core imports
+//! only those below it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::source::Source;
 
-const CORE: &str = "peer/core/src/";
+const CORE: &str = "peer/core";
 
 /// The subsystems, each with those that it may import; what concerns any other passes through `peer.rs`.
 const SUBSYSTEMS: [(&str, &[&str]); 7] = [
@@ -17,7 +18,7 @@ const SUBSYSTEMS: [(&str, &[&str]); 7] = [
     ("durability", &["links"]),
 ];
 
-/// One import, by module paths from the crate's root.
+/// One import. Both paths begin with the folder of the crate.
 struct Import {
     from: Vec<String>,
     to: Vec<String>,
@@ -25,17 +26,17 @@ struct Import {
     place: String,
 }
 
-/// Every violation in the imports of these files; those outside peer/core are passed over.
+/// Every violation in the imports of these files.
 pub(super) fn check(sources: &[Source]) -> Vec<String> {
     let imports: Vec<Import> = sources.iter().flat_map(find_imports).collect();
     let mut violations = Vec::new();
-    // Of modules side by side, by their parent: which imports which, and where.
+    // For each module: which of its children imports which, and where.
     let mut siblings: BTreeMap<&[String], BTreeMap<(&str, &str), &str>> = BTreeMap::new();
     for Import { from: importer, to: imported, place } in &imports {
         let common = importer.iter().zip(imported).take_while(|(from, to)| from == to).count();
         let (Some(from), Some(to)) = (importer.get(common), imported.get(common)) else { continue };
         siblings.entry(&importer[..common]).or_default().entry((from, to)).or_insert(place);
-        let allowed = SUBSYSTEMS.iter().find(|(name, _)| common == 0 && name == from);
+        let allowed = SUBSYSTEMS.iter().find(|(name, _)| importer[..common] == [CORE] && name == from);
         let is_subsystem = SUBSYSTEMS.iter().any(|(name, _)| name == to);
         if is_subsystem && allowed.is_some_and(|(_, allowed)| !allowed.contains(&to.as_str())) {
             violations.push(format!(
@@ -68,13 +69,16 @@ fn reaches(edges: &BTreeMap<(&str, &str), &str>, from: &str, to: &str) -> bool {
 
 /// Imports of a file by paths that begin with `crate` or `super`, but for tests and documentation.
 fn find_imports(source: &Source) -> Vec<Import> {
-    let path = source.path.strip_prefix(CORE).and_then(|path| path.strip_suffix(".rs"));
+    let path = source.path.trim_end_matches(".rs").split_once("/src/");
     // The root declares all modules.
-    let Some(path) = path.filter(|path| *path != "lib") else { return Vec::new() };
-    let module: Vec<String> = path.trim_end_matches("/mod").split('/').map(str::to_owned).collect();
+    let Some((folder, path)) = path.filter(|(_, path)| !["lib", "main"].contains(path)) else {
+        return Vec::new();
+    };
+    let names = path.trim_end_matches("/mod").split('/');
+    let module: Vec<String> = [folder].into_iter().chain(names).map(str::to_owned).collect();
     let code = &source.shipped_code;
     let mut imports = Vec::new();
-    for (start, base) in [("crate::", &[][..]), ("super::", &module[..module.len() - 1])] {
+    for (start, base) in [("crate::", &module[..1]), ("super::", &module[..module.len() - 1])] {
         for (at, _) in code.match_indices(start) {
             let mut paths = Vec::new();
             collect_paths(&mut &code[at + start.len()..], base.to_vec(), &mut paths);
@@ -121,7 +125,8 @@ mod tests {
     use super::*;
 
     fn check_all(files: &[(&str, &str)], expected: &[&str]) {
-        let read = |(path, text): &(&str, &str)| Source::read(&format!("{CORE}{path}"), (*text).to_owned());
+        let read =
+            |(path, text): &(&str, &str)| Source::read(&format!("{CORE}/src/{path}"), (*text).to_owned());
         let sources: Vec<Source> = files.iter().map(|file| read(file).unwrap()).collect();
         let found = check(&sources);
         assert_eq!(found.len(), expected.len(), "{files:?}: {found:?}");
@@ -151,5 +156,15 @@ mod tests {
         check_all(&siblings, &["`c` imports `d`", "`d` imports `c`"]);
         check_all(&[("b/mod.rs", "use self::c::C;\n"), ("b/c.rs", "use super::B;\n")], &[]);
         check_all(&[("b/c.rs", "use super::d::D;\n"), ("b/d.rs", "#[cfg(doc)]\nuse super::c::C;\n")], &[]);
+    }
+
+    #[test]
+    fn each_crate_is_checked_by_itself() {
+        let count = |files: [(&str, &str); 2]| {
+            check(&files.map(|(path, text)| Source::read(path, text.to_owned()).unwrap())).len()
+        };
+        assert_eq!(count([("peer/src/a.rs", "use crate::b::B;"), ("peer/src/b.rs", "use crate::a::A;")]), 2);
+        assert_eq!(count([("peer/src/a.rs", "use crate::b::B;"), ("crds/src/b.rs", "use crate::a::A;")]), 0);
+        assert_eq!(count([("peer/src/links.rs", "use crate::sync::S;"), ("peer/src/sync.rs", "")]), 0);
     }
 }

@@ -28,7 +28,8 @@ struct Token {
 impl Source {
     pub(super) fn read(path: &str, text: String) -> Result<Self> {
         let tree: TokenStream = text.parse().map_err(|error| anyhow!("{path} is no Rust: {error}"))?;
-        let is_test_file = path.contains("/tests/") || path.ends_with("/tests.rs");
+        let is_test_file =
+            path.contains("/tests/") || path.ends_with("/tests.rs") || path.ends_with("/testing.rs");
         let mut tokens = Vec::new();
         collect_tokens(&text, tree, !is_test_file, &mut tokens);
 
