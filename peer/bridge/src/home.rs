@@ -200,13 +200,13 @@ impl Home {
         is_repeated: bool,
     ) -> Result<bool, HomeError> {
         let id = &submitted.transaction_id;
-        // If the replica was told before, an earlier attempt may have reached the validator.
-        let mut is_uncertain = self.tell(message, id, Stage::Arrived, String::new()).await? || is_repeated;
-        if !is_uncertain && self.bridge.services.has_transaction(&self.register.id, id).await? {
+        if self.bridge.services.has_transaction(&self.register.id, id).await? {
             let reason = "a transaction with this id is sealed already".to_owned();
             self.tell(message, id, Stage::Refused, reason).await?;
             return Ok(false);
         }
+        // If the replica was told before, an earlier attempt may have reached the validator.
+        let mut is_uncertain = self.tell(message, id, Stage::Arrived, String::new()).await? || is_repeated;
         loop {
             if is_uncertain && self.is_sealed_soon(id).await? {
                 return Ok(false);
