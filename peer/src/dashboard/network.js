@@ -55,7 +55,7 @@ function summary({ members }, status, cursors) {
   const slowest = cursors.reduce((one, other) => (other.behind > one.behind ? other : one), { behind: 0 });
   return [
     ["Members connected", `${count(current.length - away)} of ${count(current.length)}`, away > 0 ? `${count(away)} away` : "none away", away > 0 ? "warn" : ""],
-    ["Transactions", count(status.transactions), behind > 0 ? `${count(behind)} of the members behind` : "no member is behind", behind > 0 ? "warn" : ""],
+    ["Transactions", count(status.transactions), behind > 0 ? `${count(behind)} ${behind === 1 ? "member is" : "members are"} behind` : "no member is behind", behind > 0 ? "warn" : ""],
     ["Not yet replicated", count(outbox), outbox > 0 ? "on one disk only" : "all are on several disks", outbox > 0 ? "warn" : ""],
     ["Subscribers", count(cursors.length), slowest.behind > 0 ? `${slowest.name} is ${count(slowest.behind)} behind` : "none is behind", slowest.behind > 0 ? "warn" : ""],
   ];
