@@ -258,7 +258,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             Parameter::query("max", number(0, BATCH_MAX as u64, Some(BATCH_DEFAULT)))
                 .description("Maximum number of events; 0 only acknowledges"),
             Parameter::query("wait", millis(WAIT_MS_MAX, 0))
-                .description("How long to wait for the first event"),
+                .description("How long to wait for the first event; at least 50 ms"),
             Parameter::query("lease", millis(LEASE_MS_MAX, LEASE_MS_DEFAULT))
                 .description("When the batch goes to another consumer, if it is not acknowledged"),
             Parameter::query("done", text(BATCH_NAME_CHARS_MAX, Some("")))

@@ -37,6 +37,8 @@ pub(super) const LEASE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
 pub(super) const LEASE_MS_DEFAULT: u64 = 60_000;
 /// A batch that is not full leaves when nothing more comes for so long. Guess: a few reads of the store.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(2);
+/// How long a consumer waits at least, so that a new subscription has read the store. Guess.
+const WAIT_MIN: Duration = Duration::from_millis(50);
 /// A cursor without consumers for so long frees its subscription.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -109,7 +111,6 @@ struct Source {
     ended: Option<EndReason>,
     /// Received, and not yet with a consumer.
     gathered: Vec<Event>,
-    gathered_bytes: usize,
 }
 
 /// An event that is with a consumer. Its body is read again if it has to be repeated.
@@ -233,12 +234,7 @@ impl SharedCursors {
             open: request.open.clone(),
             filter,
             generation: begun.generation,
-            source: tokio::sync::Mutex::new(Source {
-                events,
-                ended: Some(ended),
-                gathered: Vec::new(),
-                gathered_bytes: 0,
-            }),
+            source: tokio::sync::Mutex::new(Source { events, ended: Some(ended), gathered: Vec::new() }),
             leases: Mutex::new(Leases::default()),
             changed: Notify::new(),
             clock: Clock::start(),
@@ -286,7 +282,7 @@ impl SharedCursor {
 
     /// The next batch and its name; both are empty if nothing comes in time.
     async fn take(&self, local: &LocalApi, request: &TakeRequest) -> Result<(String, Vec<Event>), ApiError> {
-        let until = Instant::now() + request.wait;
+        let until = Instant::now() + request.wait.max(WAIT_MIN);
         loop {
             *self.last_used.lock() = Instant::now();
             let changed = self.changed.notified();
@@ -298,55 +294,72 @@ impl SharedCursor {
                 (repeated, room, leases.deadline())
             };
             if !repeated.is_empty() {
-                // With the consumer before the bodies are read: a consumer that leaves meanwhile loses nothing.
-                let batch = self.grant(repeated.clone(), request.lease);
-                let mut events = Vec::with_capacity(repeated.len());
-                for leased in repeated {
-                    events.push(self.read_again(local, leased).await?);
-                }
-                return Ok((batch, events));
+                return self.repeat(local, repeated, request.lease).await;
             }
             let expires = deadline.map_or(until, |deadline| self.clock.instant(deadline).into()).min(until);
-            tokio::select! {
+            let source = tokio::select! {
                 biased;
-                events = self.gather(room), if room > 0 => {
-                    let events = events?;
-                    let leased = events.iter().filter_map(Leased::new).collect();
-                    return Ok((self.grant(leased, request.lease), events));
-                }
-                () = changed => {}
-                () = sleep_until(expires) => {
-                    if Instant::now() >= until {
-                        return Ok((String::new(), Vec::new()));
-                    }
-                }
+                source = self.gather(room), if room > 0 => Some(source?),
+                () = changed => continue,
+                // Events may have been gathered, and still be arriving.
+                () = sleep_until(expires) => self.source.try_lock().ok(),
+            };
+            if let Some(batch) = source.and_then(|mut source| self.hand_out(&mut source, request)) {
+                return Ok(batch);
+            }
+            if Instant::now() >= until {
+                return Ok((String::new(), Vec::new()));
             }
         }
     }
 
-    fn grant(&self, items: Vec<Leased>, lease: Duration) -> String {
-        let number = self.leases.lock().grant(items, self.clock.now().time + lease);
+    /// Delivers again what other consumers have not processed, as far as its bodies fit into a batch.
+    async fn repeat(
+        &self,
+        local: &LocalApi,
+        items: Vec<Leased>,
+        lease: Duration,
+    ) -> Result<(String, Vec<Event>), ApiError> {
+        // Leased before the bodies are read, so that nothing is lost if the consumer leaves meanwhile.
+        let until = self.clock.now().time + lease;
+        let mut number = self.leases.lock().grant(items.clone(), until);
+        let (mut events, mut bytes) = (Vec::with_capacity(items.len()), 0);
+        for leased in items {
+            if bytes >= BATCH_BODY_BYTES {
+                let mut leases = self.leases.lock();
+                if let Some(read) = leases.finish(number, events.len()) {
+                    number = leases.grant(read, until);
+                }
+                self.changed.notify_waiters();
+                break;
+            }
+            let event = self.read_again(local, leased).await?;
+            bytes += body_bytes(&event);
+            events.push(event);
+        }
+        Ok((self.batch_name(number), events))
+    }
+
+    fn batch_name(&self, number: u64) -> String {
         format!("{}-{number}", self.generation)
     }
 
-    /// Waits for at least one event. What a consumer that leaves has gathered is kept for the next one.
-    async fn gather(&self, max: usize) -> Result<Vec<Event>, ApiError> {
+    /// Waits for at least one event, and gathers those that follow at once. They are kept if the consumer leaves.
+    async fn gather(&self, max: usize) -> Result<tokio::sync::MutexGuard<'_, Source>, ApiError> {
         let mut source = self.source.lock().await;
-        let Source { events, ended, gathered, gathered_bytes } = &mut *source;
-        while gathered.len() < max && *gathered_bytes < BATCH_BODY_BYTES {
+        let Source { events, ended, gathered } = &mut *source;
+        let mut bytes: usize = gathered.iter().map(body_bytes).sum();
+        while gathered.len() < max && bytes < BATCH_BODY_BYTES {
             let next = if gathered.is_empty() {
                 events.recv().await
             } else {
                 timeout(GATHER_TIMEOUT, events.recv()).await.ok().flatten()
             };
             let Some(OutgoingEvent { event, .. }) = next else { break };
-            if Leased::new(&event).is_none() {
-                continue;
+            if Leased::new(&event).is_some() {
+                bytes += body_bytes(&event);
+                gathered.push(event);
             }
-            if let Event::Delivery(v1::Delivery { transaction: Some(transaction), .. }) = &event {
-                *gathered_bytes += transaction.body.len();
-            }
-            gathered.push(event);
         }
         if gathered.is_empty() {
             let reason = match ended.take() {
@@ -355,10 +368,20 @@ impl SharedCursor {
             };
             return Err(reason.unwrap_or_else(ApiError::draining));
         }
-        // A consumer may ask for less than another one has left behind.
-        let rest = gathered.split_off(max.min(gathered.len()));
-        *gathered_bytes = 0;
-        Ok(std::mem::replace(gathered, rest))
+        Ok(source)
+    }
+
+    /// Leases gathered events to a consumer. `None` if there are none, or other consumers have taken the room meanwhile.
+    fn hand_out(&self, source: &mut Source, request: &TakeRequest) -> Option<(String, Vec<Event>)> {
+        let mut leases = self.leases.lock();
+        let count = LEASED_MAX.saturating_sub(leases.len()).min(request.max).min(source.gathered.len());
+        if count == 0 {
+            return None;
+        }
+        let events: Vec<Event> = source.gathered.drain(..count).collect();
+        let items = events.iter().filter_map(Leased::new).collect();
+        let number = leases.grant(items, self.clock.now().time + request.lease);
+        Some((self.batch_name(number), events))
     }
 
     async fn read_again(&self, local: &LocalApi, leased: Leased) -> Result<Event, ApiError> {
@@ -369,6 +392,13 @@ impl SharedCursor {
             Leased::Gap((from, to)) => Event::Gap(v1::Gap { from, to }),
             Leased::OriginGap(gap) => Event::OriginGap(gap),
         })
+    }
+}
+
+fn body_bytes(event: &Event) -> usize {
+    match event {
+        Event::Delivery(v1::Delivery { transaction: Some(transaction), .. }) => transaction.body.len(),
+        _ => 0,
     }
 }
 

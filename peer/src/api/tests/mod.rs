@@ -9,6 +9,7 @@ mod lag;
 mod levels;
 mod order;
 mod rest;
+mod shared_cursor;
 mod streaming;
 mod subscribing;
 mod unread;
