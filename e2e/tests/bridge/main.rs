@@ -245,12 +245,19 @@ fn what_is_submitted_at_a_replica_is_sealed_once_at_the_home_or_refused_with_the
     // .NET's clients repeat requests.
     submit(&pair.replica_bridge, &submission("good", now, &json!({})))?;
     submit(&pair.replica_bridge, &submission("wrong", now, &json!({ "payloadHash": "wrong" })))?;
+    // An id may be any text, and holds up no other submission.
+    submit(&pair.replica_bridge, &submission("../a b?", now, &json!({})))?;
     submit(
         &pair.replica_bridge,
         &submission("silently-refused", now, &json!({ "payload": { "valid": false } })),
     )?;
-    let wanted = [("good", "accepted"), ("wrong", "refused"), ("silently-refused", "accepted")]
-        .map(|(id, state)| (id.to_owned(), state.to_owned()));
+    let wanted = [
+        ("good", "accepted"),
+        ("wrong", "refused"),
+        ("../a b?", "accepted"),
+        ("silently-refused", "accepted"),
+    ]
+    .map(|(id, state)| (id.to_owned(), state.to_owned()));
     wait::until("the home's validator has all", SOON, || {
         (states(&pair.replica_bridge)? == wanted).then_some(())
     })

@@ -12,7 +12,11 @@ use http_body_util::{BodyExt as _, Empty, LengthLimitError, Limited, StreamBody}
 use hyper::body::Frame;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpStream;
+use tower::util::MapResponse;
+
+use crate::quick_ack::QuickAck;
 
 /// Longest answer: Sorcha takes requests of 30 MB, and returns them with a little more around.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -47,16 +51,18 @@ impl Answer {
     }
 }
 
+type Connector = MapResponse<HttpConnector, fn(TokioIo<TcpStream>) -> QuickAck>;
+
 /// A client for all services.
 #[derive(Debug, Clone)]
-pub(crate) struct HttpClient(Client<HttpConnector, UnsyncBoxBody<Bytes, Infallible>>);
+pub(crate) struct HttpClient(Client<Connector, UnsyncBoxBody<Bytes, Infallible>>);
 
 impl HttpClient {
     pub(crate) fn new() -> Self {
         let mut connector = HttpConnector::new();
         connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
         connector.set_nodelay(true);
-        Self(Client::builder(TokioExecutor::new()).build(connector))
+        Self(Client::builder(TokioExecutor::new()).build(Connector::new(connector, QuickAck)))
     }
 
     /// Sends a request. `authorization`: the whole header.
@@ -111,4 +117,37 @@ fn innermost(error: &dyn std::error::Error) -> String {
         cause = inner;
     }
     cause.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::time::Instant;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_that_writes_head_and_body_separately_is_not_waited_for() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let url = format!("http://{}/", listener.local_addr().expect("it is bound"));
+        std::thread::spawn(move || -> std::io::Result<()> {
+            let (mut connection, _) = listener.accept()?;
+            while connection.read(&mut [0; 1024])? > 0 {
+                connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n")?;
+                connection.write_all(b"{}")?;
+            }
+            Ok(())
+        });
+        let (client, mut times) = (HttpClient::new(), Vec::new());
+        for _ in 0..21 {
+            let began = Instant::now();
+            let answer = client.send(Method::GET, &url, None, None).await.expect("an answer");
+            times.push(began.elapsed());
+            assert_eq!(answer.body, "{}");
+            // Lets the connection return to the pool.
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        times.sort();
+        assert!(times[10] < Duration::from_millis(30), "{times:?}");
+    }
 }

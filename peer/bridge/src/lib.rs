@@ -16,6 +16,7 @@ mod messages;
 mod metrics;
 mod owner_key;
 mod peer_api;
+mod quick_ack;
 mod registers;
 mod replica;
 mod run;

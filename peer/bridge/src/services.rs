@@ -15,6 +15,8 @@ use crate::docket::Docket;
 use crate::http_client::{Answer, HttpClient, HttpError};
 use crate::owner_key;
 
+/// Longest id of a transaction that is looked up: four times the usual length.
+const ID_BYTES_MAX: usize = 256;
 /// A token is renewed this long before it ends, as Sorcha's services do.
 const TOKEN_RENEWED_BEFORE: Duration = Duration::from_secs(300);
 /// Of the validator; also served by this bridge.
@@ -129,8 +131,12 @@ impl SorchaServices {
         Ok(stored.map(|stored| stored.hash))
     }
 
-    /// Whether a register has a transaction.
+    /// Whether a register has a transaction. Sorcha's ids are hexadecimal; one that would not pass as a part of a path is not looked up.
     pub(crate) async fn has_transaction(&self, register: &str, id: &str) -> Result<bool, ServiceError> {
+        let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        if !is_plain || id.len() > ID_BYTES_MAX {
+            return Ok(false);
+        }
         let found: Option<Value> = self.get(&format!("/api/registers/{register}/transactions/{id}")).await?;
         Ok(found.is_some())
     }
