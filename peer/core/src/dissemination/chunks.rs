@@ -18,7 +18,7 @@ use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
 impl Dissemination {
-    /// Sends chunks that were requested or that follow their header (`live`). Chunks that have not arrived yet are sent when they do.
+    /// Sends chunks over a link. `live`: they belong to a push, and are sent before bulk data.
     pub(crate) fn serve_chunks(
         &mut self,
         link: LinkId,
@@ -27,6 +27,7 @@ impl Dissemination {
         live: bool,
         net: &mut Network<'_>,
     ) {
+        // `wait_for` notes the link for each chunk that has not arrived yet; `take_chunk` sends it then.
         let here: Vec<u32> = asked.filter(|index| !self.bodies.wait_for(&id, *index, link)).collect();
         self.queue_bulk(link, here.into_iter().map(|index| Item::Chunk(id, index)), live, net);
     }
@@ -38,7 +39,7 @@ impl Dissemination {
         })
     }
 
-    /// A chunk that is verified and not yet on the disk.
+    /// Returns a chunk, with its proof, that is verified and not yet on the disk.
     pub(super) fn piece(&self, id: &TxId, index: u32) -> Option<VerifiedChunk> {
         match self.intake.get(id).map(|incoming| &incoming.verified) {
             Some(VerifiedPart::Whole(_, pieces)) => pieces.get(index as usize).cloned(),
@@ -58,10 +59,12 @@ impl Dissemination {
             }
             self.request_chunks(net.links, net.ctx);
         } else {
+            // Too many bodies are being fetched. Reconciliation brings this one later.
             self.give_up(id, net.ctx);
         }
     }
 
+    /// Drops an arriving transaction so that it can be received again, and tells the subsystems that wait for it.
     fn give_up(&mut self, id: TxId, ctx: &mut Context) {
         self.intake.remove(&id);
         self.seen.release(&id);
@@ -85,6 +88,8 @@ impl Dissemination {
         ctx.reset_timer(Timer::Bodies, self.bodies.next(now));
     }
 
+    /// Handles a received chunk: checks it against the header, relays it to the links that wait for it, and requests further ones.
+    /// A chunk that arrives while the signature of its header is being verified is set aside until then.
     pub(crate) fn take_chunk(
         &mut self,
         from: PeerId,

@@ -34,11 +34,11 @@ pub(crate) struct Incoming {
     pub(crate) holders: Vec<PeerId>,
     /// Frames to acknowledge once it is durable.
     pub(crate) acks: Vec<(LinkId, u64)>,
-    /// At least one copy was pushed. Repair sends with `hops` 0.
+    /// At least one copy came by gossip. Copies that this peer has requested have `hops` 0.
     pub(crate) pushed: bool,
     /// The part that can be passed on.
     pub(crate) verified: VerifiedPart,
-    /// This peer stores it already, from an earlier publication. Only the signature is new.
+    /// This peer stores it already: its origin has published it again with a later date, and only the signature is new.
     pub(crate) is_stored: bool,
     /// Links whose remote peer has asked whether this one stores it.
     pub(crate) asked: Vec<LinkId>,
@@ -188,7 +188,8 @@ impl Intake {
         }
         incoming.pushed |= push.hops > 0;
         if push.head && !incoming.push.head {
-            // This copy makes the peer the head of its row, which passes the transaction on there (docs/internals/protocol.md).
+            // Peers form `rows` groups, and a sender asks one peer of each, the head, to relay to the rest of its group. That duty
+            // holds whichever copy brings it (docs/internals/dissemination.md).
             (incoming.push.head, incoming.push.rows) = (true, push.rows);
             incoming.push.hops = push.hops;
         }
