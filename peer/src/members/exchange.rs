@@ -172,7 +172,9 @@ impl RosterExchange {
                         true
                     }
                     Some(Some(Content::Linked(linked))) => {
-                        self.set_links_of(name_of(remote_uri), linked.names);
+                        // Not checked against the roster, which may arrive later. The size of a message bounds them.
+                        let (member, names) = (name_of(remote_uri).to_owned(), linked.names.into_iter().collect());
+                        self.links_of_others.send_modify(|links| drop(links.insert(member, names)));
                         true
                     }
                     // Of a later version.
@@ -183,13 +185,6 @@ impl RosterExchange {
                 return;
             }
         }
-    }
-
-    /// Keeps only names of the roster, which bounds their number.
-    fn set_links_of(&self, member: &str, names: Vec<String>) {
-        let roster = Arc::clone(&self.roster.borrow());
-        let names = names.into_iter().filter(|name| roster.member(name).is_some()).collect();
-        self.links_of_others.send_modify(|links| drop(links.insert(member.to_owned(), names)));
     }
 
     /// Admits a new member. False if another peer has created its invitation.

@@ -51,10 +51,12 @@ impl LastSeen {
         let answering = peers.iter().filter(|peer| presence.answers(peer));
         let named: BTreeSet<&String> =
             answering.filter_map(|peer| others.get(name_of(&peer.uri))).flatten().collect();
-        self.named_by_others.extend(named.iter().map(|name| (*name).clone()));
         let mut connected = BTreeMap::new();
         for peer in peers {
             let name = name_of(&peer.uri).to_owned();
+            if named.contains(&name) {
+                self.named_by_others.insert(name.clone());
+            }
             // In a small network no peer gives up a link, so a member that others no longer name is gone.
             let was_dropped = presence.is_full_mesh && self.named_by_others.contains(&name);
             if presence.answers(peer) || named.contains(&name) || (presence.is_there(peer) && !was_dropped) {
