@@ -35,7 +35,7 @@ impl ProxyChoice {
             _ if text.eq_ignore_ascii_case(NONE) => Ok(Self::None),
             _ if text.eq_ignore_ascii_case(ENVIRONMENT) => Ok(Self::Environment),
             _ if parts(text).1.is_some() => Err(format!(
-                "the proxy at '{}' is given with a name or a password: the configuration is not secret, so put them in proxy.credentialsDirectory",
+                "the proxy at '{}' is given with a name or a password: other people can read the configuration, so put them in proxy.credentialsDirectory",
                 excerpt(parts(text).2)
             )),
             _ => parse_url(text).map(|(address, _)| Self::At(address)),

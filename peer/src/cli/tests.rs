@@ -435,7 +435,7 @@ async fn outbox_quarantine_and_cursors_are_shown_as_tables() {
     assert_eq!(result.code, 0, "{}", result.err);
     let shown = at(&peer, &["cursors", "show", "app"]).await.text();
     let row: Vec<&str> = shown.lines().nth(1).expect("a row").split_whitespace().collect();
-    assert_eq!(row, ["app", "1", "0", "1", "no"]);
+    assert_eq!(row, ["app", "1", "0", "1", "no", "no"]);
     assert_eq!(at(&peer, &["cursors", "delete", "app"]).await.code, 0);
     assert_eq!(at(&peer, &["cursors", "list"]).await.text(), "there is no cursor\n");
 
