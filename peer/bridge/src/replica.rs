@@ -310,14 +310,16 @@ impl<'a> Replica<'a> {
         let (id, services) = (&self.register.id, &self.bridge.services);
         let number = docket.number;
         let written = services.write_docket(id, docket).await;
-        let (stored, record) = tokio::try_join!(services.docket(id, number), services.register(id))?;
-        let Some(stored) = stored else { return written.map(|()| false).map_err(Into::into) };
+        let Some(stored) = services.docket(id, number).await? else {
+            return written.map(|()| false).map_err(Into::into);
+        };
         if stored.hash != docket.hash {
             let (here, home) = (stored.hash, docket.hash.clone());
             return Err(ReplicaError::Diverged { id: id.clone(), number, here, home });
         }
         stored.verify(id, None).map_err(ReplicaError::Altered)?;
-        Ok(record.is_some_and(|record| record.height > number))
+        // The height is set last, so a write that failed may have stored the docket without it.
+        Ok(written.is_ok() || services.register(id).await?.is_some_and(|record| record.height > number))
     }
 
     /// Notices when the register is changed by others: deleted, restored, or raised by a validator of its own.
