@@ -1,7 +1,6 @@
 //! The client libraries, with publishers, consumers and peers that are killed: each event is handled once. And how fast they read.
 //!
-//! As a measurement, with nothing beside it:
-//! `SORCHA_MEASURE=1 SORCHA_EVENTS=50000 SORCHA_BIN_DIR=target/x86_64-unknown-linux-gnu/image cargo test --workspace --test consumers -- --nocapture --test-threads 1`.
+//! docs/internals/benchmarks.md says how to run them as a measurement.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

@@ -1,7 +1,6 @@
 //! Two Sorcha installations, for which programs stand in, share a register through real bridges and real peers.
 //!
-//! As a measurement, with 100,000 transactions and nothing beside it:
-//! `SORCHA_MEASURE=1 SORCHA_BIN_DIR=target/x86_64-unknown-linux-gnu/image cargo test --workspace --test bridge quickly -- --nocapture`.
+//! docs/internals/benchmarks.md says how to run them as a measurement, with 100,000 transactions.
 
 mod bridge;
 mod caller;
