@@ -69,13 +69,15 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
         stun::detect_nat(&args.servers, stun::DETECTION_TIMEOUT),
         OptionFuture::from(args.map.map(map))
     );
+    // Before the port is printed: a signal that follows at once must release it too.
+    let hold = args.hold.map(|time| (time, handle_signals()));
     let report = report(local, &nat, mapped.as_ref());
     let shown =
         if format == Format::Table { table(&report, console) } else { console.value(format, &report) };
     let shown = shown.and_then(|()| Ok(console.out.flush()?));
     if let Some(mapped) = mapped {
-        if let (Ok(()), Some(time), Some(_)) = (&shown, args.hold, mapped.mapping.external) {
-            let _ended = timeout(time, wait_for_signal()).await;
+        if let (Ok(()), Some((time, interrupted)), Some(_)) = (&shown, hold, mapped.mapping.external) {
+            let _ended = timeout(time, interrupted).await;
         }
         mapped.stop.cancel();
         mapped.task.await.map_err(|error| Failure::Failed(error.to_string()))?;
@@ -94,11 +96,15 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
     Ok(())
 }
 
-async fn wait_for_signal() {
-    let Ok(mut term) = signal(SignalKind::terminate()) else { return };
-    tokio::select! {
-        _ = term.recv() => {}
-        _ = tokio::signal::ctrl_c() => {}
+/// Handles SIGTERM and SIGINT from now on. The future ends at the first of them.
+fn handle_signals() -> impl Future<Output = ()> {
+    let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
+    async {
+        let (Ok(mut terminate), Ok(mut interrupt)) = signals else { return };
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
     }
 }
 
