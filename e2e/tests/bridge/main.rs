@@ -266,6 +266,10 @@ fn what_is_submitted_at_a_replica_is_sealed_once_at_the_home_or_refused_with_the
     pair.await_height(2)?;
     ensure!(sealed.elapsed() < Duration::from_secs(5), "it took {:?}", sealed.elapsed());
     ensure!(pair.home.times_sealed(REGISTER, "good") == 1);
+    // The bridge takes it off the list only after it has read the docket back.
+    wait::until("the sealed one is no longer listed", SOON, || {
+        states(&pair.replica_bridge)?.iter().all(|(id, _)| id != "good").then_some(())
+    })?;
     let reason = pair.replica_bridge.register().context("it answers")?["submissions"][0]["reason"].clone();
     ensure!(reason == "the payload does not match its hash", "{reason}");
 
