@@ -5,22 +5,22 @@ use sorcha_operator_plan::step::{CertificatePlan, RotationStep};
 use sorcha_operator_plan::{NetworkPlan, names};
 
 use crate::cluster::NETWORK;
+use crate::execute::Interruption;
 use crate::objects::{Manifest, Other};
-use crate::operator::{Interruption, Operator};
 use crate::world::World;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-impl Operator {
+impl World {
     /// Writes the planned root and certificates. Returns true if anything was written, so that the network is planned again.
-    pub(crate) fn ensure(
-        world: &mut World,
+    pub(crate) fn ensure_certificates(
+        &mut self,
         manifest: &Manifest,
         plan: &NetworkPlan,
     ) -> Result<bool, Interruption> {
-        let now_ms = world.cluster.now_ms;
-        if plan.authority.create && world.cluster.authority.is_none() {
-            world.write("the authority", |world| {
+        let now_ms = self.cluster.now_ms;
+        if plan.authority.create && self.cluster.authority.is_none() {
+            self.write("the authority", |world| {
                 world.cluster.authority = Some(SigningRoot {
                     bundle: "1".to_owned(),
                     root: "1".to_owned(),
@@ -33,40 +33,32 @@ impl Operator {
             return Ok(true);
         }
         if let Some(step) = &plan.authority.rotation {
-            world.write("the authority", |world| world.rotate(step))?;
+            self.write("the authority", |world| world.rotate(step))?;
             return Ok(true);
         }
         let mut has_written = false;
         for pool in &plan.certificates {
             let secret = ObjectName { kind: "Secret".to_owned(), name: pool.secret.clone() };
-            let is_there = world.cluster.others.contains_key(&secret);
-            if !is_there || !pool.issue.is_empty() || has_more(world, pool) {
-                world.write(&pool.secret, |world| world.issue(manifest, pool, secret, now_ms))?;
+            let is_there = self.cluster.others.contains_key(&secret);
+            if !is_there || !pool.issue.is_empty() || !self.unplanned_peers(pool).is_empty() {
+                self.write(&pool.secret, |world| world.issue(manifest, pool, secret))?;
                 has_written = true;
             }
         }
         Ok(has_written)
     }
-}
 
-/// Names of peers of the pool that have a certificate in its Secret.
-fn certified<'a>(world: &'a World, pool: &str) -> impl Iterator<Item = &'a String> {
-    let prefix = format!("{}-", names::pool(NETWORK, pool));
-    world.cluster.certificates.keys().filter(move |peer| peer.starts_with(&prefix))
-}
+    /// Peers that have a certificate in the pool's Secret, but not in its plan.
+    fn unplanned_peers(&self, pool: &CertificatePlan) -> Vec<String> {
+        let prefix = format!("{}-", names::pool(NETWORK, &pool.pool));
+        let certified = self.cluster.certificates.keys().filter(|peer| peer.starts_with(&prefix));
+        certified.filter(|peer| pool.peers.iter().all(|(name, _)| name != *peer)).cloned().collect()
+    }
 
-fn has_more(world: &World, pool: &CertificatePlan) -> bool {
-    certified(world, &pool.pool).any(|peer| pool.peers.iter().all(|(name, _)| name != peer))
-}
-
-impl World {
-    fn issue(&mut self, manifest: &Manifest, pool: &CertificatePlan, secret: ObjectName, now_ms: i64) {
-        let gone: Vec<String> = certified(self, &pool.pool)
-            .filter(|peer| pool.peers.iter().all(|(name, _)| name != *peer))
-            .cloned()
-            .collect();
-        for peer in &gone {
-            self.cluster.certificates.remove(peer);
+    fn issue(&mut self, manifest: &Manifest, pool: &CertificatePlan, secret: ObjectName) {
+        let now_ms = self.cluster.now_ms;
+        for peer in self.unplanned_peers(pool) {
+            self.cluster.certificates.remove(&peer);
         }
         for peer in &pool.issue {
             let certificate = ObservedCertificate {

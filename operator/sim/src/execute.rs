@@ -16,14 +16,32 @@ use sorcha_operator_plan::observed::{
 use sorcha_operator_plan::step::{PeerAddress, Step};
 
 use crate::cluster::NETWORK;
-use crate::objects::{Manifest, Other, Propagation, StatefulSet};
-use crate::operator::{Interruption, Operator, is_foreign};
+use crate::objects::{Manifest, Other, Propagation, StatefulSet, Uid};
 use crate::view::View;
 use crate::world::World;
 use crate::world::peers::{Process, name_in};
 
 /// Longest wait for a StatefulSet to be gone, in seconds.
 const GONE_SECONDS: usize = 10;
+
+/// Why a reconcile ended early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Interruption {
+    /// A request failed, or its response was lost.
+    Failed,
+    /// The process ended.
+    Killed,
+}
+
+/// What the operator keeps between reconciles.
+#[derive(Debug, Default)]
+pub(crate) struct Memory {
+    pub(crate) foreign: Vec<ForeignObject>,
+    /// By uid of the pod.
+    pub(crate) drains: BTreeMap<String, ObservedDrain>,
+    /// By object: the digest that was last applied or verified.
+    pub(crate) verified: BTreeMap<ObjectName, u64>,
+}
 
 impl World {
     /// Sends a write request of the operator. The request can fail, and the operator can crash before or after it.
@@ -70,12 +88,28 @@ fn fail_unless(holds: bool) -> Result<(), Interruption> {
     if holds { Ok(()) } else { Err(Interruption::Failed) }
 }
 
-impl Operator {
+/// Whether an object with a planned name has another owner, such as a manifest that was just deleted.
+pub(crate) fn is_foreign(world: &World, manifest: Uid, object: &ObjectName) -> bool {
+    let owner = match object.kind.as_str() {
+        "StatefulSet" => world.cluster.sets.get(&object.name).map(|set| Some(set.owner)),
+        _ => world.cluster.others.get(object).map(|other| other.owner),
+    };
+    owner.flatten().is_some_and(|owner| owner != manifest)
+}
+
+/// Executes the plan of one reconcile.
+pub(crate) struct Executor<'a> {
+    pub(crate) world: &'a mut World,
+    /// The manifest that the plan was made for.
+    pub(crate) manifest: &'a Manifest,
+    pub(crate) view: &'a mut View,
+    pub(crate) memory: &'a mut Memory,
+}
+
+impl Executor<'_> {
     /// Executes the plan. Returns the longest time to the next reconcile, in milliseconds.
     pub(crate) fn execute(
         &mut self,
-        world: &mut World,
-        manifest: &Manifest,
         plan: &NetworkPlan,
         observed: &mut ObservedNetwork,
     ) -> Result<Option<i64>, Interruption> {
@@ -88,26 +122,26 @@ impl Operator {
         let strangers = observed.foreign.len();
         observed.refused.clear();
         for mut object in plan.objects.to_json() {
-            world.injected.corrupt_object(&mut object, &manifest.validated, observed);
+            self.world.injected.corrupt_object(&mut object, &self.manifest.validated, observed);
             let (name, digest) = (name_of(&object), digest(&object));
-            let View { sets, others, .. } = &self.view;
+            let View { sets, others, .. } = &*self.view;
             if self.memory.verified.get(&name) == Some(&digest)
                 && applied(sets, others, &name) == Some(digest)
             {
                 continue;
             }
-            if is_foreign(world, manifest.uid, &name) {
+            if is_foreign(self.world, self.manifest.uid, &name) {
                 observed.foreign.push(ForeignObject { object: name, owner: "an earlier network".to_owned() });
                 continue;
             }
             if name.kind == "StatefulSet" {
-                self.confirm_current(world, manifest, &name.name)?;
+                self.confirm_current(&name.name)?;
             }
-            if applied(&world.cluster.sets, &world.cluster.others, &name) == Some(digest) {
+            if applied(&self.world.cluster.sets, &self.world.cluster.others, &name) == Some(digest) {
                 self.memory.verified.insert(name, digest);
                 continue;
             }
-            let there = world.cluster.sets.get(&name.name).filter(|_| name.kind == "StatefulSet");
+            let there = self.world.cluster.sets.get(&name.name).filter(|_| name.kind == "StatefulSet");
             if there.is_some_and(|there| !is_recreated(&name.name) && *there.immutable != immutable(&object))
             {
                 let message = "updates to statefulset spec are forbidden".to_owned();
@@ -118,9 +152,9 @@ impl Operator {
         }
         if observed.refused.is_empty() {
             for step in before {
-                self.step_of(world, manifest, step)?;
+                self.execute_step(step)?;
             }
-            self.apply(world, manifest, writes)?;
+            self.apply(writes)?;
         }
         self.memory.foreign.clone_from(&observed.foreign);
         if !observed.refused.is_empty() {
@@ -130,20 +164,16 @@ impl Operator {
             return Ok(Some(0));
         }
         for step in after {
-            self.step_of(world, manifest, step)?;
+            self.execute_step(step)?;
         }
         Ok((!observed.foreign.is_empty()).then_some(30_000))
     }
 
     /// Fails if the plan was made from an outdated StatefulSet, or for a manifest that was deleted.
-    fn confirm_current(
-        &mut self,
-        world: &World,
-        manifest: &Manifest,
-        name: &str,
-    ) -> Result<(), Interruption> {
-        let Some(live) = world.cluster.sets.get(name) else {
-            let is_there = world.cluster.manifest.as_ref().is_some_and(|live| live.uid == manifest.uid);
+    fn confirm_current(&mut self, name: &str) -> Result<(), Interruption> {
+        let Some(live) = self.world.cluster.sets.get(name) else {
+            let is_there =
+                self.world.cluster.manifest.as_ref().is_some_and(|live| live.uid == self.manifest.uid);
             return fail_unless(is_there);
         };
         let form = |set: &StatefulSet| (set.uid, set.generation);
@@ -152,32 +182,27 @@ impl Operator {
     }
 
     /// Writes the objects. After a failure the others are still written, except StatefulSets.
-    fn apply(
-        &mut self,
-        world: &mut World,
-        manifest: &Manifest,
-        writes: Vec<(ObjectName, u64, Value)>,
-    ) -> Result<(), Interruption> {
+    fn apply(&mut self, writes: Vec<(ObjectName, u64, Value)>) -> Result<(), Interruption> {
         let mut failed = Ok(());
         for (name, digest, object) in writes {
             let is_set = name.kind == "StatefulSet";
             if is_set && failed.is_err() {
                 continue;
             }
-            let written = world.write(&name.name, |world| {
+            let written = self.world.write(&name.name, |world| {
                 if is_set {
-                    world.apply_set(manifest, &object, digest);
+                    world.apply_set(self.manifest, &object, digest);
                 } else {
-                    let made = Other { owner: Some(manifest.uid), applied: digest };
+                    let made = Other { owner: Some(self.manifest.uid), applied: digest };
                     world.cluster.others.insert(name.clone(), made);
                     if name.kind == "ConfigMap" {
-                        world.cluster.configured.insert((manifest.uid, name.name.clone()));
+                        world.cluster.configured.insert((self.manifest.uid, name.name.clone()));
                     }
                 }
             });
             match written {
                 Ok(()) => {
-                    if let Some(live) = world.cluster.sets.get(&name.name).filter(|_| is_set) {
+                    if let Some(live) = self.world.cluster.sets.get(&name.name).filter(|_| is_set) {
                         self.view.sets.insert(name.name.clone(), live.clone());
                     }
                     self.memory.verified.insert(name, digest);
@@ -189,20 +214,20 @@ impl Operator {
         failed
     }
 
-    fn step_of(&mut self, world: &mut World, manifest: &Manifest, step: &Step) -> Result<(), Interruption> {
+    fn execute_step(&mut self, step: &Step) -> Result<(), Interruption> {
         match step {
-            Step::RecreateSet { set, uid, why } => self.recreate_set(world, set, uid, why),
+            Step::RecreateSet { set, uid, why } => self.recreate_set(set, uid, why),
             Step::ConfirmUnused { pod, uid } => {
-                let live = world.cluster.pods.get(pod);
+                let live = self.world.cluster.pods.get(pod);
                 // Read the live pod, because the watch may be behind.
                 let is_unused = live.is_none_or(|live| {
                     live.uid.to_string() == *uid && !live.status.is_started && live.status.restarts == 0
                 });
                 fail_unless(is_unused)
             }
-            Step::ConfirmGone { claim } => fail_unless(!world.cluster.claims.contains_key(claim)),
+            Step::ConfirmGone { claim } => fail_unless(!self.world.cluster.claims.contains_key(claim)),
             Step::MarkClaim { claim, is_handed_over } => {
-                world.write(claim, |world| {
+                self.world.write(claim, |world| {
                     let Some(there) = world.cluster.claims.get_mut(claim) else { return };
                     there.is_handed_over = *is_handed_over;
                     world.note(&format!("claim {claim} is marked: handed over {is_handed_over}"));
@@ -212,17 +237,14 @@ impl Operator {
                 }
                 Ok(())
             }
-            Step::GrowClaim { claim, size } => world.write(claim, |world| {
+            Step::GrowClaim { claim, size } => self.world.write(claim, |world| {
                 let Some(there) = world.cluster.claims.get_mut(claim) else { return };
                 there.requested.clone_from(size);
             }),
             Step::ReplacePod { pod, uid, why } | Step::RemovePod { pod, uid, why } => {
-                world.write(pod, |world| {
-                    let Some(there) =
-                        world.cluster.pods.get(pod).filter(|there| there.uid.to_string() == *uid)
-                    else {
-                        return;
-                    };
+                self.world.write(pod, |world| {
+                    let there = world.cluster.pods.get(pod).filter(|there| there.uid.to_string() == *uid);
+                    let Some(there) = there else { return };
                     if matches!(step, Step::RemovePod { .. }) {
                         world.check_removed(&there.clone());
                     }
@@ -230,19 +252,18 @@ impl Operator {
                     world.cluster.delete_pod(pod);
                 })
             }
-            Step::Prune(object) => world.write(&object.name, |world| world.prune(manifest, object)),
-            Step::Drain { peer, leaving, leave } => self.drain(world, peer, leaving, *leave),
+            Step::Prune(object) => self.world.write(&object.name, |world| world.prune(self.manifest, object)),
+            Step::Drain { peer, leaving, leave } => self.drain(peer, leaving, *leave),
             Step::Resume(peer) => {
                 self.memory.drains.remove(&peer.pod_uid);
-                let process = world.reach(peer)?;
-                process.drain = None;
+                self.world.reach(peer)?.drain = None;
                 Ok(())
             }
             Step::Reload { peer, .. } => {
-                let bundle = world.cluster.authority.as_ref().map(|authority| authority.bundle.clone());
+                let bundle = self.world.cluster.authority.as_ref().map(|authority| authority.bundle.clone());
                 // The kubelet may not have updated the files yet.
-                let has_come = world.random.happens(0.3);
-                let process = world.reach(peer)?;
+                let has_come = self.world.random.happens(0.3);
+                let process = self.world.reach(peer)?;
                 if let Some(bundle) = bundle.filter(|_| has_come) {
                     process.bundle = bundle;
                 }
@@ -252,46 +273,34 @@ impl Operator {
     }
 
     /// Deletes a StatefulSet, keeps its pods, and waits until it is gone.
-    fn recreate_set(
-        &mut self,
-        world: &mut World,
-        set: &str,
-        uid: &str,
-        why: &str,
-    ) -> Result<(), Interruption> {
+    fn recreate_set(&mut self, set: &str, uid: &str, why: &str) -> Result<(), Interruption> {
         let is_it =
             |world: &World| world.cluster.sets.get(set).is_some_and(|live| live.uid.to_string() == uid);
-        fail_unless(is_it(world))?;
-        world.note(why);
-        world.write(set, |world| {
+        fail_unless(is_it(self.world))?;
+        self.world.note(why);
+        self.world.write(set, |world| {
             if let Some(live) = world.cluster.sets.get_mut(set) {
                 live.deletion = Some(Propagation::Orphan);
             }
         })?;
         for _ in 0..GONE_SECONDS {
-            if !is_it(world) {
+            if !is_it(self.world) {
                 self.view.sets.remove(set);
                 return Ok(());
             }
-            world.tick();
+            self.world.tick();
         }
         Err(Interruption::Failed)
     }
 
-    fn drain(
-        &mut self,
-        world: &mut World,
-        peer: &PeerAddress,
-        leaving: &[String],
-        leave: bool,
-    ) -> Result<(), Interruption> {
-        let now_ms = world.cluster.now_ms;
-        let process = world.reach(peer)?;
+    fn drain(&mut self, peer: &PeerAddress, leaving: &[String], leave: bool) -> Result<(), Interruption> {
+        let now_ms = self.world.cluster.now_ms;
+        let process = self.world.reach(peer)?;
         let has_begun = process.drain.is_some();
         process.drain = Some(leaving.iter().map(|uri| name_in(uri)).collect());
-        let pod = world.cluster.pods[&peer.pod].clone();
-        let remaining = world.not_handed_over(&pod).count();
-        world.note(&format!(
+        let pod = self.world.cluster.pods[&peer.pod].clone();
+        let remaining = self.world.not_handed_over(&pod).count();
+        self.world.note(&format!(
             "{} drains beside {} others: {remaining} transactions remain",
             peer.pod,
             leaving.len()
@@ -397,9 +406,5 @@ impl World {
 fn immutable(object: &Value) -> Value {
     let spec = &object["spec"];
     let fields = ["selector", "serviceName", "podManagementPolicy", "volumeClaimTemplates"];
-    fields
-        .into_iter()
-        .map(|field| (field.to_owned(), spec[field].clone()))
-        .collect::<serde_json::Map<_, _>>()
-        .into()
+    fields.into_iter().map(|field| (field, spec[field].clone())).collect()
 }

@@ -1,16 +1,13 @@
 //! Simulates the operator: reconciles on changes and timers, with the real plan and in the order of
 //! `operator/controller/src/reconcile`. It can crash between any two writes, and then restarts without its memory.
 
-use std::collections::BTreeMap;
-
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_plan::check::check_network;
-use sorcha_operator_plan::observed::{
-    ForeignObject, ObjectName, ObservedDrain, ObservedNetwork, ObservedPeer,
-};
+use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPeer};
 use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::{NetworkPlan, plan};
 
+use crate::execute::{Executor, Interruption, Memory, is_foreign};
 use crate::objects::{Manifest, Uid};
 use crate::view::View;
 use crate::world::World;
@@ -24,33 +21,13 @@ const ABSENT_MS: std::ops::Range<i64> = 1_000..20_000;
 /// Rounds of writing Secrets within one reconcile.
 const ENSURED_MAX: usize = 3;
 
-/// Why a reconcile ended early.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Interruption {
-    /// A request failed, or its response was lost.
-    Failed,
-    /// The process ended.
-    Killed,
-}
-
-/// What the operator keeps between reconciles.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
-    pub(crate) foreign: Vec<ForeignObject>,
-    /// By uid of the pod.
-    pub(crate) drains: BTreeMap<String, ObservedDrain>,
-    /// By object: the digest that was last applied or verified.
-    pub(crate) verified: BTreeMap<ObjectName, u64>,
-    failures: u32,
-}
-
-#[derive(Debug)]
 pub(crate) struct Operator {
-    pub(crate) view: View,
-    pub(crate) memory: Memory,
+    view: View,
+    memory: Memory,
+    /// Failed reconciles in a row. While there are any, changes do not shorten the wait.
+    failures: u32,
     next_ms: i64,
-    /// While true, changes do not shorten the wait.
-    is_backing_off: bool,
     /// When the next operator starts, after a crash.
     begins_ms: Option<i64>,
     pub(crate) began_ms: i64,
@@ -58,9 +35,7 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) fn new(world: &World) -> Self {
-        let began_ms = world.cluster.now_ms;
-        let view = View::list(&world.cluster);
-        Self { view, memory: Memory::default(), next_ms: 0, is_backing_off: false, begins_ms: None, began_ms }
+        Self { view: View::list(&world.cluster), began_ms: world.cluster.now_ms, ..Self::default() }
     }
 
     pub(crate) fn runs(&self) -> bool {
@@ -79,19 +54,19 @@ impl Operator {
         }
         let late = world.faults.watch_late;
         let has_changed = self.view.follow(&world.cluster, &mut world.random, late);
-        if now_ms < self.next_ms && (self.is_backing_off || !has_changed) {
+        if now_ms < self.next_ms && (self.failures > 0 || !has_changed) {
             return;
         }
         match self.reconcile(world) {
             Ok(again_ms) => {
-                (self.memory.failures, self.is_backing_off) = (0, false);
+                self.failures = 0;
                 self.next_ms = world.cluster.now_ms + again_ms.min(RESYNC_MS);
             }
             Err(Interruption::Failed) => {
                 let (first, longest) = BACKOFF_MS;
-                let wait_ms = (first << self.memory.failures.min(10)).min(longest);
-                self.memory.failures += 1;
-                (self.next_ms, self.is_backing_off) = (world.cluster.now_ms + wait_ms, true);
+                let wait_ms = (first << self.failures.min(10)).min(longest);
+                self.failures += 1;
+                self.next_ms = world.cluster.now_ms + wait_ms;
             }
             Err(Interruption::Killed) => {
                 world.note("the operator ends");
@@ -111,7 +86,7 @@ impl Operator {
         };
         let mut plan = decide(&observed);
         for _ in 0..ENSURED_MAX {
-            if !Self::ensure(world, &manifest, &plan)? {
+            if !world.ensure_certificates(&manifest, &plan)? {
                 break;
             }
             observed.authority = self.view.observed(&manifest, &world.cluster).authority;
@@ -121,7 +96,8 @@ impl Operator {
             world.violate("planHangsTogether", broken.to_string());
         }
         let before = (observed.foreign.clone(), observed.refused.clone());
-        let done = self.execute(world, &manifest, &plan, &mut observed);
+        let (view, memory) = (&mut self.view, &mut self.memory);
+        let done = Executor { world, manifest: &manifest, view, memory }.execute(&plan, &mut observed);
         if done == Err(Interruption::Killed) {
             return Err(Interruption::Killed);
         }
@@ -163,9 +139,7 @@ impl Operator {
         }
         let describe = |type_: &str| {
             let found = after.conditions.iter().find(|condition| condition.type_ == type_);
-            found
-                .map(|condition| format!("{type_}={} {}", condition.status, condition.reason))
-                .unwrap_or_default()
+            found.map_or_else(String::new, |it| format!("{type_}={} {}", it.status, it.reason))
         };
         let message = [describe("Ready"), describe("Progressing"), describe("Degraded")].join(", ");
         world.write("the status", |world| {
@@ -175,15 +149,6 @@ impl Operator {
             }
         })
     }
-}
-
-/// Whether an object with a planned name has another owner, such as a manifest that was just deleted.
-pub(crate) fn is_foreign(world: &World, manifest: Uid, object: &ObjectName) -> bool {
-    let owner = match object.kind.as_str() {
-        "StatefulSet" => world.cluster.sets.get(&object.name).map(|set| Some(set.owner)),
-        _ => world.cluster.others.get(object).map(|other| other.owner),
-    };
-    owner.flatten().is_some_and(|owner| owner != manifest)
 }
 
 /// `Operate.GetReport`.
