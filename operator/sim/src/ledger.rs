@@ -69,14 +69,12 @@ impl Ledger {
         all
     }
 
-    /// Accepts a transaction on this volume. Returns false once the run has its maximum number.
-    pub(crate) fn accept(&mut self, id: VolumeId) -> bool {
-        let is_room = self.accepted < TRANSACTIONS_MAX;
-        if is_room {
+    /// Accepts a transaction on this volume, unless the run has its maximum number.
+    pub(crate) fn accept(&mut self, id: VolumeId) {
+        if self.accepted < TRANSACTIONS_MAX {
             self.volumes[id].held.insert(self.accepted);
             self.accepted += 1;
         }
-        is_room
     }
 
     /// All accepted transactions that no user has discarded.

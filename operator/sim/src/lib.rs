@@ -18,5 +18,5 @@ mod view;
 mod world;
 
 pub use inject::InjectedBug;
-pub use run::{CONVERGES_S, Outcome, run};
+pub use run::{Outcome, run};
 pub use world::Violation;

@@ -102,7 +102,7 @@ impl PodStatus {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Claim {
     pub(crate) name: String,
     pub(crate) pool: String,

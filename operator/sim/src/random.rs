@@ -1,5 +1,6 @@
 //! Every random choice of a run, from one seed.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use rand::Rng as _;
@@ -31,5 +32,10 @@ impl RandomSource {
     /// A random element. The slice must not be empty.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
+    }
+
+    /// A random key; none if the map is empty.
+    pub(crate) fn pick_key<T>(&mut self, from: &BTreeMap<String, T>) -> Option<String> {
+        if from.is_empty() { None } else { from.keys().nth(self.below(from.len())).cloned() }
     }
 }

@@ -1,5 +1,7 @@
 //! One run: a network starts, is disturbed, and then has to recover.
 
+use sorcha_crds::Pool;
+
 use crate::cluster::{Cluster, NodeState};
 use crate::inject::{BugInjection, InjectedBug};
 use crate::operator::Operator;
@@ -12,7 +14,7 @@ use crate::world::{Violation, World};
 const COMES_UP_S: u32 = 300;
 /// A network recovers within this time after the last disturbance, in seconds, if a person follows its conditions. A drain counts
 /// as stuck only after ten minutes, and several steps may have to follow one another.
-pub const CONVERGES_S: u32 = 45 * 60;
+const CONVERGES_S: u32 = 45 * 60;
 /// After that, all peers have all transactions within this time, in seconds.
 const COMPLETE_S: u32 = 120;
 /// How often the simulated user checks the conditions, in seconds.
@@ -27,8 +29,6 @@ pub struct Outcome {
     pub violation: Option<Violation>,
     /// The most recent events, one line each.
     pub events: Vec<String>,
-    /// Virtual time from the end of the disturbances until the network converged, in seconds.
-    pub converged_after_s: u32,
 }
 
 /// Runs a seed. The same seed gives the same run.
@@ -37,30 +37,28 @@ pub fn run(seed: u64, inject: Option<InjectedBug>) -> Outcome {
     let (nodes, has_local_disks) = (random.within(2..6) as usize, random.happens(0.2));
     let mut cluster = Cluster::new(BEGIN_MS, nodes, has_local_disks);
     cluster.apply_manifest(faults::first_manifest(&mut random));
-    let faults = Faults { is_busy: true, ..Faults::default() };
-    let mut world = World::new(cluster, random, faults, BugInjection(inject));
-    let mut operator = Operator::new(&world);
-    let mut run = Run { world: &mut world, operator: &mut operator };
+    let world = World::new(cluster, random, BugInjection(inject));
+    let mut run = Run { operator: Operator::new(&world), world };
     if run.wait(COMES_UP_S) {
         run.disturb();
         run.heal();
-        let converged_after_s = run.converge();
-        return Outcome { violation: world.violation.take(), events: world.last_events(), converged_after_s };
+        run.converge();
+    } else {
+        run.world.violate("comesUp", format!("a new network is not ready after {COMES_UP_S} s"));
     }
-    world.violate("comesUp", format!("a new network is not ready after {COMES_UP_S} s"));
-    Outcome { violation: world.violation.take(), events: world.last_events(), converged_after_s: 0 }
+    Outcome { violation: run.world.violation, events: run.world.events.into() }
 }
 
-struct Run<'a> {
-    world: &'a mut World,
-    operator: &'a mut Operator,
+struct Run {
+    world: World,
+    operator: Operator,
 }
 
-impl Run<'_> {
+impl Run {
     /// Advances by a second. False after a violation.
     fn tick(&mut self) -> bool {
         self.world.tick();
-        self.operator.step(self.world);
+        self.operator.step(&mut self.world);
         self.world.check_conditions(self.operator.runs().then_some(self.operator.began_ms));
         self.world.violation.is_none()
     }
@@ -101,16 +99,13 @@ impl Run<'_> {
 
     /// Ends all faults, and makes the manifest feasible. Dead nodes may stay dead.
     fn heal(&mut self) {
-        let world = &mut *self.world;
+        let world = &mut self.world;
         world.note("nothing disturbs the network any more");
         world.faults = Faults::default();
         world.cluster.quota = usize::MAX;
         let stays_off = !world.cluster.has_local_disks && world.random.happens(0.5);
-        let dead = |world: &World| -> Vec<usize> {
-            let nodes = world.cluster.nodes.iter().enumerate();
-            nodes.filter(|(_, node)| node.state == NodeState::Dead).map(|(id, _)| id).collect()
-        };
-        let off = if stays_off { dead(world) } else { Vec::new() };
+        let is_dead = |id: &usize| world.cluster.nodes[*id].state == NodeState::Dead;
+        let off: Vec<usize> = (0..world.cluster.nodes.len()).filter(|id| stays_off && is_dead(id)).collect();
         world.revive_nodes();
         if off.len() < world.cluster.nodes.len() {
             for node in off {
@@ -128,27 +123,28 @@ impl Run<'_> {
         });
     }
 
-    /// Waits until the network has recovered, while a person follows its conditions. Returns how long that took.
-    fn converge(&mut self) -> u32 {
+    /// Waits until the network has recovered, while a person follows its conditions.
+    fn converge(&mut self) {
         let mut was_asked_for = None;
         let mut complete_s = 0;
         for second in 0..CONVERGES_S {
             if !self.tick() {
-                return second;
+                return;
             }
             if self.world.has_converged() {
-                match was_asked_for.take() {
-                    None if self.world.has_all_transactions() => return second,
-                    None => {
-                        complete_s += 1;
-                        if complete_s > COMPLETE_S {
-                            self.world.report_missing_transactions();
-                            return second;
-                        }
-                    }
-                    Some(spec) => {
-                        self.world.edit("a person goes back to what was asked for", |now, _| *now = spec);
-                    }
+                if let Some(spec) = was_asked_for.take() {
+                    self.world.edit("a person goes back to what was asked for", |now, _| *now = spec);
+                    continue;
+                }
+                let missing = self.world.missing_transactions();
+                if missing.is_empty() {
+                    return;
+                }
+                complete_s += 1;
+                if complete_s > COMPLETE_S {
+                    let message =
+                        format!("peers lack accepted transactions that no user gave up: {missing:?}");
+                    return self.world.violate("nothingLost", message);
                 }
             } else if second % PERSON_LOOKS_S == PERSON_LOOKS_S - 1 {
                 let before =
@@ -167,7 +163,6 @@ impl Run<'_> {
             message.join(", ")
         );
         self.world.violate("converges", message);
-        CONVERGES_S
     }
 }
 
@@ -208,7 +203,7 @@ impl World {
                 } else if let Some(there) = spec.pools.iter_mut().find(|there| there.name == pool) {
                     there.replicas = there.replicas.max(count);
                 } else {
-                    spec.pools.push(faults::pool(&pool, count));
+                    spec.pools.push(Pool { name: pool, replicas: count, ..Pool::default() });
                 }
             }
         });

@@ -48,16 +48,12 @@ pub(crate) struct World {
     pub(crate) violation: Option<Violation>,
     pub(crate) wrong_conditions: WrongConditions,
     began_ms: i64,
-    events: VecDeque<String>,
+    /// The most recent events, one line each.
+    pub(crate) events: VecDeque<String>,
 }
 
 impl World {
-    pub(crate) fn new(
-        cluster: Cluster,
-        random: RandomSource,
-        faults: Faults,
-        injected: BugInjection,
-    ) -> Self {
+    pub(crate) fn new(cluster: Cluster, random: RandomSource, injected: BugInjection) -> Self {
         Self {
             began_ms: cluster.now_ms,
             cluster,
@@ -66,7 +62,7 @@ impl World {
             starts: 0,
             delivery: None,
             random,
-            faults,
+            faults: Faults { is_busy: true, ..Faults::default() },
             injected,
             violation: None,
             wrong_conditions: WrongConditions::default(),
@@ -86,10 +82,6 @@ impl World {
     pub(crate) fn violate(&mut self, property: &'static str, message: String) {
         self.note(&format!("VIOLATED {property}: {message}"));
         self.violation.get_or_insert(Violation { property, message });
-    }
-
-    pub(crate) fn last_events(&self) -> Vec<String> {
-        self.events.iter().cloned().collect()
     }
 
     /// Advances controllers, nodes and peers by a second.

@@ -20,12 +20,8 @@ pub(crate) struct WrongConditions {
 
 /// Updates `since_ms` and returns how long something has been wrong.
 fn lasts(since_ms: &mut Option<i64>, is_wrong: bool, now_ms: i64) -> i64 {
-    if is_wrong {
-        now_ms - *since_ms.get_or_insert(now_ms)
-    } else {
-        *since_ms = None;
-        0
-    }
+    *since_ms = is_wrong.then_some(since_ms.unwrap_or(now_ms));
+    since_ms.map_or(0, |since_ms| now_ms - since_ms)
 }
 
 impl World {
@@ -164,23 +160,12 @@ impl World {
     }
 
     /// The peers that lack accepted transactions, with their number. Transactions that a person gave up do not count.
-    fn missing_transactions(&self) -> Vec<(&str, u64)> {
+    pub(crate) fn missing_transactions(&self) -> Vec<(&str, u64)> {
         let owed = self.ledger.owed().without(&self.left_by_earlier_network());
         let missing_transactions = self.cluster.pods.values().filter_map(|pod| {
             let held = self.ledger.held(self.cluster.claim_of(pod)?.volume);
             Some((pod.name.as_str(), owed.without(held).count()))
         });
         missing_transactions.filter(|(_, count)| *count > 0).collect()
-    }
-
-    pub(crate) fn has_all_transactions(&self) -> bool {
-        self.missing_transactions().is_empty()
-    }
-
-    pub(crate) fn report_missing_transactions(&mut self) {
-        let missing_transactions = self.missing_transactions();
-        let message =
-            format!("peers lack accepted transactions that no user gave up: {missing_transactions:?}");
-        self.violate("nothingLost", message);
     }
 }

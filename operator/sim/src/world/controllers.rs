@@ -97,15 +97,10 @@ impl World {
             name: name.clone(),
             pool: set.pool.clone(),
             ordinal,
-            set_owner: None,
-            pod_owner: None,
             created_ms: self.cluster.now_ms,
-            is_deleting: false,
             requested: set.claim_size.clone(),
-            capacity: None,
-            is_handed_over: false,
             volume: self.ledger.make_volume(),
-            node: None,
+            ..Claim::default()
         };
         self.cluster.claims.insert(name, made);
         Ok(())
@@ -157,15 +152,11 @@ impl World {
             self.own_claim(set, pod.ordinal, pod.uid);
         }
         for pod in condemned {
-            if pod.ends_ms.is_some() {
-                if set.is_parallel {
-                    continue;
-                }
-                return;
+            if pod.ends_ms.is_none() {
+                self.check_scaled_away(set, &pod);
+                self.note(&format!("{} is scaled away", pod.name));
+                self.cluster.delete_pod(&pod.name);
             }
-            self.check_scaled_away(set, &pod);
-            self.note(&format!("{} is scaled away", pod.name));
-            self.cluster.delete_pod(&pod.name);
             if !set.is_parallel {
                 return;
             }

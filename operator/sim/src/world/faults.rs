@@ -80,20 +80,7 @@ pub(crate) fn first_manifest(random: &mut RandomSource) -> SorchaPeerNetwork {
 }
 
 fn more(random: &mut RandomSource) -> Pool {
-    pool("more", random.within(0..4) as i32)
-}
-
-/// A pool with defaults.
-pub(crate) fn pool(name: &str, replicas: i32) -> Pool {
-    Pool {
-        name: name.to_owned(),
-        replicas,
-        resources: None,
-        storage: SorchaPeerNetworkSpec::default().storage,
-        placement: SorchaPeerNetworkSpec::default().placement,
-        pod_template: None,
-        expose: None,
-    }
+    Pool { name: "more".to_owned(), replicas: random.within(0..4) as i32, ..Pool::default() }
 }
 
 impl World {
@@ -195,11 +182,7 @@ impl World {
     }
 
     fn delete_set(&mut self, propagation: Propagation) {
-        let names: Vec<String> = self.cluster.sets.keys().cloned().collect();
-        if names.is_empty() {
-            return;
-        }
-        let name = self.random.pick(&names).clone();
+        let Some(name) = self.random.pick_key(&self.cluster.sets) else { return };
         self.note(&format!("a user deletes StatefulSet {name}: {propagation:?}"));
         let set = self.cluster.sets.get_mut(&name).expect("it is there");
         set.deletion.get_or_insert(propagation);
@@ -209,11 +192,7 @@ impl World {
     }
 
     fn disturb_pod(&mut self, disturbance: Disturbance) {
-        let names: Vec<String> = self.cluster.pods.keys().cloned().collect();
-        if names.is_empty() {
-            return;
-        }
-        let name = self.random.pick(&names).clone();
+        let Some(name) = self.random.pick_key(&self.cluster.pods) else { return };
         self.note(&format!("{disturbance:?} {name}"));
         if disturbance == Disturbance::DeletePod {
             self.cluster.delete_pod(&name);
