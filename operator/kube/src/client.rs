@@ -2,10 +2,8 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use http::{Method, Request, Response, StatusCode, header};
 use kube::client::{Body, ClientBuilder};
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -13,7 +11,8 @@ use kube::{Client, Config};
 use rand::Rng as _;
 use sorcha_operator_services::error_chain;
 use tokio::time::Instant;
-use tower::{BoxError, Layer, Service, ServiceExt as _};
+use tower::util::BoxService;
+use tower::{BoxError, Layer, Service, ServiceExt as _, service_fn};
 
 use crate::api::DEADLINE;
 use crate::rate_limit::AdaptiveRateLimiter;
@@ -118,36 +117,18 @@ struct RateLimitLayer {
     retry_time_max: Duration,
 }
 
-impl<S> Layer<S> for RateLimitLayer {
-    type Service = RateLimitedService<S>;
-
-    fn layer(&self, inner: S) -> RateLimitedService<S> {
-        RateLimitedService { inner: Arc::new(tokio::sync::Mutex::new(inner)), shared: self.clone() }
-    }
-}
-
-struct RateLimitedService<S> {
-    /// Locked while a request is sent, but not while its response is awaited.
-    inner: Arc<tokio::sync::Mutex<S>>,
-    shared: RateLimitLayer,
-}
-
-impl<S, B> Service<Request<Body>> for RateLimitedService<S>
+impl<S, B> Layer<S> for RateLimitLayer
 where
     S: Service<Request<Body>, Response = Response<B>, Error = BoxError> + Send + 'static,
     S::Future: Send + 'static,
     B: Send + 'static,
 {
-    type Response = Response<B>;
-    type Error = BoxError;
-    type Future = BoxFuture<'static, Result<Response<B>, BoxError>>;
+    type Service = BoxService<Request<Body>, Response<B>, BoxError>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        Box::pin(send_with_retries(self.inner.clone(), self.shared.clone(), request))
+    fn layer(&self, inner: S) -> Self::Service {
+        // Locked while a request is sent, but not while its response is awaited.
+        let (inner, layer) = (Arc::new(tokio::sync::Mutex::new(inner)), self.clone());
+        BoxService::new(service_fn(move |request| send_with_retries(inner.clone(), layer.clone(), request)))
     }
 }
 
@@ -176,10 +157,7 @@ where
         }
         let sent = Instant::now();
         let answer = inner.lock().await.ready().await?.call(Request::from_parts(parts.clone(), body));
-        let answer = match tokio::time::timeout(DEADLINE, answer).await {
-            Ok(answer) => answer,
-            Err(_) => Err(NoAnswer.into()),
-        };
+        let answer = tokio::time::timeout(DEADLINE, answer).await.unwrap_or_else(|_| Err(NoAnswer.into()));
         let code = answer.as_ref().map(|answer| answer.status().as_u16()).ok();
         observer(SentRequest { verb, resource, code, took: sent.elapsed() });
         let Some(pause) = answer.as_ref().ok().and_then(retry_delay) else { return answer };
@@ -277,7 +255,7 @@ mod tests {
             RateLimitLayer { limiter, observer: Arc::new(|_| ()), retry_time_max: Duration::from_secs(3) };
         let count = Arc::new(AtomicUsize::new(0));
         let (counted, refusals) = (count.clone(), refusals.to_vec());
-        let mut service = layer.layer(tower::service_fn(move |request: Request<Body>| {
+        let mut service = layer.layer(service_fn(move |request: Request<Body>| {
             let number = counted.fetch_add(1, Ordering::Relaxed);
             let code = refusals.get(number).copied().unwrap_or(200);
             assert_eq!(request.headers().get("content-type").unwrap(), "a/b", "sent again as it was");
