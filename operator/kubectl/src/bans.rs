@@ -16,7 +16,7 @@ use sorcha_client::Ask as _;
 use sorcha_client::bans::{is_meant, is_network};
 use sorcha_proto::v1::{BanRequest, UnbanRequest};
 
-use super::cluster::{Cluster, Network, pick};
+use super::cluster::{Cluster, Network};
 use super::{MANAGER, PROGRAM};
 
 /// `ban`.
@@ -47,8 +47,7 @@ async fn resolve_target(cluster: &Cluster, network: &str, who: &str) -> Result<S
     if is_network(who) || who.contains("://") {
         return Ok(who.to_owned());
     }
-    // A banned peer need not have a pod.
-    Ok(pick(&cluster.peers(network).await?, who)?.map_or_else(|| who.to_owned(), |peer| peer.name))
+    cluster.full_peer_name(network, who).await
 }
 
 pub(super) async fn ban(cluster: &Cluster, args: &BanArgs, console: &mut Console<'_>) -> Result<(), Failure> {
@@ -155,12 +154,10 @@ async fn ban_temporarily(
     if told > 0 {
         writeln!(console.out, "{told} peers ban {shown} until {until}; a peer that starts later does not")?;
     }
-    match failed.len() {
-        0 => Ok(()),
-        _ => {
-            Err(Failure::Failed(format!("some peers did not take the ban of {shown}: {}", failed.join("; "))))
-        }
+    if failed.is_empty() {
+        return Ok(());
     }
+    Err(Failure::Failed(format!("some peers did not take the ban of {shown}: {}", failed.join("; "))))
 }
 
 /// Replaces the entries that this program owns.

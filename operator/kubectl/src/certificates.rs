@@ -10,7 +10,7 @@ use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
 use sorcha_operator_plan::names::{self, ANNOTATION_ROTATE, ANNOTATION_ROTATE_WITHOUT};
 use sorcha_pki::{certificates_from_pem, describe};
 
-use super::cluster::{Cluster, Network, pick};
+use super::cluster::{Cluster, Network};
 use super::{MANAGER, PROGRAM, status};
 
 /// Warn if a peer's certificate expires sooner than this: peers renew theirs 10 days before expiry.
@@ -52,16 +52,14 @@ pub(super) async fn certificates(cluster: &Cluster, console: &mut Console<'_>) -
     let now = text::now_unix_ms();
     let row = |certificate: &Certificate| {
         let warns = if certificate.of == AUTHORITY { ROOT_WARNS_MS } else { PEER_WARNS_MS };
-        let (until, left) = match certificate.until_unix_ms {
-            0 => (Cell::new("-"), Cell::new("-")),
-            until => match until.checked_sub(now) {
-                None => (Cell::new(text::second(until)), Cell::toned("ended", Tone::Bad)),
-                Some(left) if left < warns => {
-                    (Cell::new(text::second(until)), Cell::toned(text::span(left), Tone::Warning))
-                }
-                Some(left) => (Cell::new(text::second(until)), Cell::new(text::span(left))),
-            },
+        let until = certificate.until_unix_ms;
+        let left = match until.checked_sub(now) {
+            _ if until == 0 => Cell::new("-"),
+            None => Cell::toned("ended", Tone::Bad),
+            Some(left) if left < warns => Cell::toned(text::span(left), Tone::Warning),
+            Some(left) => Cell::new(text::span(left)),
         };
+        let until = if until == 0 { Cell::new("-") } else { Cell::new(text::second(until)) };
         vec![Cell::new(&certificate.of), until, left, Cell::new(&certificate.note)]
     };
     console.table(&["OF", "UNTIL", "LEFT", ""], &found.iter().map(row).collect::<Vec<_>>())
@@ -131,9 +129,7 @@ pub(super) async fn rotate(
             json!({ ANNOTATION_ROTATE: (text::now_unix_ms() / 1000).to_string(), ANNOTATION_ROTATE_WITHOUT: null })
         }
         Some(name) => {
-            // A lost peer may have no pod.
-            let peer =
-                pick(&cluster.peers(&network).await?, name)?.map_or_else(|| name.clone(), |it| it.name);
+            let peer = cluster.full_peer_name(&network, name).await?;
             let excluded = held.annotations().get(ANNOTATION_ROTATE_WITHOUT).map_or("", String::as_str);
             json!({ ANNOTATION_ROTATE_WITHOUT: add_peer(excluded, &peer) })
         }

@@ -78,8 +78,7 @@ impl Cluster {
     /// The networks of the namespace.
     pub(super) async fn list_networks(&self) -> Result<Vec<Network>, Failure> {
         let networks = self.networks();
-        let found = self.call("listing networks", networks.list(&ListParams::default())).await;
-        match found {
+        match self.call("listing networks", networks.list(&ListParams::default())).await {
             Ok(found) => Ok(found.items),
             // The API server's response for an unknown kind.
             Err(Failure::Refused(sentence)) if sentence.contains("404 page not found") => {
@@ -130,8 +129,14 @@ impl Cluster {
         Ok(peers)
     }
 
+    /// The peer that `name` abbreviates, else `name` itself: a banned or lost peer need not have a pod.
+    pub(super) async fn full_peer_name(&self, network: &str, name: &str) -> Result<String, Failure> {
+        Ok(pick(&self.peers(network).await?, name)?.map_or(name, |peer| &peer.name).to_owned())
+    }
+
     pub(super) fn peer_connection(&self, peer: &str) -> PeerConnection {
-        PeerConnection::new(self.pods(), peer, self.global.output, self.global.timeout)
+        let Global { output, timeout, .. } = self.global;
+        PeerConnection { pods: self.pods(), peer: peer.to_owned(), output, timeout }
     }
 
     /// The peer that `--peer` names, else the first that is ready.
@@ -145,9 +150,9 @@ impl Cluster {
         let peers = self.peers(&network).await?;
         let chosen = match &self.global.peer {
             Some(name) => pick(&peers, name)?,
-            None => peers.iter().find(|peer| peer.is_ready).or(peers.first()).cloned(),
+            None => peers.iter().find(|peer| peer.is_ready).or(peers.first()),
         };
-        chosen.map(|peer| peer.name).ok_or_else(|| {
+        chosen.map(|peer| peer.name.clone()).ok_or_else(|| {
             let known = peers.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
             match &self.global.peer {
                 Some(name) if !known.is_empty() => {
@@ -184,18 +189,14 @@ pub(super) fn is_ready(pod: &Pod) -> bool {
 }
 
 /// The peer with this name, or whose name ends with a dash and this suffix.
-pub(super) fn pick(peers: &[Peer], name: &str) -> Result<Option<Peer>, Failure> {
+fn pick<'a>(peers: &'a [Peer], name: &str) -> Result<Option<&'a Peer>, Failure> {
     if let Some(peer) = peers.iter().find(|peer| peer.name == name) {
-        return Ok(Some(peer.clone()));
+        return Ok(Some(peer));
     }
-    let ends = |peer: &&Peer| text::is_end_of(name, &peer.name);
-    let found: Vec<&Peer> = peers.iter().filter(ends).collect();
-    match found.as_slice() {
-        [] => Ok(None),
-        [one] => Ok(Some((*one).clone())),
-        many => {
-            let names = many.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
-            Err(Failure::Usage(format!("'{name}' means more than one peer: {names}; write more of the name")))
-        }
+    let found: Vec<&Peer> = peers.iter().filter(|peer| text::is_end_of(name, &peer.name)).collect();
+    if found.len() <= 1 {
+        return Ok(found.first().copied());
     }
+    let names = found.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
+    Err(Failure::Usage(format!("'{name}' means more than one peer: {names}; write more of the name")))
 }

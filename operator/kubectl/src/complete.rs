@@ -1,6 +1,7 @@
 //! Shell completion for kubectl, which runs `kubectl_complete-sorcha` with the words typed so far. The output has cobra's format: one
 //! candidate per line, with its description after a tab, then a directive.
 
+use clap::builder::StyledStr;
 use clap::{Arg, Command};
 use sorcha_cli::{Console, Failure};
 
@@ -28,23 +29,19 @@ pub(super) fn complete(
             at = verb;
         }
     }
-    let mut proposals: Vec<(String, String)> = Vec::new();
-    let mut directive = NO_FILES;
-    if let Some(arg) = wants_value {
-        proposals.extend(values(arg));
-        directive = if proposals.is_empty() { FILES } else { NO_FILES };
+    let (proposals, may_be_file): (Vec<(String, String)>, bool) = if let Some(arg) = wants_value {
+        (values(arg), true)
     } else if last.starts_with('-') {
         let options = at.get_arguments().filter(|arg| !arg.is_hide_set());
-        proposals.extend(options.filter_map(|arg| Some((format!("--{}", arg.get_long()?), help(arg)))));
+        let proposal = |arg: &Arg| Some((format!("--{}", arg.get_long()?), plain(arg.get_help())));
+        (options.filter_map(proposal).collect(), false)
     } else if at.has_subcommands() {
         let verbs = at.get_subcommands().filter(|verb| !verb.is_hide_set());
-        proposals.extend(verbs.map(|verb| {
-            (verb.get_name().to_owned(), verb.get_about().map(ToString::to_string).unwrap_or_default())
-        }));
+        (verbs.map(|verb| (verb.get_name().to_owned(), plain(verb.get_about()))).collect(), false)
     } else {
-        proposals.extend(at.get_positionals().flat_map(values));
-        directive = if proposals.is_empty() { FILES } else { NO_FILES };
-    }
+        (at.get_positionals().flat_map(values).collect(), true)
+    };
+    let directive = if may_be_file && proposals.is_empty() { FILES } else { NO_FILES };
     for (proposal, help) in proposals.iter().filter(|(proposal, _)| proposal.starts_with(last)) {
         writeln!(console.out, "{proposal}\t{help}")?;
     }
@@ -60,13 +57,13 @@ fn option<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
 }
 
 fn values(arg: &Arg) -> Vec<(String, String)> {
-    let help = |value: &clap::builder::PossibleValue| value.get_help().map(ToString::to_string);
     let values = arg.get_possible_values();
-    values.iter().map(|value| (value.get_name().to_owned(), help(value).unwrap_or_default())).collect()
+    values.iter().map(|value| (value.get_name().to_owned(), plain(value.get_help()))).collect()
 }
 
-fn help(arg: &Arg) -> String {
-    arg.get_help().map(ToString::to_string).unwrap_or_default()
+/// A help text without its styles; empty if there is none.
+fn plain(help: Option<&StyledStr>) -> String {
+    help.map(ToString::to_string).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -19,17 +19,13 @@ use super::failure::api_failure;
 
 #[derive(Clone)]
 pub(super) struct PeerConnection {
-    pods: Api<Pod>,
-    peer: String,
-    output: Format,
-    timeout: Option<Duration>,
+    pub(super) pods: Api<Pod>,
+    pub(super) peer: String,
+    pub(super) output: Format,
+    pub(super) timeout: Option<Duration>,
 }
 
 impl PeerConnection {
-    pub(super) fn new(pods: Api<Pod>, peer: &str, output: Format, timeout: Option<Duration>) -> Self {
-        Self { pods, peer: peer.to_owned(), output, timeout }
-    }
-
     /// A connection to the admin port.
     pub(super) async fn admin(&self) -> Result<Connected, Failure> {
         let stream = self.within(forward(&self.pods, &self.peer, PORT_ADMIN)).await?;

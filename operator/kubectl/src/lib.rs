@@ -172,11 +172,7 @@ pub fn main() -> ExitCode {
 }
 
 fn run(args: Vec<OsString>, console: &mut Console<'_>) -> u8 {
-    let cli = match Cli::try_parse_from(args) {
-        Ok(cli) => cli,
-        Err(error) => return console.clap(&error),
-    };
-    let result = match cli.verb {
+    console.execute(args, |cli: Cli, console| match cli.verb {
         Verb::Completion { shell } => {
             let script = completions::script(shell, Cli::command(), "kubectl-sorcha");
             console.out.write_all(script.as_bytes()).map_err(Failure::from)
@@ -189,8 +185,7 @@ fn run(args: Vec<OsString>, console: &mut Console<'_>) -> u8 {
             console.out.write_all(text.as_bytes()).map_err(Failure::from)
         }
         verb => block_on(dispatch(&cli.global, verb, console)),
-    };
-    console.end(result)
+    })
 }
 
 async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Result<(), Failure> {

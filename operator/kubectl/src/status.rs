@@ -29,15 +29,9 @@ pub(super) async fn status(
         return one(cluster, &cluster.pick(name, all)?, console).await;
     }
     if cluster.global.output != Format::Table {
-        let networks: Vec<_> = all
-            .iter()
-            .map(|network| Network {
-                name: network.name_any(),
-                namespace: &cluster.namespace,
-                status: status_of(network),
-                peers: None,
-            })
-            .collect();
+        let namespace = &cluster.namespace;
+        let listed = |it| Network { status: status_of(it), name: it.name_any(), namespace, peers: None };
+        let networks: Vec<_> = all.iter().map(listed).collect();
         return console.value(cluster.global.output, &networks);
     }
     if all.is_empty() {
