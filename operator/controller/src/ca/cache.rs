@@ -2,10 +2,11 @@
 //! the operator's own in [`Identity`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use parking_lot::Mutex;
 use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::{ObservedCertificate, RootSecret, SigningRoot};
 use sorcha_operator_plan::step::CertificatePlan;
@@ -43,15 +44,9 @@ struct Inner {
 
 /// Cached roots, pool Secrets and operator identities.
 #[derive(Default)]
-pub(super) struct SecretCache {
-    inner: Mutex<Inner>,
-}
+pub(super) struct SecretCache(Mutex<Inner>);
 
 impl SecretCache {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The root at this version, while it is valid.
     pub(super) fn root(
         &self,
@@ -60,7 +55,7 @@ impl SecretCache {
         scope: &CaScope,
         now: Timestamp,
     ) -> Option<RootSecret> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let found = inner.roots.get(key)?;
         let same = version.is_some()
             && version == found.metadata.resource_version.as_deref()
@@ -72,7 +67,7 @@ impl SecretCache {
     /// Caches a root, and evicts the operator's identity if it has a different trust bundle.
     pub(super) fn keep_root(&self, key: SecretKey, metadata: ObjectMeta, scope: &CaScope, root: &RootSecret) {
         let network = scope.key(&scope.network);
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let RootSecret::Usable(authority) = root else {
             inner.roots.remove(&key);
             inner.identities.remove(&network);
@@ -88,7 +83,7 @@ impl SecretCache {
 
     /// Metadata of the root's Secret as it was last read.
     pub(super) fn root_metadata(&self, key: &SecretKey) -> Option<ObjectMeta> {
-        self.lock().roots.get(key).map(|found| found.metadata.clone())
+        self.0.lock().roots.get(key).map(|found| found.metadata.clone())
     }
 
     /// Adds the certificates of a pool if they are cached for this version and root. Returns whether they are.
@@ -99,7 +94,7 @@ impl SecretCache {
         root_fingerprint: &str,
         certificates: &mut BTreeMap<String, ObservedCertificate>,
     ) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let Some(pool) = inner.pools.get(key) else { return false };
         // Peers that enrol themselves have no such Secret. Its absence is cached too.
         if version.unwrap_or_default() != &*pool.found.version || pool.root_fingerprint != root_fingerprint {
@@ -111,14 +106,14 @@ impl SecretCache {
 
     /// Caches a pool's Secret that was checked with this root.
     pub(super) fn keep_pool(&self, key: SecretKey, found: PoolSecret, root_fingerprint: &str) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.make_room();
         inner.pools.insert(key, CachedPool { found, root_fingerprint: root_fingerprint.to_owned() });
     }
 
     /// Whether the Secret was last read at this version. An empty version means that it did not exist.
     pub(super) fn is_known(&self, key: &SecretKey, version: &str) -> bool {
-        self.lock().pools.get(key).is_some_and(|pool| *pool.found.version == *version)
+        self.0.lock().pools.get(key).is_some_and(|pool| *pool.found.version == *version)
     }
 
     /// Whether the Secret has exactly the planned values, and the present roots of this authority.
@@ -128,7 +123,7 @@ impl SecretCache {
         authority: &SecretKey,
         plan: &CertificatePlan,
     ) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let (Some(CachedPool { found, .. }), Some(root)) = (inner.pools.get(key), inner.roots.get(authority))
         else {
             return false;
@@ -139,23 +134,23 @@ impl SecretCache {
 
     /// The operator's identity, until it is due for renewal.
     pub(super) fn identity(&self, network: &SecretKey, now: Timestamp) -> Option<Arc<Identity>> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         inner.identities.get(network).filter(|identity| now < identity.renew_at()).cloned()
     }
 
     pub(super) fn keep_identity(&self, network: SecretKey, identity: Arc<Identity>) {
-        self.lock().identities.insert(network, identity);
+        self.0.lock().identities.insert(network, identity);
     }
 
     /// Evicts a Secret, so that it is read again.
     pub(super) fn forget(&self, key: &SecretKey) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.roots.remove(key);
         inner.pools.remove(key);
     }
 
     pub(super) fn forget_network(&self, namespace: &str, network: &str) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.identities.remove(&(namespace.into(), network.into()));
         inner.roots.remove(&(namespace.into(), names::authority_secret(network).into()));
         let of_it = |(there, name): &SecretKey| {

@@ -3,7 +3,7 @@
 //! before that, its successor creates a new request.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use kube::api::{DeleteParams, PostParams};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, Client};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sorcha_crds::Issuer;
 use sorcha_operator_kube::{REQUEST_DEADLINE, ask};
@@ -70,15 +71,10 @@ impl RootRequests {
         Api::namespaced_with(self.client.clone(), namespace, &resource)
     }
 
-    fn pending<T>(&self, change: impl FnOnce(&mut BTreeMap<SecretKey, Arc<Pending>>) -> T) -> T {
-        // Entries are inserted and removed whole, so a poisoned lock is safe to use.
-        change(&mut self.pending.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
     /// Drops the request of a deleted network.
     pub(super) fn forget(&self, namespace: &str, network: &str) {
         let secret = names::authority_secret(network);
-        self.pending(|pending| pending.retain(|key, _| *key.0 != *namespace || *key.1 != *secret));
+        self.pending.lock().retain(|key, _| *key.0 != *namespace || *key.1 != *secret);
     }
 
     /// A root that this issuer has signed, or [`CaError::Awaited`].
@@ -89,12 +85,12 @@ impl RootRequests {
         issuer: &Issuer,
     ) -> Result<Authority, CaError> {
         let key = scope.key(secret);
-        let known = self.pending(|all| all.get(&key).cloned()).filter(|pending| pending.issuer == *issuer);
+        let known = self.pending.lock().get(&key).filter(|pending| pending.issuer == *issuer).cloned();
         let pending = match known {
             Some(pending) => pending,
             None => self.ask(scope, secret, issuer).await?,
         };
-        let over = || self.pending(|all| all.remove(&key));
+        let over = || self.pending.lock().remove(&key);
         let why = loop {
             match self.look(scope, &pending.name).await? {
                 Answer::Signed(certificates) => match pending.unsigned.signed(&certificates) {
@@ -122,7 +118,8 @@ impl RootRequests {
         if pending.asked.elapsed() >= REPLACED_AFTER && over().is_some() {
             self.delete(scope, &pending.name).await?;
         }
-        Err(awaited(&pending, &why))
+        let why = format!("CertificateRequest {} to {} {}: {why}", pending.name, issuer.kind, issuer.name);
+        Err(CaError::Awaited { why })
     }
 
     async fn ask(&self, scope: &CaScope, secret: &str, issuer: &Issuer) -> Result<Arc<Pending>, CaError> {
@@ -163,12 +160,11 @@ impl RootRequests {
         })?;
         let name = made.metadata.name.unwrap_or_default();
         let pending = Arc::new(Pending { issuer: issuer.clone(), name, asked: Instant::now(), unsigned });
-        self.pending(|all| {
-            if all.len() >= PENDING_MAX {
-                all.pop_first();
-            }
-            all.insert(scope.key(secret), Arc::clone(&pending));
-        });
+        let mut all = self.pending.lock();
+        if all.len() >= PENDING_MAX {
+            all.pop_first();
+        }
+        all.insert(scope.key(secret), Arc::clone(&pending));
         Ok(pending)
     }
 
@@ -185,11 +181,6 @@ impl RootRequests {
         ask(what, REQUEST_DEADLINE, api.delete(name, &DeleteParams::default())).await?;
         Ok(())
     }
-}
-
-fn awaited(pending: &Pending, why: &str) -> CaError {
-    let Pending { issuer, name, .. } = pending;
-    CaError::Awaited { why: format!("CertificateRequest {name} to {} {}: {why}", issuer.kind, issuer.name) }
 }
 
 fn answer(status: &Value) -> Answer {

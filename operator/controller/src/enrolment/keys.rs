@@ -7,7 +7,6 @@
 //! Existing libraries for these tokens bring a second set of cryptography. ring verifies the signatures, except for P-521, which it
 //! does not support.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -15,6 +14,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use kube::Client;
 use p521::ecdsa::signature::Verifier as _;
+use parking_lot::Mutex;
 use ring::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P384_SHA384_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,
     UnparsedPublicKey,
@@ -95,11 +95,8 @@ pub(super) struct Named {
 impl Claims {
     /// Reads the claims without verifying them, to refuse obviously wrong tokens without a request.
     pub(super) fn of(token: &str) -> Result<Self, Refusal> {
-        let mut parts = token.split('.');
-        let (Some(_), Some(claims), Some(_), None) = (parts.next(), parts.next(), parts.next(), parts.next())
-        else {
-            return Err(unreadable());
-        };
+        let parts: Vec<&str> = token.split('.').collect();
+        let [_header, claims, _signature] = parts[..] else { return Err(unreadable()) };
         part(claims)
     }
 
@@ -144,18 +141,15 @@ impl IssuerKeys {
         let (header, claims): (Header, Claims) = (part(header)?, part(claims)?);
         let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| unreadable())?;
         let is_meant = |key: &&Key| header.kid.is_empty() || key.kid == header.kid;
-        let wanted = {
-            let known = self.known.lock().expect("no thread panics while holding it");
-            known.as_ref().is_none_or(|known| {
-                let is_known = known.keys.iter().any(|key| is_meant(&key));
-                known.read.elapsed() > CACHED || !is_known && known.read.elapsed() > REREAD_INTERVAL
-            })
-        };
+        let wanted = self.known.lock().as_ref().is_none_or(|known| {
+            let is_known = known.keys.iter().any(|key| is_meant(&key));
+            known.read.elapsed() > CACHED || !is_known && known.read.elapsed() > REREAD_INTERVAL
+        });
         if wanted {
             let read = self.read().await?;
-            *self.known.lock().expect("no thread panics while holding it") = Some(read);
+            *self.known.lock() = Some(read);
         }
-        let known = self.known.lock().expect("no thread panics while holding it");
+        let known = self.known.lock();
         let known = known.as_ref().ok_or_else(unreadable)?;
         let refused = |why: &str| Err(Refusal::Token(why.to_owned()));
         let mut keys = known.keys.iter().filter(is_meant);
@@ -306,7 +300,7 @@ mod tests {
         let held = Arc::clone(&published);
         let server = tower::service_fn(move |request: http::Request<Body>| {
             assert_eq!(request.uri().path(), "/openid/v1/jwks");
-            let mut held = held.lock().expect("nobody panics");
+            let mut held = held.lock();
             held.1 += 1;
             let body = Body::from(held.0.to_string().into_bytes());
             std::future::ready(Ok::<_, tower::BoxError>(http::Response::new(body)))
@@ -315,7 +309,7 @@ mod tests {
         let now = Timestamp::from_second(NOW).expect("a time");
         let check =
             async |token: &str| keys.check(token, now).await.map(drop).map_err(|refusal| refusal.to_string());
-        let reads = || published.lock().expect("nobody panics").1;
+        let reads = || published.lock().1;
 
         assert_eq!(check(&old.token("https://first", 60)).await, Ok(()));
         assert_eq!(check(&old.token("https://second", 60)).await, Ok(()), "an API server accepts several");
@@ -323,12 +317,12 @@ mod tests {
         assert!(check(&old.token("https://first", 0)).await.unwrap_err().contains("expired"));
 
         // A new key signs from now on. The old key stays valid while it is published.
-        published.lock().expect("nobody panics").0 = json!({"keys": [new.public(), old.public()]});
+        published.lock().0 = json!({"keys": [new.public(), old.public()]});
         tokio::time::sleep(REREAD_INTERVAL + Duration::from_secs(1)).await;
         assert_eq!(check(&new.token("https://third", 60)).await, Ok(()));
         assert_eq!(check(&old.token("https://first", 60)).await, Ok(()));
         assert_eq!(reads(), 2);
-        published.lock().expect("nobody panics").0 = json!({"keys": [new.public()]});
+        published.lock().0 = json!({"keys": [new.public()]});
         tokio::time::sleep(CACHED + Duration::from_secs(1)).await;
         assert!(check(&old.token("https://first", 60)).await.unwrap_err().contains("no key of the cluster"));
     }

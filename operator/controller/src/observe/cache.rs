@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use parking_lot::Mutex;
 use sorcha_operator_kube::{Kind, StoredManifest};
 use sorcha_operator_plan::observed::{ObservedClaim, ObservedPod};
 use sorcha_pki::enrolment::NetworkRef;
@@ -142,13 +143,9 @@ pub(crate) struct Cache {
 }
 
 impl Cache {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NetworkRef, Network>> {
-        self.networks.lock().expect("no thread panics while holding it")
-    }
-
     /// Adds or replaces an object that a watch has reported. Returns whether the network must be reconciled.
     pub(super) fn update(&self, key: &NetworkRef, kind: Kind, name: &str, mut seen: CachedObject) -> bool {
-        let mut networks = self.lock();
+        let mut networks = self.networks.lock();
         let objects = &mut networks.entry(key.clone()).or_default().0;
         let place = (kind, Box::from(name));
         let Some(before) = objects.get(&place).filter(|before| before.uid == seen.uid) else {
@@ -174,7 +171,7 @@ impl Cache {
 
     /// Removes an object and returns whether it was cached. If `uid` is given, a newer object of the same name is kept.
     pub(crate) fn remove(&self, key: &NetworkRef, kind: Kind, name: &str, uid: Option<&str>) -> bool {
-        let mut networks = self.lock();
+        let mut networks = self.networks.lock();
         let Some(Network(objects)) = networks.get_mut(key) else { return false };
         let place = (kind, Box::from(name));
         let is_it = objects.get(&place).is_some_and(|seen| uid.is_none_or(|uid| *uid == *seen.uid));
@@ -189,7 +186,7 @@ impl Cache {
 
     /// Names of all cached objects of a kind, in a namespace or in all.
     pub(super) fn names(&self, kind: Kind, namespace: Option<&str>) -> Vec<(NetworkRef, Box<str>)> {
-        let networks = self.lock();
+        let networks = self.networks.lock();
         let wanted = networks.iter().filter(|(key, _)| namespace.is_none_or(|it| it == key.namespace));
         let names = wanted.flat_map(|(key, network)| {
             let names = network.0.keys().filter(move |(it, _)| *it == kind);
@@ -200,7 +197,7 @@ impl Cache {
 
     /// A copy of a network.
     pub(crate) fn network(&self, key: &NetworkRef) -> Option<Network> {
-        self.lock().get(key).cloned()
+        self.networks.lock().get(key).cloned()
     }
 
     /// All networks that have a manifest.
@@ -210,12 +207,12 @@ impl Cache {
 
     /// One object.
     pub(crate) fn object(&self, key: &NetworkRef, kind: Kind, name: &str) -> Option<CachedObject> {
-        self.lock().get(key)?.0.get(&(kind, name.into())).cloned()
+        self.networks.lock().get(key)?.0.get(&(kind, name.into())).cloned()
     }
 
     /// Records a change of a claim before the watch reports it.
     pub(crate) fn change_claim(&self, key: &NetworkRef, name: &str, change: impl FnOnce(&mut CachedClaim)) {
-        let mut networks = self.lock();
+        let mut networks = self.networks.lock();
         let objects = networks.get_mut(key).map(|network| &mut network.0);
         let claim = objects.and_then(|it| it.get_mut(&(Kind::PersistentVolumeClaim, name.into())));
         if let Some(CachedObject { content: Content::Claim(claim), .. }) = claim {
@@ -233,7 +230,7 @@ impl Cache {
         digest: &str,
     ) {
         seen.verified = Some((seen.version, digest.into()));
-        let mut networks = self.lock();
+        let mut networks = self.networks.lock();
         let objects = &mut networks.entry(key.clone()).or_default().0;
         match objects.get_mut(&(kind, name.into())) {
             // A watch has already reported a newer version.
@@ -247,7 +244,7 @@ impl Cache {
     /// Updates a cached StatefulSet from an API response, before the watch reports it. Returns whether its spec differs from the cached
     /// one.
     pub(crate) fn update_set(&self, key: &NetworkRef, name: &str, seen: CachedObject) -> bool {
-        let mut networks = self.lock();
+        let mut networks = self.networks.lock();
         let Some(Network(objects)) = networks.get_mut(key) else { return false };
         let place = (Kind::StatefulSet, name.into());
         match objects.get_mut(&place) {

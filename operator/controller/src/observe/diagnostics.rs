@@ -2,7 +2,6 @@
 //! bound, and whether a StorageClass allows expansion.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -10,6 +9,7 @@ use k8s_openapi::api::core::v1::Event;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ListParams, ObjectList};
 use kube::{Api, Client};
+use parking_lot::Mutex;
 use sorcha_crds::Size;
 use sorcha_operator_kube::{ApiError, DEADLINE, ask};
 use sorcha_operator_plan::Validated;
@@ -138,8 +138,7 @@ impl Diagnostics {
     }
 
     async fn can_grow(&self, class: &str) -> Option<bool> {
-        let classes = || self.classes.lock().expect("no thread panics while holding it");
-        if let Some((read, known)) = classes().get(class)
+        if let Some((read, known)) = self.classes.lock().get(class)
             && read.elapsed() < CLASS_CACHED
         {
             return *known;
@@ -147,7 +146,7 @@ impl Diagnostics {
         let api: Api<StorageClass> = Api::all(self.client.clone());
         let found = read(ask(format!("get StorageClass {class}"), DEADLINE, api.get(class)).await);
         let known = found.map(|class| class.allow_volume_expansion.unwrap_or_default());
-        let mut classes = classes();
+        let mut classes = self.classes.lock();
         if classes.len() >= CLASSES_MAX {
             classes.clear();
         }
