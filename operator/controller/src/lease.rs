@@ -59,7 +59,7 @@ impl LeaseSettings {
 }
 
 /// A version of the record, and when this replica first read it.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug)]
 struct ObservedRecord {
     version: Option<String>,
     since: Instant,
@@ -121,11 +121,9 @@ impl LeaderElector {
         };
         let now = Instant::now();
         let version = lease.metadata.resource_version.clone();
-        let first = match seen {
-            Some(first) if first.version == version => first.clone(),
-            _ => seen.insert(ObservedRecord { version, since: now }).clone(),
-        };
-        let unchanged = now.saturating_duration_since(first.since);
+        let since = seen.take().filter(|seen| seen.version == version).map_or(now, |seen| seen.since);
+        *seen = Some(ObservedRecord { version, since });
+        let unchanged = now.saturating_duration_since(since);
         if !may_take(lease.spec.as_ref(), unchanged, &self.settings) {
             return Ok(None);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kube::api::{DeleteParams, Preconditions, PropagationPolicy};
+use kube::api::{DeleteParams, Preconditions};
 use serde_json::Value;
 use sorcha_operator_kube::{ApiError, Kind};
 use sorcha_operator_plan::observed::ObjectName;
@@ -21,11 +21,7 @@ impl Executor<'_> {
     /// Deletes a StatefulSet and keeps its pods, and waits until it is gone.
     pub(crate) async fn recreate_set(&self, set: &str, uid: &str, why: &str) -> Result<(), ApplyError> {
         let namespace = &self.key.namespace;
-        let params = DeleteParams {
-            propagation_policy: Some(PropagationPolicy::Orphan),
-            preconditions: Some(Preconditions { uid: Some(uid.to_owned()), resource_version: None }),
-            ..DeleteParams::default()
-        };
+        let params = DeleteParams::orphan().preconditions(has_uid(uid));
         info!(network = %self.key, set, "recreated: {why}");
         self.objects.delete(Kind::StatefulSet, namespace, set, &params).await?;
         let begin = Instant::now();
@@ -91,11 +87,14 @@ impl Executor<'_> {
 
     /// Deletes the object only if it has this uid. Returns whether it existed.
     pub(crate) async fn delete(&self, kind: Kind, name: &str, uid: &str) -> Result<bool, ApplyError> {
-        let preconditions = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
-        let params = DeleteParams { preconditions: Some(preconditions), ..DeleteParams::background() };
+        let params = DeleteParams::background().preconditions(has_uid(uid));
         match self.objects.delete(kind, &self.key.namespace, name, &params).await {
             Err(ApiError::Answered { code: 409, .. }) => Ok(false),
             existed => Ok(existed?),
         }
     }
+}
+
+fn has_uid(uid: &str) -> Preconditions {
+    Preconditions { uid: Some(uid.to_owned()), resource_version: None }
 }

@@ -87,8 +87,8 @@ impl Diagnostics {
         let now = observed.now_unix_ms;
         for pool in observed.pools.values_mut().filter(|pool| pool.pods.len() < pool.replicas as usize) {
             if let (Some(uid), true) = (&pool.uid, pool.is_settled) {
-                pool.trouble =
-                    self.last(&namespace, &format!("involvedObject.uid={uid}"), &SET_REASONS, now).await;
+                let events = self.events(&namespace, &format!("involvedObject.uid={uid}")).await;
+                pool.trouble = events.and_then(|it| lasting(it, &SET_REASONS, now));
             }
         }
         let is_older = |created: i64, than: Duration| now.saturating_sub(created) > than.as_millis() as i64;
@@ -97,8 +97,8 @@ impl Diagnostics {
             is_starting && pod.trouble.is_none() && is_older(pod.created_unix_ms, STARTING)
         });
         for pod in pods.take(PODS_MAX) {
-            let selector = format!("involvedObject.uid={}", pod.uid);
-            pod.trouble = self.last(&namespace, &selector, &POD_REASONS, now).await;
+            let events = self.events(&namespace, &format!("involvedObject.uid={}", pod.uid)).await;
+            pod.trouble = events.and_then(|it| lasting(it, &POD_REASONS, now));
         }
         let unbound = observed.claims.iter_mut().filter(|claim| {
             claim.capacity.is_none() && claim.trouble.is_none() && is_older(claim.created_unix_ms, BINDING)
@@ -118,17 +118,6 @@ impl Diagnostics {
                 claim.can_grow = self.can_grow(class).await;
             }
         }
-    }
-
-    /// The newest Event with one of these reasons, unless a later Event shows progress. Events outlive their cause by an hour.
-    async fn last(
-        &self,
-        namespace: &str,
-        selector: &str,
-        reasons: &[&str],
-        now_unix_ms: i64,
-    ) -> Option<FailureReason> {
-        lasting(self.events(namespace, selector).await?, reasons, now_unix_ms)
     }
 
     async fn events(&self, namespace: &str, selector: &str) -> Option<Events> {
@@ -164,6 +153,7 @@ fn newest(events: Events, is_wanted: impl Fn(&Event) -> bool) -> Option<FailureR
     events.items.into_iter().filter(is_wanted).max_by_key(last_time).as_ref().map(describe)
 }
 
+/// The newest Event with one of these reasons, unless a later Event shows progress. Events outlive their cause by an hour.
 fn lasting(events: Events, reasons: &[&str], now_unix_ms: i64) -> Option<FailureReason> {
     let (failures, others): (Vec<_>, Vec<_>) =
         events.items.into_iter().partition(|event| has_reason(event, reasons));

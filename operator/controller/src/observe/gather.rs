@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sorcha_operator_kube::Kind;
-use sorcha_operator_plan::observed::{ObjectName, ObservedClaim, ObservedPool, RenderedPool};
+use sorcha_operator_plan::observed::{ObjectName, ObservedClaim, ObservedPool};
 
 use super::cache::{CachedClaim, Content, Network};
 
@@ -30,7 +30,8 @@ impl Network {
                         stopped: set.stopped,
                         is_settled: set.is_settled,
                         update_revision: set.update_revision.as_deref().map(str::to_owned),
-                        rendered: set.rendered.as_deref().and_then(rendered),
+                        // If another program or an unsupported version wrote it, the pool is rendered again.
+                        rendered: set.rendered.as_deref().and_then(|text| serde_json::from_str(text).ok()),
                         immutable: serde_json::from_str(&set.immutable).unwrap_or_default(),
                         trouble: None,
                         pods: std::mem::take(&mut pool.pods),
@@ -75,9 +76,4 @@ impl Network {
         let secrets = self.0.iter().filter(|((kind, _), _)| *kind == Kind::Secret);
         secrets.map(|((_, name), seen)| (name.clone(), seen.resource_version.clone())).collect()
     }
-}
-
-/// Parses the annotation. `None` if another program or an unsupported version wrote it; the pool is then rendered again.
-fn rendered(text: &str) -> Option<RenderedPool> {
-    serde_json::from_str(text).ok()
 }
