@@ -9,21 +9,14 @@ use super::json::{name, text};
 use crate::model::network::Validated;
 use crate::plan::NetworkPlan;
 
-pub(super) fn check(
-    config_map: &Value,
-    plan: &NetworkPlan,
-    network: &Validated,
-    found: &mut Vec<Inconsistency>,
-) {
-    let mut require = |holds: bool, message: &str| {
-        if !holds {
-            found.push(Inconsistency::new(name(config_map), message));
-        }
-    };
+pub(super) fn check(config_map: &Value, plan: &NetworkPlan, network: &Validated) -> Vec<Inconsistency> {
+    let broken = |message: &str| Inconsistency::new(name(config_map), message);
     let file = config_map["data"]["peer.yaml"].as_str().unwrap_or_default();
     let Ok(config) = serde_saphyr::from_str::<ConfigFile>(file) else {
-        return require(false, "its peer.yaml cannot be read back.");
+        return vec![broken("its peer.yaml cannot be read back.")];
     };
+    let mut found = Vec::new();
+    let mut require = |holds: bool, message: &str| found.extend((!holds).then(|| broken(message)));
     let identity = config.text("networkId") == Some(&network.network_id)
         && config.text("trustDomain") == Some(&network.spec.tls.trust_domain)
         && config.get("name").is_none();
@@ -47,4 +40,5 @@ pub(super) fn check(
     let complete = given.iter().all(|address| addresses.contains(address))
         && own.iter().all(|end| addresses.iter().any(|address| address.ends_with(end)));
     require(known && complete, "its peer.yaml contacts the wrong peers first.");
+    found
 }

@@ -34,10 +34,8 @@ pub fn check_network(plan: &NetworkPlan, network: &Validated) -> Vec<Inconsisten
         check.require(set, pods::rules(set, template.map(|template| &template.0)));
     }
     check.selectors();
-    for config_map in check.of_kind("ConfigMap") {
-        if !pool_of(config_map).is_empty() {
-            super::file::check(config_map, plan, network, &mut check.found);
-        }
+    for config_map in check.of_kind("ConfigMap").into_iter().filter(|it| !pool_of(it).is_empty()) {
+        check.found.extend(super::file::check(config_map, plan, network));
     }
     check.found
 }

@@ -21,11 +21,8 @@ pub(crate) fn decide(network: &Validated, observed: &ObservedNetwork, members: &
         // A file system grows only while it is mounted, so volumes of removed peers are not expanded.
         let peers = pool.replicas.max(members.set_size(&pool.name));
         let is_mounted = |it: &&ObservedClaim| it.ordinal < peers && !it.is_terminating;
-        grow(
-            &mut decision,
-            pool,
-            observed.claims.iter().filter(|it| it.pool == pool.name).filter(is_mounted),
-        );
+        let claims = observed.claims.iter().filter(|it| it.pool == pool.name).filter(is_mounted);
+        grow(&mut decision, pool, claims);
     }
     for ObservedClaim { name, trouble, .. } in &observed.claims {
         let Some(trouble) = trouble else { continue };
