@@ -381,6 +381,5 @@ fn check_validity(not_before: Timestamp, not_after: Timestamp, ca: Timestamp) ->
 }
 
 fn cut(text: &str, bytes_max: usize) -> &str {
-    let end = (0..=bytes_max.min(text.len())).rev().find(|&end| text.is_char_boundary(end)).unwrap_or(0);
-    &text[..end]
+    &text[..text.floor_char_boundary(bytes_max)]
 }

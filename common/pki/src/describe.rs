@@ -29,19 +29,13 @@ pub struct CertificateInfo {
     /// Serial number, hexadecimal with colons.
     pub serial: String,
     /// Start of validity.
-    #[serde(serialize_with = "as_text")]
     pub not_before: Timestamp,
     /// End of validity.
-    #[serde(serialize_with = "as_text")]
     pub not_after: Timestamp,
     /// SHA-256 of the certificate, hexadecimal.
     pub sha256: String,
     /// SHA-256 of the public key (the point), hexadecimal; empty if the key is not ECDSA P-256.
     pub key_sha256: String,
-}
-
-fn as_text<S: serde::Serializer>(at: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(at)
 }
 
 /// Reads the fields of a certificate (DER) without checking them.

@@ -14,7 +14,6 @@ use crate::pem::sections;
 /// A private key that signs messages.
 pub struct SigningKey {
     pair: EcdsaKeyPair,
-    random: SystemRandom,
 }
 
 /// Why a key cannot be read or cannot sign.
@@ -42,16 +41,14 @@ impl std::fmt::Debug for SigningKey {
 impl SigningKey {
     /// From PEM, in either of the two usual forms (`PRIVATE KEY`, `EC PRIVATE KEY`).
     pub fn from_pem(pem: &[u8]) -> Result<Self, KeyError> {
-        let random = SystemRandom::new();
         let der = pkcs8_from_pem(pem)?;
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &der, &random)
-            .map_err(|_| KeyError::Unusable)?;
-        Ok(Self { pair, random })
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &der, &SystemRandom::new());
+        Ok(Self { pair: pair.map_err(|_| KeyError::Unusable)? })
     }
 
     /// Signs the message. Fails only if the system provides no entropy.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, KeyError> {
-        let signature = self.pair.sign(&self.random, message).map_err(|_| KeyError::NoEntropy)?;
+        let signature = self.pair.sign(&SystemRandom::new(), message).map_err(|_| KeyError::NoEntropy)?;
         Ok(signature.as_ref().to_vec())
     }
 

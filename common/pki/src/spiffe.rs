@@ -6,6 +6,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use sorcha_text::address::is_lower_case_name;
+
 /// Longest trust domain (SPIFFE-ID § 2.1).
 const TRUST_DOMAIN_BYTES_MAX: usize = 255;
 /// Longest network id: a DNS label (RFC 1035 § 2.3.4).
@@ -82,21 +84,22 @@ impl fmt::Display for SpiffeId {
 
 /// Whether this may be a trust domain (SPIFFE-ID § 2.1).
 pub(crate) fn check_trust_domain(given: &str) -> Result<(), SpiffeError> {
-    let is_valid = has_only(given, TRUST_DOMAIN_BYTES_MAX, "-._");
+    let is_allowed = |letter| matches!(letter, 'a'..='z' | '0'..='9' | '-' | '.' | '_');
+    let is_valid = (1..=TRUST_DOMAIN_BYTES_MAX).contains(&given.len()) && given.chars().all(is_allowed);
     let rule = format_args!("1-{TRUST_DOMAIN_BYTES_MAX} characters of a-z 0-9 - . _, such as example.org");
     check(is_valid, "trust domain", given, rule)
 }
 
 /// Whether this may be a network id: a DNS label in lower case (RFC 1123 § 2.1).
 pub(crate) fn check_network(given: &str) -> Result<(), SpiffeError> {
-    let is_valid = has_only(given, NETWORK_BYTES_MAX, "-") && has_firm_ends(given);
+    let is_valid = given.len() <= NETWORK_BYTES_MAX && is_lower_case_name(given, "-");
     let rule = format_args!("a DNS label, 1-{NETWORK_BYTES_MAX} characters of a-z 0-9 -, {FIRM_ENDS}");
     check(is_valid, "network id", given, rule)
 }
 
 /// Whether this may be a peer's name.
 pub(crate) fn check_peer(given: &str) -> Result<(), SpiffeError> {
-    let is_valid = has_only(given, PEER_BYTES_MAX, "-.") && has_firm_ends(given);
+    let is_valid = given.len() <= PEER_BYTES_MAX && is_lower_case_name(given, "-.");
     let rule = format_args!("1-{PEER_BYTES_MAX} characters of a-z 0-9 - ., {FIRM_ENDS}");
     check(is_valid, "peer name", given, rule)
 }
@@ -116,17 +119,6 @@ pub(crate) fn root_uri(trust_domain: &str) -> String {
 /// The trust domain in a root's URI; `None` if the URI is not a bare trust domain.
 pub(crate) fn trust_domain_of_root(uri: &str) -> Option<&str> {
     uri.strip_prefix(SCHEME).filter(|domain| check_trust_domain(domain).is_ok())
-}
-
-/// Whether a text has 1 to `bytes_max` bytes, and only lower-case letters, digits and the characters in `marks`.
-fn has_only(given: &str, bytes_max: usize, marks: &str) -> bool {
-    let is_allowed = |letter: char| matches!(letter, 'a'..='z' | '0'..='9') || marks.contains(letter);
-    (1..=bytes_max).contains(&given.len()) && given.chars().all(is_allowed)
-}
-
-fn has_firm_ends(text: &str) -> bool {
-    let is_mark = |letter: char| !letter.is_ascii_alphanumeric();
-    !text.starts_with(is_mark) && !text.ends_with(is_mark)
 }
 
 fn cut(text: &str) -> String {

@@ -46,11 +46,6 @@ impl Root {
         &self.trust_domain
     }
 
-    /// Its subject, for display.
-    pub fn subject(&self) -> &str {
-        &self.subject
-    }
-
     /// DER.
     pub fn der(&self) -> &[u8] {
         &self.der

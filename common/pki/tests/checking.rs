@@ -368,7 +368,9 @@ fn a_bundle_is_read_from_pem_with_repetitions_left_out() {
     let pem = format!("# ours\n{}{}{}", one.certificate_pem(), two.certificate_pem(), one.certificate_pem());
     let bundle = TrustBundle::from_pem(pem.as_bytes()).unwrap();
     assert_eq!(bundle.roots().count(), 2);
-    assert_ne!(bundle.roots().next().unwrap().subject(), bundle.roots().last().unwrap().subject());
+    let subjects: Vec<_> =
+        bundle.roots().map(|root| sorcha_pki::describe(root.der()).unwrap().subject).collect();
+    assert_ne!(subjects[0], subjects[1]);
     for authority in [&one, &two] {
         let request = IssueRequest::new(SpiffeId::new("example.org", "net", "alice").unwrap(), now());
         let issued = authority.issue(&request).unwrap();
