@@ -71,12 +71,22 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
     );
     // Before the port is printed: a signal that follows at once must release it too.
     let hold = args.hold.map(|time| (time, handle_signals()));
-    let report = report(local, &nat, mapped.as_ref());
+    let external = mapped.as_ref().and_then(|mapped| mapped.mapping.external);
+    let report = Report {
+        interfaces: local,
+        servers: nat.servers.clone(),
+        outside: nat.nat.clone(),
+        kind: nat.kind().as_str(),
+        port_mapping: mapped
+            .as_ref()
+            .map(|task| MappingJson { port: task.port, mapping: task.mapping.clone() }),
+        meaning: external.map_or_else(|| nat_summary(&nat).to_owned(), mapping_summary),
+    };
     let shown =
         if format == Format::Table { table(&report, console) } else { console.value(format, &report) };
     let shown = shown.and_then(|()| Ok(console.out.flush()?));
     if let Some(mapped) = mapped {
-        if let (Ok(()), Some((time, interrupted)), Some(_)) = (&shown, hold, mapped.mapping.external) {
+        if let (Ok(()), Some((time, interrupted)), Some(_)) = (&shown, hold, external) {
             let _ended = timeout(time, interrupted).await;
         }
         mapped.stop.cancel();
@@ -129,20 +139,6 @@ pub(super) async fn test_mapping(port: u16) -> PortMapping {
     mapped.mapping
 }
 
-fn report(interfaces: Vec<LocalAddress>, nat: &NatReport, mapped: Option<&MappingTask>) -> Report {
-    Report {
-        interfaces,
-        servers: nat.servers.clone(),
-        outside: nat.nat.clone(),
-        kind: nat.kind().as_str(),
-        port_mapping: mapped.map(|task| MappingJson { port: task.port, mapping: task.mapping.clone() }),
-        meaning: match mapped.and_then(|mapped| mapped.mapping.external) {
-            Some(external) => mapping_summary(external),
-            None => nat_summary(nat).to_owned(),
-        },
-    }
-}
-
 fn mapping_summary(external: SocketAddr) -> String {
     let next = match Scope::of(external.ip()) {
         Some(Scope::Global) => "unless there is another firewall in front of it",
@@ -174,17 +170,10 @@ fn nat_summary(nat: &NatReport) -> &'static str {
 }
 
 fn table(report: &Report, console: &mut Console<'_>) -> Result<(), Failure> {
-    let rows: Vec<_> = report
-        .interfaces
-        .iter()
-        .map(|local| {
-            vec![
-                Cell::new(&local.interface),
-                Cell::new(local.address.to_string()),
-                Cell::new(local.scope.as_str()),
-            ]
-        })
-        .collect();
+    let row = |LocalAddress { interface, address, scope }: &LocalAddress| {
+        vec![Cell::new(interface), Cell::new(address.to_string()), Cell::new(scope.as_str())]
+    };
+    let rows: Vec<_> = report.interfaces.iter().map(row).collect();
     console.table(&["INTERFACE", "ADDRESS", "REACHED BY"], &rows)?;
     if !report.servers.is_empty() {
         writeln!(console.out)?;

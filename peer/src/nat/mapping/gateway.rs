@@ -62,10 +62,9 @@ fn parse_ipv4_routes(table: &str) -> Option<Ipv4Addr> {
         let flags = u32::from_str_radix(flags, 16).ok()?;
         let is_default = destination == "00000000" && mask == "00000000";
         let gateway = u32::from_str_radix(gateway, 16).ok()?;
-        (is_default && flags & GATEWAY_FLAGS == GATEWAY_FLAGS)
-            // The table shows the address in the byte order of this machine.
-            .then(|| Some((metric.parse::<u32>().ok()?, Ipv4Addr::from(gateway.to_ne_bytes()))))
-            .flatten()
+        // The table shows the address in the byte order of this machine.
+        let route = (metric.parse::<u32>().ok()?, Ipv4Addr::from(gateway.to_ne_bytes()));
+        (is_default && flags & GATEWAY_FLAGS == GATEWAY_FLAGS).then_some(route)
     });
     routes.min().map(|(_, gateway)| gateway)
 }
@@ -79,12 +78,9 @@ fn parse_ipv6_routes(table: &str) -> Option<(Ipv6Addr, String)> {
         };
         let number = |text: &str| u32::from_str_radix(text, 16).ok();
         let is_default = u128::from_str_radix(destination, 16) == Ok(0) && number(length) == Some(0);
-        (is_default && number(flags)? & GATEWAY_FLAGS == GATEWAY_FLAGS)
-            .then(|| {
-                let gateway = Ipv6Addr::from(u128::from_str_radix(gateway, 16).ok()?);
-                Some((number(metric)?, gateway, interface.to_owned()))
-            })
-            .flatten()
+        let gateway = Ipv6Addr::from(u128::from_str_radix(gateway, 16).ok()?);
+        let route = (number(metric)?, gateway, interface.to_owned());
+        (is_default && number(flags)? & GATEWAY_FLAGS == GATEWAY_FLAGS).then_some(route)
     });
     routes.min().map(|(_, gateway, interface)| (gateway, interface))
 }
