@@ -70,7 +70,7 @@ pub(super) fn commands(layout: &Layout) -> Vec<Command> {
     let mut dns = program("coredns");
     dns.args(["-conf", "Corefile"]);
     let mut volumes = program("xtask");
-    volumes.args(["cluster", "volumes", "--state"]).arg(layout.root());
+    volumes.args(["cluster", "volumes", "--state"]).arg(&layout.root);
     vec![etcd, containerd, api_server, controllers, scheduler, kubelet, proxy, dns, volumes]
 }
 

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Ends it and removes everything.
 pub(super) fn run(layout: &Layout) -> Result<()> {
     end(layout)?;
-    let root = layout.root();
+    let root = &layout.root;
     if root.exists() {
         // It cannot be a directory of something else: only `up` makes this file, and only in an empty one.
         let is_own = layout.path(MARK).exists();

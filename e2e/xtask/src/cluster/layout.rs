@@ -1,6 +1,6 @@
 //! Where everything of the test node lies, and its names and addresses.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// Name of the node.
 pub(super) const NODE: &str = "node";
@@ -34,18 +34,10 @@ pub(super) const MARK: &str = "sorcha-cluster";
 /// Everything of one node, below one directory.
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
-    root: PathBuf,
+    pub(super) root: PathBuf,
 }
 
 impl Layout {
-    pub(super) fn new(root: PathBuf) -> Self {
-        Self { root }
-    }
-
-    pub(super) fn root(&self) -> &Path {
-        &self.root
-    }
-
     pub(super) fn path(&self, name: &str) -> PathBuf {
         self.root.join(name)
     }
@@ -71,7 +63,7 @@ impl Layout {
         // Another process may have this id by now. One that has ended has an empty command line.
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
-        (line.starts_with("unshare") && line.contains(&*self.root().to_string_lossy())).then_some(pid)
+        (line.starts_with("unshare") && line.contains(&*self.root.to_string_lossy())).then_some(pid)
     }
 
     /// Programs of Kubernetes, copies or links.

@@ -62,7 +62,7 @@ enum Verb {
 
 /// Does what the command line says.
 pub(crate) fn run(args: &Args) -> Result<()> {
-    let layout = Layout::new(std::path::absolute(&args.state)?);
+    let layout = Layout { root: std::path::absolute(&args.state)? };
     match &args.verb {
         Verb::Up(args) => up::run(&Workspace::find()?, &layout, args),
         Verb::Down => down::run(&layout),

@@ -116,7 +116,7 @@ fn start(layout: &Layout, command: &mut Command) -> Result<i32> {
     let program = Path::new(command.get_program()).to_owned();
     let log = layout.path("logs").join(program.file_name().unwrap_or_default());
     let log = File::options().create(true).append(true).open(log)?;
-    command.current_dir(layout.root()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+    command.current_dir(&layout.root).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     let child = command.spawn().with_context(|| format!("{} does not start", program.display()))?;
     Ok(child.id().cast_signed())
 }

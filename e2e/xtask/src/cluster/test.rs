@@ -75,7 +75,7 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     cargo.env("SORCHA_CLUSTER", &kubeconfig);
     cargo.env("SORCHA_BIN_DIR", workspace.target_directory()?.join("debug"));
     if is_own {
-        cargo.env("SORCHA_CLUSTER_STATE", layout.root());
+        cargo.env("SORCHA_CLUSTER_STATE", &layout.root);
     } else {
         cargo.env("PATH", programs_path()?);
     }

@@ -66,7 +66,7 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
 }
 
 fn start(layout: &Layout, programs: &[PathBuf]) -> Result<()> {
-    let root = layout.root();
+    let root = &layout.root;
     let is_empty = std::fs::read_dir(root).map_or(true, |mut entries| entries.next().is_none());
     if !is_empty {
         let is_node = layout.path(MARK).exists();

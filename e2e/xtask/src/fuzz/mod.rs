@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::shell::{Reported, Usage, Workspace, complain, human, say};
 pub(crate) use instrument::as_compiler;
-use run::{Outcome, Target};
+use run::{Outcome, Target, files};
 
 /// Where the crate of the targets lies.
 const FUZZ: &str = "e2e/fuzz";
@@ -113,10 +113,7 @@ fn row(name: &str, outcome: &Outcome) -> String {
 fn list_targets(workspace: &Workspace) -> Result<Vec<(String, String)>> {
     let directory = workspace.root().join(FUZZ).join("fuzz_targets");
     let mut found = Vec::new();
-    for file in
-        std::fs::read_dir(&directory).with_context(|| format!("{} cannot be read", directory.display()))?
-    {
-        let path = file?.path();
+    for path in files(&directory).with_context(|| format!("{} cannot be read", directory.display()))? {
         let text = std::fs::read_to_string(&path)?;
         let about = text.lines().next().unwrap_or_default().trim_start_matches("//!").trim().to_owned();
         found.push((path.file_stem().unwrap_or_default().to_string_lossy().into_owned(), about));

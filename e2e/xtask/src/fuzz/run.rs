@@ -62,12 +62,8 @@ impl Target {
     /// libFuzzer with what holds for every use.
     pub(super) fn fuzzer(&self) -> Command {
         let mut fuzzer = Command::new(&self.program);
-        let mut prefix = self.findings.clone().into_os_string();
-        prefix.push("/");
-        let mut artifacts = std::ffi::OsString::from("-artifact_prefix=");
-        artifacts.push(prefix);
         fuzzer
-            .arg(artifacts)
+            .arg(format!("-artifact_prefix={}/", self.findings.display()))
             .arg(format!("-timeout={}", INPUT_TAKES_MAX.as_secs()))
             .arg(format!("-max_len={INPUT_BYTES_MAX}"))
             .arg(format!("-rss_limit_mb={MEMORY_MIB_MAX}"))
@@ -104,8 +100,7 @@ impl Target {
         let _none = std::fs::remove_file(&smallest);
         let mut fuzzer = self.fuzzer();
         fuzzer.arg("-minimize_crash=1").arg(format!("-max_total_time={}", MINIMIZE_MAX.as_secs()));
-        let mut exact = std::ffi::OsString::from("-exact_artifact_path=");
-        exact.push(&smallest);
+        let exact = format!("-exact_artifact_path={}", smallest.display());
         let _tried = fuzzer.arg(exact).arg(finding).output();
         std::fs::read(&smallest).or_else(|_| std::fs::read(finding)).context("a finding is gone")
     }

@@ -77,8 +77,6 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let mut operator = program_files("sorcha-operator")?;
     operator.extend(program_files("kubectl-sorcha")?);
     let bridge = program_files("sorcha-bridge")?;
-    let [peer, operator, bridge] =
-        [&peer, &operator, &bridge].map(|files| files.iter().collect::<Vec<&File>>());
 
     let mut checksums = String::new();
     let mut write = |name: &str, content: &[u8]| -> Result<()> {
@@ -103,7 +101,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         let package = with_entries(files, "usr/", |entries| deb::package(&control, entries))?;
         write(&format!("{name}_{version}_{architecture}.deb"), &package)?;
     }
-    let all = [peer, operator, bridge].concat();
+    let all: Vec<File> = [peer, operator, bridge].into_iter().flatten().collect();
     let tarball = gzip(&with_entries(&all, &format!("sorcha-{version}/"), write_tar)?)?;
     let name = format!("sorcha-{version}-{architecture}.tar.gz");
     write(&name, &tarball)?;
@@ -149,7 +147,7 @@ fn program_files(built: &Path, runnable: &Path, name: &str) -> Result<Vec<File>>
 }
 
 /// Passes on the files below `top` as entries of an archive, with all directories.
-fn with_entries<T>(files: &[&File], top: &str, archive: impl FnOnce(&[Entry<'_>]) -> Result<T>) -> Result<T> {
+fn with_entries<T>(files: &[File], top: &str, archive: impl FnOnce(&[Entry<'_>]) -> Result<T>) -> Result<T> {
     let mut contents: BTreeMap<String, (u32, &[u8])> = BTreeMap::new();
     for File { path, mode, content } in files {
         let path = format!("{top}{path}");
