@@ -59,7 +59,7 @@ const JSON_FIELDS: [(&str, &str); 5] = [
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = ["enrol", "envelope", "link", "node", "operate", "report", "roster"]
+    let files = ["enrol", "envelope", "link", "node", "operate", "register", "report", "roster"]
         .map(|name| format!("sorcha/peer/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(files, ["proto"])?;

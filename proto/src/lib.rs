@@ -9,6 +9,7 @@
 
 #[cfg(feature = "grpc")]
 pub mod codec;
+pub mod declaration;
 mod json;
 
 /// `sorcha.peer.v1`: envelopes, frames between peers, the local `Node` service, the operator's `Operate`, `Enrolment`.

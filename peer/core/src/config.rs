@@ -5,6 +5,7 @@ use std::time::Duration;
 use sorcha_settings::setting;
 
 use crate::payload::Codings;
+use crate::register::OpenRegisters;
 use crate::types::{Address, PeerId, WallTime};
 
 /// How the core behaves.
@@ -52,6 +53,14 @@ pub struct Config {
     /// with that certificate have existed here for this long. `None`: never, and this peer announces that it does not read
     /// references, like older versions.
     pub references_after: Option<Duration>,
+    /// The open registers that this peer stores, delivers and accepts submissions to.
+    pub holds: OpenRegisters,
+    /// The trust domains that the peer trusts besides its own. A register named `<trust domain>/<name>` is private.
+    pub trust_domains: Vec<String>,
+    /// Labels that are open registers although they look like the names of private ones.
+    pub open_labels: Vec<String>,
+    /// Only the operator founds registers of this peer's trust domain.
+    pub is_declared_by_operator: bool,
 }
 
 /// The settings' defaults, and fixed values for fields that have no setting.
@@ -81,6 +90,10 @@ impl Default for Config {
             codings: Codings::ALL,
             // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange repairs gaps in a few more.
             references_after: Some(Duration::from_secs(10)),
+            holds: OpenRegisters::All,
+            trust_domains: Vec::new(),
+            open_labels: Vec::new(),
+            is_declared_by_operator: false,
         }
     }
 }

@@ -10,6 +10,8 @@ use rand_chacha::ChaCha8Rng;
 use crate::config::{Config, Identity};
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
 use crate::message::Push;
+use crate::register::RegisterId;
+use crate::register_table::RegisterTable;
 use crate::reputation::Reputation;
 use crate::timers::{Timer, Timers};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -72,6 +74,8 @@ pub(crate) enum Signal {
     Untrusted { push: Push, from: PeerId, reason: String },
     /// The outbox has changed, and one round of reconciliation confirms more of it than many single queries.
     CompareOutbox,
+    /// The members, writers or retention of a private register have changed, or it is new or gone.
+    RegisterChanged { id: RegisterId },
 }
 
 /// State shared by all subsystems.
@@ -89,6 +93,7 @@ pub(crate) struct Context {
     pub(crate) rng: ChaCha8Rng,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) store: StoreStatus,
+    pub(crate) registers: RegisterTable,
     pub(crate) reputation: Reputation,
     pub(crate) timers: Timers,
     /// What the driver shall do, in order.
@@ -119,6 +124,7 @@ impl Context {
             rng: ChaCha8Rng::seed_from_u64(seed),
             lifecycle: Lifecycle::default(),
             store,
+            registers: RegisterTable::default(),
             reputation: Reputation::default(),
             timers: Timers::default(),
             outputs: VecDeque::new(),

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
+use crate::register::{RegisterId, TransactionNumber};
 use crate::sha256::sha256;
 use crate::types::{AGAIN_DOMAIN, Address, Hash, PeerId, TX_DOMAIN, TxId, WallTime};
 
@@ -16,16 +17,32 @@ pub struct Header {
     pub origin: PeerId,
     /// Number of the origin's start: later starts have higher ones.
     pub incarnation: u64,
-    /// From 1 in each incarnation, without gaps.
+    /// From 1 in each incarnation, without gaps. All open registers are numbered together, each private one by itself.
     pub sequence: u64,
-    /// Label of the register it belongs to.
+    /// Label of the open register it belongs to, or the full name of the private one.
     pub register: String,
+    /// The id of the register, if it is private.
+    pub private: Option<RegisterId>,
+    /// As `sequence`, within one open register; partial peers deliver in this order. 0: not numbered, or of a private register.
+    pub register_sequence: u64,
     /// When the origin accepted it. It was published at the same time, unless no peer was reachable.
     pub published: WallTime,
     /// Length of the body.
     pub body_bytes: u64,
     /// Root of the tree over the body's chunks.
     pub body_root: Hash,
+}
+
+impl Header {
+    /// The id of its register, open or private.
+    pub fn register_id(&self) -> RegisterId {
+        self.private.unwrap_or_else(|| RegisterId::of_open(&self.register))
+    }
+
+    /// Incarnation and sequence.
+    pub fn number(&self) -> TransactionNumber {
+        TransactionNumber { incarnation: self.incarnation, sequence: self.sequence }
+    }
 }
 
 /// A header with its signed bytes and signature: an envelope without the certificate.
@@ -264,6 +281,8 @@ pub struct Record {
     pub leaving: bool,
     /// Program and version.
     pub software: String,
+    /// The peer holds only some of the open registers.
+    pub is_partial: bool,
 }
 
 impl Record {

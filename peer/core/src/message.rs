@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::envelope::{Carried, Envelope, SignedRecord};
 use crate::payload::{Codings, Payload};
+use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
 use crate::sha256::sha256;
 use crate::types::{Hash, PeerId, TxId, WallTime};
 
@@ -162,6 +163,27 @@ pub enum Message {
     },
     /// A step of set reconciliation.
     Sync(Sync),
+    /// Asks the receiver to compare the declarations of the private registers that both are members of.
+    RegisterDigest {
+        /// The sum of the registers' digests in each of some equal parts of the id space: a power of two up to `REGISTER_SUMS_MAX`.
+        sums: Vec<u64>,
+    },
+    /// The answer to a digest that differs.
+    RegisterList {
+        /// The ids that the list covers.
+        ids: RangeInclusive<RegisterId>,
+        /// The shared registers among them with their digests; at most `REGISTERS_PER_FRAME_MAX`.
+        entries: Vec<(RegisterId, u64)>,
+    },
+    /// Declarations of private registers, requests for them, and refusals.
+    RegisterDeclarations {
+        /// Each signed by an owner.
+        declarations: Vec<Arc<SignedDeclaration>>,
+        /// Registers whose declarations the sender asks for.
+        wanted: Vec<RegisterId>,
+        /// Registers whose declarations the sender has refused.
+        refused: Vec<RegisterId>,
+    },
     /// A frame of a later version, or an extension: ignored, and not acknowledged.
     Unknown,
     /// A push or chunk whose compressed bytes do not decompress correctly. Produced by decoding, never sent.
@@ -220,6 +242,8 @@ pub struct Hello {
     pub codings: Codings,
     /// The sender reads envelopes that refer to their certificate.
     pub references: bool,
+    /// The open registers that the sender holds. `None`: it is of a version without private registers, chosen ones and relays.
+    pub holds: Option<OpenRegisters>,
 }
 
 /// A member that is reported as unreachable.
@@ -300,7 +324,9 @@ pub struct Sync {
     pub round: u64,
     /// Adjacent or not, in order.
     pub ranges: Vec<SyncRange>,
-    /// The sender holds nothing older.
+    /// What the round compares.
+    pub scope: Scope,
+    /// The sender holds nothing older. With [`Scope::Private`]: its time, from which the floor of each register follows.
     pub floor: WallTime,
     /// Transactions that the sender requests.
     pub want: Vec<TxId>,
@@ -323,9 +349,11 @@ pub struct SyncRange {
     pub content: SyncContent,
 }
 
-/// A point in the order of (publication time, id).
+/// A point in the order of (register, publication time, id).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct SyncBound {
+    /// [`RegisterId::MIN`] with [`Scope::Open`], which orders all registers together.
+    pub register: RegisterId,
     /// Milliseconds since the Unix epoch.
     pub published: WallTime,
     /// An id, or an id prefix padded with zeros.
@@ -334,9 +362,16 @@ pub struct SyncBound {
 
 impl SyncBound {
     /// Before every transaction.
-    pub const MIN: Self = Self { published: WallTime::from_unix_ms(0), id: [0; 32] };
+    pub const MIN: Self =
+        Self { register: RegisterId::MIN, published: WallTime::from_unix_ms(0), id: [0; 32] };
     /// After every transaction.
-    pub const MAX: Self = Self { published: WallTime::from_unix_ms(u64::MAX), id: [0xff; 32] };
+    pub const MAX: Self =
+        Self { register: RegisterId::MAX, published: WallTime::from_unix_ms(u64::MAX), id: [0xff; 32] };
+
+    /// A point in the order of [`Scope::Open`].
+    pub const fn open(published: WallTime, id: [u8; 32]) -> Self {
+        Self { register: RegisterId::MIN, published, id }
+    }
 }
 
 /// What a peer holds in a range.

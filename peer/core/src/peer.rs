@@ -18,8 +18,10 @@ use crate::dissemination::{self, Dissemination, VerifiedChunk};
 use crate::durability::Durability;
 use crate::event::{Event, EvidenceKind, Input, Output, Wake};
 use crate::links::Links;
-use crate::membership::Membership;
+use crate::membership::{self, Membership};
 use crate::message::{Frame, Message};
+use crate::register_table::RegisterTable;
+use crate::registers::{self, Registers, Source};
 use crate::submission::Submissions;
 use crate::sync::{self, Reconciliation};
 use crate::timers::Timer;
@@ -35,6 +37,7 @@ pub struct Peer {
     dissemination: Dissemination,
     sync: Reconciliation,
     durability: Durability,
+    registers: Registers,
     submissions: Submissions,
     trust: Trust,
 }
@@ -42,7 +45,7 @@ pub struct Peer {
 impl Peer {
     /// A peer that has just started; its first outputs wait in `poll_output`.
     pub fn new(config: Config, identity: Identity, start: Start, now: Now) -> Self {
-        let Start { incarnation, seed, known, held, outbox, floor, bans } = start;
+        let Start { incarnation, seed, known, held, outbox, floor, bans, registers } = start;
         let store = StoreStatus { held, floor, fault: None };
         let mut peer = Self {
             links: Links::default(),
@@ -50,11 +53,13 @@ impl Peer {
             dissemination: Dissemination::new(config.fetch_bytes_max, now),
             sync: Reconciliation::default(),
             durability: Durability::new(outbox, now),
+            registers: Registers::default(),
             submissions: Submissions::default(),
             trust: Trust::default(),
             context: Context::new(config, identity, incarnation, seed, store, now),
         };
         let ctx = &mut peer.context;
+        ctx.registers = RegisterTable::load(registers, &ctx.uri);
         peer.trust.start(bans, ctx);
         peer.membership.start(&known, peer.trust.bans.peers(), ctx);
         sync::plan_round(1, ctx);
@@ -86,14 +91,27 @@ impl Peer {
     }
 
     fn take_input(&mut self, input: Input) {
-        let Self { context: ctx, links, membership, dissemination, sync, durability, submissions, trust } =
-            self;
+        let Self {
+            context: ctx,
+            links,
+            membership,
+            dissemination,
+            sync,
+            durability,
+            registers,
+            submissions,
+            trust,
+        } = self;
         match input {
             Input::Tick => self.tick(),
             Input::Submit(submit) => submissions.submit(submit, ctx),
             Input::AwaitHolders { token, id, wanted, wait } => {
                 durability.await_holders(token, id, wanted, wait, ctx);
             }
+            Input::Declare { token, declaration } => {
+                registers.consider(declaration, Source::Caller(token), links, ctx);
+            }
+            Input::TrustDomains { domains } => ctx.config.trust_domains = domains,
             Input::Ping { token, peer } => links.ping(token, &peer, membership.directory.checksum(), ctx),
             Input::RetryOutbox { ids } => durability.retry_outbox(&ids, ctx),
             Input::DiscardOutbox { ids } => durability.discard_outbox(&ids, ctx),
@@ -138,6 +156,9 @@ impl Peer {
             Input::Verified { op, verdict } if membership.operations.contains(op) => {
                 membership.record_verified(op, verdict, links, ctx);
             }
+            Input::Verified { op, verdict } if registers.operations.contains(op) => {
+                registers.verified(op, verdict, links, ctx);
+            }
             Input::Verified { op, verdict } => {
                 dissemination.verified(op, verdict, &mut membership.network(links, ctx));
             }
@@ -150,6 +171,9 @@ impl Peer {
             }
             Input::Loaded { op, found } => {
                 dissemination.loaded(op, found, &mut membership.network(links, ctx));
+            }
+            Input::LookedUp { op, held } if durability.operations.contains(op) => {
+                durability.looked_up(op, &held);
             }
             Input::LookedUp { op, held } => {
                 dissemination.looked_up(op, &held, &mut membership.network(links, ctx));
@@ -169,7 +193,9 @@ impl Peer {
     }
 
     fn fire(&mut self, timer: Timer, due: Time) {
-        let Self { context: ctx, links, membership, dissemination, sync, durability, trust, .. } = self;
+        let Self {
+            context: ctx, links, membership, dissemination, sync, durability, registers, trust, ..
+        } = self;
         match timer {
             Timer::Dial => membership.dial(sync.is_caught_up, links, ctx),
             Timer::Liveness => {
@@ -190,6 +216,9 @@ impl Peer {
             Timer::HeldBack => dissemination.release_held_back(links, ctx),
             Timer::SyncPeriodic => {
                 sync.enqueue_random(links, ctx);
+                for peer in sync.enqueue_co_members(links, ctx) {
+                    registers::send_digest(&peer, links, ctx);
+                }
                 // Frame loss leaves more to repair, and may hit a round too.
                 sync::plan_round(if dissemination.misses.is_lossy() { 2 } else { 1 }, ctx);
                 self.reconcile();
@@ -202,6 +231,11 @@ impl Peer {
             Timer::Quarantine => self.release_quarantine(),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => durability.retention.expire(links, ctx),
+            Timer::Registers => {
+                for peer in registers.follow_up(links, ctx) {
+                    sync.enqueue_private(peer, ctx);
+                }
+            }
             Timer::Bans => {
                 let ended = trust.bans.ended(ctx.now.wall);
                 self.lift_bans(ended);
@@ -212,7 +246,7 @@ impl Peer {
 
     /// Delivers the subsystems' signals to higher-level subsystems.
     fn deliver_signals(&mut self) {
-        let Self { context: ctx, links, membership, sync, trust, .. } = self;
+        let Self { context: ctx, links, membership, dissemination, sync, durability, trust, .. } = self;
         while let Some(signal) = ctx.signals.pop_front() {
             match signal {
                 Signal::Arrived { id, is_kept } => {
@@ -227,7 +261,13 @@ impl Peer {
                 Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
                 Signal::CompareOutbox => {
                     sync.enqueue_random(links, ctx);
+                    sync.enqueue_co_members(links, ctx);
                     ctx.wake_at(Timer::SyncRound, ctx.now.time);
+                }
+                Signal::RegisterChanged { id } => {
+                    dissemination.register_changed(id, links, ctx);
+                    durability.register_changed(id, ctx);
+                    membership::register_changed(ctx);
                 }
             }
         }
@@ -248,7 +288,7 @@ impl Peer {
     }
 
     fn take_message(&mut self, link: LinkId, peer: PeerId, sequence: u64, message: Message) {
-        let Self { context: ctx, links, membership, dissemination, sync, durability, .. } = self;
+        let Self { context: ctx, links, membership, dissemination, sync, durability, registers, .. } = self;
         match message {
             Message::Hello(hello) => self.greet(link, peer, hello),
             Message::Goodbye { reason, detail } => membership.goodbye(link, reason, &detail, links, ctx),
@@ -307,12 +347,17 @@ impl Peer {
             Message::Holds { ids } => durability.hear_holds(&peer, &ids, links, ctx),
 
             Message::Sync(said) => {
-                if let Some((wanted, comparison)) = sync.hear(link, peer, said, links, ctx) {
+                if let Some((wanted, comparison)) = sync.hear(link, said, links, ctx) {
                     dissemination.serve_sync(link, wanted, &mut membership.network(links, ctx));
                     if let Some(comparison) = comparison {
                         sync.compare(comparison, ctx);
                     }
                 }
+            }
+            Message::RegisterDigest { sums } => registers::answer_digest(link, &sums, links, ctx),
+            Message::RegisterList { ids, entries } => registers::answer_list(link, &ids, entries, links, ctx),
+            Message::RegisterDeclarations { declarations, wanted, refused } => {
+                registers.hear(link, declarations, (&wanted, &refused), links, ctx);
             }
             Message::Ack | Message::Unknown => {}
         }

@@ -28,6 +28,7 @@ pub(crate) enum Timer {
     Forget,
     Retention,
     Bans,
+    Registers,
 }
 
 impl Timer {
@@ -44,7 +45,8 @@ impl Timer {
             | Self::Outbox
             | Self::Delivered
             | Self::Drain
-            | Self::Holders => Wake::Sync,
+            | Self::Holders
+            | Self::Registers => Wake::Sync,
             Self::Forget | Self::Quarantine | Self::Bans => Wake::Membership,
             Self::Retention => Wake::Retention,
         }

@@ -233,6 +233,8 @@ pub enum TransportKind {
     Exchange,
     /// HTTP/1.1.
     Rest,
+    /// TLS through another peer, which forwards the bytes and cannot read them.
+    Relayed,
 }
 
 impl TransportKind {
@@ -242,6 +244,7 @@ impl TransportKind {
             Self::Stream => "stream",
             Self::Exchange => "exchange",
             Self::Rest => "rest",
+            Self::Relayed => "relayed",
         }
     }
 }
@@ -313,6 +316,10 @@ pub mod bounds {
     /// Frames of id lists requested at once, and the most that answer one `Sync`. Four list as many transactions as arrive in half
     /// a second with a fast disk.
     pub const SYNC_LISTS_MAX: u32 = 4;
+    /// Registers in one `RegisterList` or `RegisterDeclarations`, and open registers that a partial peer holds.
+    pub const REGISTERS_PER_FRAME_MAX: usize = 1024;
+    /// Sums in one `RegisterDigest`: one for each value of an id's first byte.
+    pub const REGISTER_SUMS_MAX: usize = 256;
     /// Rows of the grid: 16,384 members make 128.
     pub const ROWS_MAX: u32 = 1024;
     /// Bytes of an idempotency key.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::envelope::Envelope;
+use crate::register::{Declaration, RegisterId, SignedDeclaration};
 use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 
 /// How well the peer is linked.
@@ -66,13 +67,49 @@ pub struct StatusView {
     /// The bootstrap addresses.
     pub bootstrap: Vec<BootstrapView>,
     /// Number of established links per transport.
-    pub links: [(TransportKind, usize); 3],
+    pub links: [(TransportKind, usize); 4],
     /// A warning with advice if another process runs under this identity; `None` while none is known.
     pub duplicate: Option<String>,
     /// The wall clock compared with those of linked peers.
     pub clock: ClockView,
     /// Transactions that wait because they are published more than `PUBLISHED_AHEAD_MS_MAX` ahead of the local clock.
     pub held_back: usize,
+    /// The private registers.
+    pub registers: RegisterCounts,
+}
+
+/// How many private registers are in which condition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RegisterCounts {
+    /// This peer is a member.
+    pub held: usize,
+    /// It is the only member, so its disk holds the only copy.
+    pub single_holder: usize,
+    /// There are other members, and none is linked.
+    pub unlinked: usize,
+    /// It was removed, and keeps what it had.
+    pub removed: usize,
+    /// Another register of the same name lists this peer, and is ignored.
+    pub conflicts: usize,
+}
+
+/// One private register.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RegisterView {
+    /// Its id.
+    pub id: RegisterId,
+    /// What its declarations say together.
+    pub declaration: Arc<Declaration>,
+    /// The declarations that a new member needs, oldest first.
+    pub signed: Vec<Arc<SignedDeclaration>>,
+    /// Whether this peer is a member.
+    pub is_member: bool,
+    /// Other members to which there is a link.
+    pub linked: Vec<PeerId>,
+    /// Since its start this peer has been found to hold all that another member held, or there is no other member.
+    pub is_caught_up: bool,
+    /// The founder of another register of this name that lists this peer.
+    pub conflict: Option<Arc<str>>,
 }
 
 /// How the wall clock compares with those of linked peers.
@@ -110,6 +147,8 @@ pub struct OutboxView {
     pub denied: u32,
     /// Why it is considered undeliverable; empty while it waits for links or is in flight.
     pub undeliverable: String,
+    /// The full name of its register, if that is private.
+    pub private: Option<String>,
 }
 
 /// One quarantined transaction.

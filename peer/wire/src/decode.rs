@@ -10,6 +10,7 @@ use sorcha_peer_core::message::{
     SyncRange,
 };
 use sorcha_peer_core::payload::{Codings, Payload};
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::bounds::{
     ADDRESS_BYTES_MAX, BODY_BYTES_MAX, CERTIFICATE_BYTES_MAX, CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX,
     DETAIL_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES_MAX, IDS_PER_FRAME_MAX, LABEL_BYTES_MAX,
@@ -24,6 +25,8 @@ use sorcha_proto::v1;
 use crate::address;
 use crate::coding::{read_coding, unpack};
 use crate::error::FrameError;
+use crate::fields::{at_most, exactly, list, value_at_most};
+use crate::registers;
 
 /// Decodes one frame from its wire bytes (at most `FRAME_BYTES_MAX`).
 pub fn decode_frame(bytes: Bytes) -> Result<Frame, FrameError> {
@@ -40,9 +43,18 @@ pub fn frame_from_proto(frame: v1::Frame) -> Result<Frame, FrameError> {
 /// Reads a header from the bytes that were signed.
 pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     at_most("envelope.header", signed.len(), HEADER_BYTES_MAX)?;
-    let header =
+    let mut header =
         v1::TransactionHeader::decode(signed).map_err(|error| malformed("TransactionHeader", &error))?;
     at_most("header.network", header.network.len(), NETWORK_BYTES_MAX)?;
+    let mut private = None;
+    if !header.private_id.is_empty() {
+        if header.register != registers::PRIVATE_LABEL {
+            let actual = address::shown(&header.register);
+            return Err(FrameError::invalid("header.register", actual, "U+0000 in a private register"));
+        }
+        private = Some(RegisterId(exactly("header.private_id", &header.private_id)?));
+        header.register = header.private_name;
+    }
     at_most("header.register", header.register.len(), REGISTER_BYTES_MAX)?;
     if header.register.chars().any(char::is_control) {
         let actual = address::shown(&header.register);
@@ -58,6 +70,8 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
         incarnation: header.incarnation,
         sequence: header.sequence,
         register: header.register,
+        private,
+        register_sequence: header.register_sequence,
         published: WallTime::from_unix_ms(header.published_unix_ms),
         body_bytes: header.body_bytes,
         body_root: Hash::from_bytes(exactly("header.body_root", &header.body_root)?),
@@ -148,6 +162,7 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             site: said.site,
             leaving: said.leaving,
             software: said.software,
+            is_partial: said.is_partial,
         },
         signed,
         signature,
@@ -262,6 +277,9 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             Message::Missed { peers: missed.peers.into_iter().map(missing).collect::<Result<_, _>>()? }
         }
         Body::Sync(sync) => Message::Sync(self::sync(sync)?),
+        Body::RegisterDigest(digest) => registers::read_digest(digest)?,
+        Body::RegisterList(list) => registers::read_list(&list)?,
+        Body::RegisterDeclarations(said) => registers::read_declarations(&said)?,
         // The transport handles these without the core.
         Body::ReportRequest(_) | Body::Reports(_) => Message::Unknown,
     })
@@ -277,6 +295,8 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
     let known =
         hello.codings.iter().filter_map(|coding| read_coding("hello.codings", *coding).ok().flatten());
     let codings = known.fold(Codings::NONE, Codings::with);
+    let holds = registers::read_holds(&hello)?;
+    let chosen = hello.chosen.filter(|_| holds.is_some());
     Ok(Hello {
         version: hello.version,
         version_min: hello.version_min,
@@ -285,7 +305,8 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         session: exactly("hello.session", &hello.session)?,
         rows: rows("hello.rows", hello.rows)?,
         record: hello.record.map(decode_record).transpose()?.map(Arc::new),
-        keeps_nothing: hello.keeps_nothing,
+        keeps_nothing: chosen.map_or(hello.keeps_nothing, |chosen| chosen.keeps_nothing),
+        holds,
         codings,
         references: hello.references,
     })
@@ -301,6 +322,7 @@ fn sync(sync: v1::Sync) -> Result<Sync, FrameError> {
     at_most("sync.ranges.ids", listed, SYNC_IDS_MAX)?;
     Ok(Sync {
         round: sync.round,
+        scope: registers::read_scope(sync.scope)?,
         ranges,
         floor: WallTime::from_unix_ms(sync.floor_unix_ms),
         lists: sync.lists,
@@ -338,7 +360,13 @@ fn bound(field: &'static str, bound: Option<v1::SyncBound>) -> Result<SyncBound,
     at_most(field, bound.id.len(), 32)?;
     let mut id = [0; 32];
     id[..bound.id.len()].copy_from_slice(&bound.id);
-    Ok(SyncBound { published: WallTime::from_unix_ms(bound.published_unix_ms), id })
+    let open = SyncBound::open(WallTime::from_unix_ms(bound.published_unix_ms), id);
+    let last = SyncBound { register: RegisterId::MAX, ..open };
+    Ok(match &bound.register[..] {
+        [] if last == SyncBound::MAX => last,
+        [] => open,
+        register => SyncBound { register: RegisterId(exactly(field, register)?), ..open },
+    })
 }
 
 fn reason(reason: v1::goodbye::Reason) -> GoodbyeReason {
@@ -381,27 +409,6 @@ fn marks(known: v1::Marks) -> Result<Marks, FrameError> {
         return Err(FrameError::invalid(field, format!("{part} in {part_bits} bits"), rule));
     }
     Ok(Marks { part_bits, part, marks: list("records_request.known.marks", &marks, RECORD_MARKS_MAX)? })
-}
-
-fn list<const N: usize>(field: &'static str, bytes: &[u8], max: usize) -> Result<Vec<[u8; N]>, FrameError> {
-    let (entries, rest) = bytes.as_chunks::<N>();
-    if !rest.is_empty() {
-        return Err(FrameError(format!("{field} has {} bytes, no multiple of {N}", bytes.len())));
-    }
-    at_most(field, entries.len(), max)?;
-    Ok(entries.to_vec())
-}
-
-fn exactly<const N: usize>(field: &'static str, bytes: &[u8]) -> Result<[u8; N], FrameError> {
-    bytes.try_into().map_err(|_| FrameError(format!("{field} has {} bytes, not {N}", bytes.len())))
-}
-
-fn at_most(field: &'static str, actual: usize, max: usize) -> Result<(), FrameError> {
-    value_at_most(field, actual as u64, max as u64)
-}
-
-fn value_at_most(field: &'static str, actual: u64, max: u64) -> Result<(), FrameError> {
-    if actual > max { Err(FrameError(format!("{field} is {actual}, more than {max}"))) } else { Ok(()) }
 }
 
 fn malformed(what: &'static str, error: &prost::DecodeError) -> FrameError {

@@ -7,9 +7,12 @@ use sorcha_peer_core::message::{
     Frame, GoodbyeReason, Message, Missing, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Coding, Payload};
+use sorcha_peer_core::register::{OpenRegisters, RegisterId};
 use sorcha_peer_core::types::bounds::DETAIL_BYTES_MAX;
 use sorcha_peer_core::types::{Hash, TxId, WallTime};
-use sorcha_proto::v1;
+use sorcha_proto::{declaration, v1};
+
+use crate::registers;
 
 /// Encodes a frame to its wire bytes.
 pub fn encode_frame(frame: &Frame) -> Bytes {
@@ -33,12 +36,19 @@ pub fn frame_to_proto(frame: &Frame) -> v1::Frame {
 
 /// A header as it is signed.
 pub fn encode_header(header: &Header) -> Bytes {
+    let (register, private_name) = match header.private {
+        Some(_) => (registers::PRIVATE_LABEL.to_owned(), header.register.clone()),
+        None => (header.register.clone(), String::new()),
+    };
     v1::TransactionHeader {
         network: header.network.clone(),
         origin: Bytes::copy_from_slice(header.origin.as_bytes()),
         incarnation: header.incarnation,
         sequence: header.sequence,
-        register: header.register.clone(),
+        register,
+        private_name,
+        private_id: registers::id_bytes(header.private.as_slice()),
+        register_sequence: header.register_sequence,
         published_unix_ms: header.published.as_unix_ms(),
         body_bytes: header.body_bytes,
         body_root: Bytes::copy_from_slice(header.body_root.as_bytes()),
@@ -57,6 +67,7 @@ pub fn encode_record(record: &Record) -> Bytes {
         site: record.site.clone(),
         leaving: record.leaving,
         software: record.software.clone(),
+        is_partial: record.is_partial,
     }
     .encode_to_vec()
     .into()
@@ -121,10 +132,17 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             received: 0,
             rows: hello.rows,
             record: hello.record.as_deref().map(signed_record),
-            keeps_nothing: hello.keeps_nothing,
+            keeps_nothing: hello.keeps_nothing || hello.holds.as_ref().is_some_and(OpenRegisters::is_partial),
             codings: hello.codings.iter().map(|coding| self::coding(coding).into()).collect(),
             references: hello.references,
-            extensions: Vec::new(),
+            extensions: hello.holds.iter().flat_map(|_| registers::EXTENSIONS).collect(),
+            chosen: match &hello.holds {
+                Some(OpenRegisters::Chosen(ids)) => Some(v1::ChosenRegisters {
+                    ids: registers::id_bytes(ids),
+                    keeps_nothing: hello.keeps_nothing,
+                }),
+                _ => None,
+            },
         }),
         Message::Ack => Body::AckOnly(v1::Ack {}),
         Message::Ping { nonce, members } => Body::Ping(v1::Ping { nonce: *nonce, members: *members }),
@@ -192,6 +210,19 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             Body::Missed(v1::Missed { peers: peers.iter().map(missed).collect() })
         }
         Message::Sync(sync) => Body::Sync(sync_body(sync)),
+        Message::RegisterDigest { sums } => Body::RegisterDigest(v1::RegisterDigest { sums: sums.clone() }),
+        Message::RegisterList { ids, entries } => Body::RegisterList(v1::RegisterList {
+            first: registers::id_bytes(&[*ids.start()]),
+            last: registers::id_bytes(&[*ids.end()]),
+            entries: registers::entry_bytes(entries),
+        }),
+        Message::RegisterDeclarations { declarations, wanted, refused } => {
+            Body::RegisterDeclarations(v1::RegisterDeclarations {
+                declarations: declarations.iter().map(|signed| declaration::to_proto(signed)).collect(),
+                wanted: registers::id_bytes(wanted),
+                refused: registers::id_bytes(refused),
+            })
+        }
         // What could not be read is not passed on.
         Message::Unknown | Message::Garbled { .. } => return None,
     })
@@ -200,6 +231,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
 fn sync_body(sync: &Sync) -> v1::Sync {
     v1::Sync {
         round: sync.round,
+        scope: registers::scope(sync.scope).into(),
         ranges: sync.ranges.iter().map(range).collect(),
         floor_unix_ms: sync.floor.as_unix_ms(),
         lists: sync.lists,
@@ -227,7 +259,9 @@ fn range(range: &SyncRange) -> v1::SyncRange {
 /// Zeroes at the end of the id are left out.
 fn bound(bound: &SyncBound) -> v1::SyncBound {
     let used = bound.id.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let has_register = bound.register != RegisterId::MIN && *bound != SyncBound::MAX;
     v1::SyncBound {
+        register: registers::id_bytes(has_register.then_some(bound.register).as_slice()),
         published_unix_ms: bound.published.as_unix_ms(),
         id: Bytes::copy_from_slice(&bound.id[..used]),
     }

@@ -10,6 +10,8 @@ mod coding;
 mod decode;
 mod encode;
 mod error;
+mod fields;
+mod registers;
 
 pub use coding::{PACK_BYTES_MIN, pack};
 pub use decode::{decode_frame, decode_header, decode_record, decode_record_bytes, frame_from_proto};

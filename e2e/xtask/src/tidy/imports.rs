@@ -16,6 +16,7 @@ const SUBSYSTEMS: [(&str, &[&str]); 7] = [
     ("dissemination", &["links", "membership"]),
     ("sync", &["links", "dissemination"]),
     ("durability", &["links"]),
+    ("registers", &["links"]),
 ];
 
 /// One import. Both paths begin with the folder of the crate.

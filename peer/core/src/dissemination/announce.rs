@@ -82,6 +82,11 @@ impl Announcements {
         waves
     }
 
+    /// Drops the queued short ids of some links.
+    pub(crate) fn drop_where(&mut self, is_dropped: impl Fn(LinkId) -> bool) {
+        self.waiting.retain(|(link, _), _| !is_dropped(*link));
+    }
+
     /// Takes all queued short ids, by link and salt.
     pub(crate) fn take(&mut self) -> BTreeMap<(LinkId, u64), Vec<[u8; 8]>> {
         self.due = None;

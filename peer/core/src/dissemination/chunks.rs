@@ -65,7 +65,7 @@ impl Dissemination {
     }
 
     /// Drops an arriving transaction so that it can be received again, and tells the subsystems that wait for it.
-    fn give_up(&mut self, id: TxId, ctx: &mut Context) {
+    pub(super) fn give_up(&mut self, id: TxId, ctx: &mut Context) {
         self.intake.remove(&id);
         self.seen.release(&id);
         ctx.signal(Signal::Arrived { id, is_kept: false });

@@ -7,6 +7,7 @@ mod fetch;
 mod intake;
 mod misses;
 mod origins;
+mod private;
 mod push;
 mod receive;
 mod references;
@@ -109,6 +110,7 @@ impl Dissemination {
         let SyncKey { published, id } = envelope.key();
         self.seen.held(id, published, ctx.now.time);
         ctx.store.held += 1;
+        ctx.registers.note_stored(envelope.header().private);
         // The origin pushes to its own row itself, so a later push that makes it a head must not be relayed.
         self.seen.relay(&id);
         self.origins.used(envelope.header(), id);
@@ -116,14 +118,19 @@ impl Dissemination {
 
     /// Pushes a transaction of this peer: hop 1.
     pub(crate) fn publish(&mut self, envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
+        let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
+        let header = push.envelope.header();
+        if header.private.is_some() {
+            return self.push_to(&private::targets(header, net), push, net);
+        }
         let origin = push::Origin {
             me: &net.ctx.me,
             reachable: !net.ctx.config.advertise.is_empty(),
             grid: &net.directory.in_use,
             heads: self.misses.heads(),
         };
-        let targets = push::from_origin(&origin, &envelope.id(), &send::neighbours(net.links, net.ctx));
-        let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
+        let targets =
+            push::from_origin(&origin, &push.envelope.id(), &send::neighbours(header, net.links, net.ctx));
         self.push_to(&targets, push, net);
     }
 

@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::envelope::Header;
+use crate::register::RegisterId;
 use crate::types::{PeerId, TxId};
 
-/// Numbers remembered, about 2 MB; the oldest is evicted. Guess: some minutes of a busy network, within which a reused number shows up
+/// Numbers remembered, about 3 MB; the oldest is evicted. Guess: some minutes of a busy network, within which a reused number shows up
 /// after a state directory was copied or rolled back.
 const NUMBERS_MAX: usize = 16_384;
 
-type Number = (PeerId, u64, u64);
+type Number = (PeerId, Option<RegisterId>, u64, u64);
 
 /// Recently used sequence numbers of all origins.
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ pub(crate) struct OriginSequences {
 impl OriginSequences {
     /// Records the number of a verified transaction. Returns a different transaction with the same number, if there is one.
     pub(crate) fn used(&mut self, header: &Header, id: TxId) -> Option<TxId> {
-        let number = (header.origin, header.incarnation, header.sequence);
+        let number = (header.origin, header.private, header.incarnation, header.sequence);
         if let Some(other) = self.used.get(&number) {
             return (*other != id).then_some(*other);
         }

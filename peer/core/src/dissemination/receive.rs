@@ -7,12 +7,13 @@ use super::intake::{Incoming, VerifiedPart};
 use super::transfer::VerifiedChunk;
 use super::{Dissemination, Operation, TransactionStatus};
 use crate::context::{Context, Signal};
-use crate::envelope::{Carried, SyncKey};
+use crate::envelope::{Carried, Header, SyncKey};
 use crate::event::{Event, EvidenceKind, LoadWhat, Output, SendPriority, Verdict, Verifiable};
 use crate::links::Links;
 use crate::links::session::AckTiming;
 use crate::membership::Network;
 use crate::message::{Message, Push};
+use crate::register::Presence;
 use crate::timers::Timer;
 use crate::tree::Body;
 use crate::types::bounds::{BODY_BYTES_MAX, PUBLISHED_AHEAD_MS_MAX, PUSH_BODY_BYTES_MAX};
@@ -53,6 +54,33 @@ fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net: &mut Netw
     true
 }
 
+/// Whether this peer holds the register of a push, and the sender and the origin may publish it there. A push that fails is no
+/// evidence: one of the two peers may know a later declaration.
+fn check_register(link: LinkId, sequence: u64, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
+    let (header, ctx) = (push.envelope.header(), &mut *net.ctx);
+    let Some(session) = net.links.get(link) else { return false };
+    let is_taken = match header.private {
+        None => ctx.config.holds.contains(&header.register),
+        private => session.may_know(private, ctx) && ctx.registers.is_valid(header),
+    };
+    if !is_taken {
+        ctx.signal(Signal::Arrived { id: push.envelope.id(), is_kept: false });
+        // Versions that do not know partial peers push every register, and would repeat it. They do not count this peer as a holder.
+        if !session.knows_registers && header.private.is_none() {
+            net.links.acknowledge(link, sequence, AckTiming::Soon, ctx);
+        }
+    }
+    is_taken
+}
+
+/// Transactions of this register that were published earlier are not accepted.
+fn floor_of(header: &Header, ctx: &Context) -> WallTime {
+    header
+        .private
+        .and_then(|id| ctx.registers.get(&id))
+        .map_or(ctx.store.floor, |register| register.floor(ctx.now.wall))
+}
+
 /// Checks the size and the body of a push against its header. A push without a body passes if the size is allowed.
 fn check_body(link: LinkId, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
     let (id, header) = (push.envelope.id(), push.envelope.header());
@@ -77,7 +105,7 @@ impl Dissemination {
         &mut self,
         link: LinkId,
         sequence: u64,
-        push: Push<Carried>,
+        mut push: Push<Carried>,
         is_wanted: impl Fn(&TxId) -> bool,
         net: &mut Network<'_>,
     ) {
@@ -86,13 +114,14 @@ impl Dissemination {
             session.rows = push.rows;
         }
         let from = session.peer.id;
-        if !check_header(link, &push, from, net) {
+        if !check_header(link, &push, from, net) || !check_register(link, sequence, &push, net) {
             return;
         }
+        push.head &= push.envelope.header().private.is_none();
         // A frame with a body is acknowledged once the transaction is durable. A header alone promises nothing.
         let ack = push.body.is_some().then_some((link, sequence));
         let (SyncKey { published, id }, now) = (push.envelope.key(), net.ctx.now.time);
-        if published < net.ctx.store.floor {
+        if published < floor_of(push.envelope.header(), net.ctx) {
             // Older than the retention floor, so it is dropped. The sender is not at fault.
             if ack.is_none() {
                 net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);
@@ -194,13 +223,13 @@ impl Dissemination {
     }
 
     /// Handles the store's answer to a lookup of ids.
-    pub(crate) fn looked_up(&mut self, op: OpId, held: &[bool], net: &mut Network<'_>) {
+    pub(crate) fn looked_up(&mut self, op: OpId, held: &[Presence], net: &mut Network<'_>) {
         let id = match self.operations.end(op) {
             Some(Operation::LookUp(id)) => id,
             Some(Operation::AnswerHolds { link, ids }) => return self.say_held(link, ids, held, net),
             _ => return,
         };
-        let is_stored = held.first() == Some(&true);
+        let is_stored = held.first().is_some_and(|held| *held != Presence::Absent);
         let Some(incoming) = self.intake.get_mut(&id) else { return };
         if !is_stored || incoming.push.envelope.again().is_some() {
             incoming.is_stored = is_stored;
@@ -227,6 +256,9 @@ impl Dissemination {
         let Some(incoming) = self.intake.get(&id) else { return };
         let (from, published) = (incoming.from, incoming.key().published);
         match verdict {
+            Verdict::Valid if !net.ctx.registers.is_valid(incoming.push.envelope.header()) => {
+                self.give_up(id, net.ctx);
+            }
             Verdict::Valid if incoming.is_stored => {
                 let envelope = incoming.push.envelope.clone();
                 let op = self.operations.begin(Operation::Persist(id), net.ctx);
@@ -284,6 +316,10 @@ impl Dissemination {
         net: &mut Network<'_>,
     ) {
         let Some(incoming) = self.intake.get_mut(&id) else { return };
+        // A declaration may have come while the body did. The store sets aside only what it was given before that.
+        if !net.ctx.registers.is_valid(incoming.push.envelope.header()) {
+            return self.give_up(id, net.ctx);
+        }
         incoming.verified = VerifiedPart::Whole(body.payload().clone(), pieces);
         let envelope = incoming.push.envelope.clone();
         self.relay(&id, net);
@@ -328,23 +364,30 @@ impl Dissemination {
         self.seen.held(id, incoming.key().published, now.time);
         let is_wanted = is_wanted(&id);
         net.ctx.signal(Signal::Arrived { id, is_kept: true });
+        // The origin may have been removed meanwhile. The transaction is then set aside, and this peer does not count as a holder.
+        if !net.ctx.registers.is_valid(header) {
+            return;
+        }
         if incoming.is_stored {
             return acknowledge_all(&incoming, net.links, net.ctx);
         }
         net.ctx.store.held += 1;
+        net.ctx.registers.note_stored(header.private);
         if let Some(first) = self.origins.used(header, id) {
             let (origin, incarnation, sequence) = (header.origin, header.incarnation, header.sequence);
             net.ctx.event(Event::Equivocation { origin, incarnation, sequence, first, second: id });
         }
         acknowledge_all(&incoming, net.links, net.ctx);
         for link in &incoming.asked {
-            net.links.send(*link, SendPriority::Push, Message::Holds { ids: vec![id] }, net.ctx);
+            if net.links.get(*link).is_some_and(|session| session.may_know(header.private, net.ctx)) {
+                net.links.send(*link, SendPriority::Push, Message::Holds { ids: vec![id] }, net.ctx);
+            }
         }
         let age_ms = now.wall.as_unix_ms().saturating_sub(header.published.as_unix_ms());
         let (hops, body_bytes) = (incoming.push.hops, header.body_bytes);
         net.ctx.reputation.credit(&incoming.from);
         net.ctx.event(Event::Received { id, from: incoming.from, hops, body_bytes, age_ms });
-        if incoming.pushed || !is_wanted {
+        if header.private.is_none() && (incoming.pushed || !is_wanted) {
             // Transactions from reconciliation do not count as missed pushes: many were published while this peer was offline.
             self.misses.received(id, incoming.pushed, now.time);
         }

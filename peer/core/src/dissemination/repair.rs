@@ -7,12 +7,13 @@ use rand::Rng;
 use super::announce::{AGE_MS_MAX, BATCH, BATCH_DIRECT, WAVES, WAVES_LOSSY};
 use super::fetch::DueFetches;
 use super::intake::Incoming;
+use super::send::is_neighbour;
 use super::{Dissemination, announce};
 use crate::context::{Context, Signal};
 use crate::event::{EvidenceKind, SendPriority};
 use crate::grid;
-use crate::links::Links;
 use crate::links::session::AckTiming;
+use crate::links::{Links, Session};
 use crate::membership::Network;
 use crate::message::{Message, short_id};
 use crate::timers::Timer;
@@ -58,11 +59,19 @@ impl Dissemination {
         }
         let salt = announce::salt(&ctx.config.network, now.wall);
         let short = short_id(salt, &id);
+        let header = envelope.header();
+        if header.private.is_some() {
+            self.announce_private(incoming, (salt, short), net);
+            return self.wake_for_announcements(net.ctx);
+        }
         let standing = links.standing_links();
         let is_lossy = self.misses.is_lossy();
         if grid.rows <= 1 && !is_lossy {
-            let answers =
-                |link| links.get(link).is_some_and(|session| !session.is_suspect(now.time, interval));
+            let answers = |link| {
+                links.get(link).is_some_and(|session| {
+                    is_neighbour(session, header, ctx) && !session.is_suspect(now.time, interval)
+                })
+            };
             let pool = standing.iter().map(|(peer, link)| (peer, *link));
             let pool = pool.filter(|(peer, link)| !holders.contains(peer) && answers(*link));
             for link in announce::direct(&ctx.me, pool) {
@@ -84,7 +93,7 @@ impl Dissemination {
             let at = ctx.rng.random_range(0..pool.len());
             let (peer, link) = &standing[pool[at] as usize];
             let may_tell = elsewhere(peer) && !holders.contains(peer);
-            let session = links.get(*link).filter(|_| may_tell);
+            let session = links.get(*link).filter(|session| may_tell && is_neighbour(session, header, ctx));
             let answers = session.filter(|session| !session.is_suspect(now.time, interval));
             // A peer that cannot be dialled has fewer links to receive pushes on, so it is drawn twice as often.
             if answers.is_some_and(|session| session.reachable && ctx.rng.random_bool(0.5)) {
@@ -142,7 +151,9 @@ impl Dissemination {
         links: &Links,
         ctx: &mut Context,
     ) {
-        let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
+        // Versions that do not know partial peers announce every register.
+        let is_selective = |session: &&Session| session.knows_registers || !ctx.config.holds.is_partial();
+        let Some(peer) = links.get(link).filter(is_selective).map(|session| session.peer.id) else { return };
         if !announce::is_salt(&ctx.config.network, ctx.now.wall, salt) {
             // The salt is of another epoch: the clocks differ by more than ten minutes. Reconciliation brings these transactions.
             return;
@@ -197,8 +208,11 @@ impl Dissemination {
     }
 }
 
-/// Asks a few peers for transactions that the disk has lost.
+/// Asks a few peers for transactions that the disk has lost, unless these may be private: reconciliation finds them too.
 pub(crate) fn fetch_lost(ids: &[TxId], links: &mut Links, ctx: &mut Context) {
+    if !ctx.registers.is_empty() {
+        return;
+    }
     let standing = links.standing_links().iter().map(|(_, link)| *link);
     for link in standing.take(LOST_ASKED_MAX).collect::<Vec<_>>() {
         for ids in ids.chunks(IDS_PER_FRAME_MAX) {

@@ -6,8 +6,8 @@ use super::Dissemination;
 use super::push::{self, Neighbour, Target};
 use super::references::carried_on;
 use crate::context::Context;
-use crate::envelope::{Envelope, Referring};
-use crate::event::SendPriority;
+use crate::envelope::{Envelope, Header, Referring};
+use crate::event::{SendPriority, TransportKind};
 use crate::links::session::{AckTiming, HEAD_SENDS, LinkPhase, SENDS_MAX};
 use crate::links::{Links, Session};
 use crate::membership::Network;
@@ -21,8 +21,13 @@ use crate::types::{LinkId, PeerId, Time};
 /// An outbox retry goes to this many links at most: one holder is enough to leave the outbox. Guess.
 const RETRY_LINKS_MAX: usize = 8;
 
-/// The established links, as input for choosing push targets.
-pub(super) fn neighbours(links: &Links, ctx: &Context) -> Vec<Neighbour> {
+/// Whether a transaction of an open register is spread over this link. A relayed link would carry it through a peer that has it.
+pub(super) fn is_neighbour(session: &Session, header: &Header, ctx: &Context) -> bool {
+    session.transport != TransportKind::Relayed && session.takes(header, ctx)
+}
+
+/// The established links over which a transaction is spread, as input for choosing push targets.
+pub(super) fn neighbours(header: &Header, links: &Links, ctx: &Context) -> Vec<Neighbour> {
     let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
     let neighbour = |session: &Session| Neighbour {
         peer: session.peer.id,
@@ -31,14 +36,14 @@ pub(super) fn neighbours(links: &Links, ctx: &Context) -> Vec<Neighbour> {
         live: !session.is_suspect(now, interval) && !ctx.reputation.is_graylisted(&session.peer.id, now),
         reachable: session.reachable,
     };
-    links.standing().map(neighbour).collect()
+    links.standing().filter(|session| is_neighbour(session, header, ctx)).map(neighbour).collect()
 }
 
 impl Dissemination {
     /// Relays a transaction from the head of a row to the rest of it: hop 2. `push.rows` is the row count that the origin used.
     pub(super) fn push_to_row(&mut self, push: Push, holders: &[PeerId], net: &mut Network<'_>) {
         let (grid, rows) = (&net.directory.in_use, push.rows);
-        let near = neighbours(net.links, net.ctx);
+        let near = neighbours(push.envelope.header(), net.links, net.ctx);
         let named = if rows == grid.rows { grid.clone() } else { net.directory.grid_of(rows, net.ctx) };
         let targets = push::from_head(&net.ctx.me, grid, &named, &push.envelope.id(), &near, holders);
         self.push_to(&targets, push, net);
@@ -78,7 +83,7 @@ impl Dissemination {
         }
         for (link, push, sends) in again {
             if push.head && sends == HEAD_SENDS {
-                let near = neighbours(net.links, net.ctx);
+                let near = neighbours(push.envelope.header(), net.links, net.ctx);
                 if let Some(other) = push::another_head(&push.envelope.id(), &near, link) {
                     send_push(other, (*push).clone(), None, SENDS_MAX, net);
                 }
@@ -97,7 +102,14 @@ impl Dissemination {
 /// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full certificate, in case the
 /// reference caused the failure. Without a grid a push is retried until it is acknowledged; in a grid announcements repair losses.
 fn send_push(link: LinkId, push: Push, reference: Option<&Referring>, sends: u8, net: &mut Network<'_>) {
-    let watched = net.directory.in_use.rows <= 1;
+    // Also a retry, for a declaration may have changed since.
+    let header = push.envelope.header();
+    if !net.ctx.registers.is_valid(header)
+        || !net.links.get(link).is_some_and(|session| session.takes(header, net.ctx))
+    {
+        return;
+    }
+    let watched = net.directory.in_use.rows <= 1 || header.private.is_some();
     let again = watched.then(|| (Box::new(push.clone()), sends));
     // The acknowledgement of a header alone promises nothing.
     let own = push.body.is_some() && push.envelope.header().origin == net.ctx.me;
@@ -115,7 +127,8 @@ fn send_push(link: LinkId, push: Push, reference: Option<&Referring>, sends: u8,
 pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
     let rows = net.directory.wanted.rows;
     let push = Push { envelope, body, rows, head: false, hops: 1, chunks_follow: false };
-    let standing = net.links.standing_links().iter().map(|(_, link)| *link);
+    let standing = net.links.standing().filter(|session| session.takes(push.envelope.header(), net.ctx));
+    let standing = standing.map(|session| session.link);
     for link in standing.take(RETRY_LINKS_MAX).collect::<Vec<_>>() {
         send_push(link, push.clone(), None, 1, net);
     }

@@ -9,6 +9,7 @@ use crate::links::budget::Item;
 use crate::membership::Network;
 use crate::message::{Message, Push};
 use crate::payload::Payload;
+use crate::register::Presence;
 use crate::timers::Timer;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, OpId, TxId};
@@ -77,7 +78,8 @@ impl Dissemination {
         if let Item::Chunk(id, index) = item
             && let Some(VerifiedChunk { data, proof }) = self.piece(&id, index)
         {
-            let chunk = Some(Loaded::Chunk { data, proof });
+            let private = self.intake.get(&id).and_then(|incoming| incoming.push.envelope.header().private);
+            let chunk = Some(Loaded::Chunk { data, proof, private });
             return self.serve(link, item, chunk, net);
         }
         let (id, what) = match item {
@@ -129,6 +131,14 @@ impl Dissemination {
         };
         let is_whole = matches!(item, Item::Whole(_));
         let found = found.or_else(|| self.passed_on(&id).filter(|_| is_whole));
+        // A peer that is no member gets the same answer as for a transaction that does not exist.
+        let found = found.filter(|found| match found {
+            Loaded::Envelope { envelope, .. } => {
+                session.may_know(envelope.header().private, net.ctx)
+                    && net.ctx.registers.is_valid(envelope.header())
+            }
+            Loaded::Chunk { private, .. } => session.may_know(*private, net.ctx),
+        });
         let (class, message, bytes) = match (item, found) {
             (
                 Item::Envelope(_) | Item::Fetched(_) | Item::Whole(_),
@@ -146,7 +156,7 @@ impl Dissemination {
                 let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow: false };
                 (class, Message::Push(push), bytes)
             }
-            (Item::Chunk(_, index), Some(Loaded::Chunk { data, proof })) => {
+            (Item::Chunk(_, index), Some(Loaded::Chunk { data, proof, .. })) => {
                 let data = data.for_reader_of(codings);
                 let bytes = data.carried_len() + 32 * proof.len();
                 (SendPriority::Bulk, Message::Chunk { id, index, data, proof }, bytes)
@@ -188,10 +198,21 @@ impl Dissemination {
         net.ctx.output(Output::Lookup { op, ids });
     }
 
-    pub(super) fn say_held(&mut self, link: LinkId, ids: Vec<TxId>, held: &[bool], net: &mut Network<'_>) {
+    pub(super) fn say_held(
+        &mut self,
+        link: LinkId,
+        ids: Vec<TxId>,
+        held: &[Presence],
+        net: &mut Network<'_>,
+    ) {
         let Some(session) = net.links.get_mut(link) else { return };
         let more = session.end_question();
-        let ids = ids.into_iter().zip(held).filter(|(_, held)| **held).map(|(id, _)| id).collect();
+        let may_say = |held: &Presence| match held {
+            Presence::Absent => false,
+            Presence::Open => true,
+            Presence::Private(id) => session.may_know(Some(*id), net.ctx),
+        };
+        let ids = ids.into_iter().zip(held).filter(|(_, held)| may_say(held)).map(|(id, _)| id).collect();
         net.links.send(link, SendPriority::Push, Message::Holds { ids }, net.ctx);
         if !more.is_empty() {
             self.answer_holds(link, more, net);

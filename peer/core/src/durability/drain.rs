@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use super::private_drain::PrivateDrain;
+use crate::register::RegisterId;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{PeerId, Time, TxId};
 
@@ -23,8 +25,10 @@ pub(crate) struct Drain {
     pub(super) began: Option<Time>,
     /// When the last reconciliation round for the drain was opened.
     pub(crate) opened: Option<Time>,
-    /// Ids that no staying peer is known to hold; `None` until a round has completed.
+    /// Ids of open registers that no staying peer is known to hold; `None` until a round has completed.
     unproven: Option<BTreeSet<TxId>>,
+    /// `None` until the drain has begun.
+    pub(super) private: Option<PrivateDrain>,
 }
 
 impl Drain {
@@ -32,7 +36,7 @@ impl Drain {
     pub(crate) fn ask(&mut self, leaving: impl IntoIterator<Item = PeerId>, leave: bool) {
         let leaving: BTreeSet<PeerId> = leaving.into_iter().take(LEAVING_MAX).collect();
         if !leaving.is_subset(&self.leaving) {
-            self.unproven = None;
+            (self.unproven, self.private) = (None, None);
             self.opened = None;
             self.is_told = false;
         }
@@ -62,6 +66,20 @@ impl Drain {
         }
     }
 
+    /// As [`Drain::covered`], for these private registers.
+    pub(crate) fn covered_private(
+        &mut self,
+        peer: &PeerId,
+        began: Time,
+        registers: &[RegisterId],
+        uncovered: &[TxId],
+    ) {
+        let counts = self.counts(peer) && self.began.is_some_and(|since| began >= since);
+        if let Some(private) = self.private.as_mut().filter(|_| counts) {
+            private.covered(peer, registers, uncovered);
+        }
+    }
+
     /// Records that `peer` holds this transaction.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId) {
         if self.counts(peer) {
@@ -74,16 +92,30 @@ impl Drain {
         if let Some(unproven) = &mut self.unproven {
             unproven.remove(id);
         }
+        if let Some(private) = &mut self.private {
+            private.remove(id);
+        }
     }
 
     /// Everything is held by a staying peer.
     pub(crate) fn is_done(&self) -> bool {
+        self.is_done_with_open() && self.private.as_ref().is_some_and(|private| private.registers.is_empty())
+    }
+
+    /// All transactions of open registers are held by a staying peer.
+    pub(crate) fn is_done_with_open(&self) -> bool {
         self.unproven.as_ref().is_some_and(BTreeSet::is_empty)
+    }
+
+    /// This peer holds no open register, so there is nothing of them to hand over.
+    pub(crate) fn skip_open(&mut self) {
+        self.unproven = Some(BTreeSet::new());
     }
 
     /// How many transactions no staying peer is known to hold; `None` until a round has completed.
     pub(crate) fn remaining(&self) -> Option<u64> {
-        self.unproven.as_ref().map(|unproven| unproven.len() as u64)
+        let private = self.private.as_ref().map_or(0, PrivateDrain::remaining);
+        self.unproven.as_ref().map(|unproven| unproven.len() as u64 + private)
     }
 
     /// Ids to ask a staying peer about.

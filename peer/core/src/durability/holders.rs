@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use crate::register::{Presence, RegisterId};
 use crate::types::{PeerId, Time, TxId};
 
 /// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each. The oldest that no caller waits for is evicted.
@@ -37,6 +38,8 @@ struct Wait {
 /// The holders of one transaction. Peers are identified by the first bytes of their ids, which are hashes.
 #[derive(Debug, Default)]
 struct Entry {
+    /// Who may be asked about it; `None` until the store has said.
+    presence: Option<Presence>,
     peers: Vec<u64>,
     since: Time,
     waits: Vec<u64>,
@@ -61,8 +64,20 @@ pub(crate) type HoldersAnswer = (u64, usize);
 
 impl Holders {
     /// Starts to track a transaction of this peer that has become durable.
-    pub(crate) fn accepted(&mut self, id: TxId, now: Time) {
-        self.entry(id, now);
+    pub(crate) fn accepted(&mut self, id: TxId, private: Option<RegisterId>, now: Time) {
+        self.entry(id, now).presence = Some(Presence::of(private));
+    }
+
+    /// Whether a tracked transaction is open or private; `None` if that is not known yet, or it is not tracked.
+    pub(crate) fn presence(&self, id: &TxId) -> Option<Presence> {
+        self.known.get(id)?.presence
+    }
+
+    /// Records whether a tracked transaction is open or private.
+    pub(crate) fn set_presence(&mut self, id: &TxId, presence: Presence) {
+        if let Some(entry) = self.known.get_mut(id) {
+            entry.presence = Some(presence);
+        }
     }
 
     fn entry(&mut self, id: TxId, now: Time) -> &mut Entry {
@@ -141,13 +156,21 @@ impl Holders {
         Some((token, entry.peers.len()))
     }
 
-    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`.
-    pub(crate) fn covered(&mut self, peer: &PeerId, began: Time, uncovered: &[TxId]) -> Vec<HoldersAnswer> {
+    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`, as far as `is_compared`.
+    pub(crate) fn covered(
+        &mut self,
+        peer: &PeerId,
+        began: Time,
+        uncovered: &[TxId],
+        is_compared: impl Fn(Presence) -> bool,
+    ) -> Vec<HoldersAnswer> {
         let uncovered: BTreeSet<&TxId> = uncovered.iter().collect();
         let covered: Vec<TxId> = self
             .known
             .iter()
-            .filter(|(id, entry)| entry.since < began && !uncovered.contains(id))
+            .filter(|(id, entry)| {
+                entry.since < began && entry.presence.is_some_and(&is_compared) && !uncovered.contains(id)
+            })
             .map(|(id, _)| *id)
             .collect();
         covered.iter().flat_map(|id| self.confirmed(peer, id)).collect()

@@ -1,8 +1,10 @@
 //! Keeps transactions from being lost with this peer: the outbox, how many peers hold a transaction, drains, retention.
 
 mod drain;
+mod hand_over;
 mod holders;
 mod outbox;
+mod private_drain;
 mod retention;
 
 use std::collections::BTreeMap;
@@ -12,27 +14,25 @@ use std::time::Duration;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use self::drain::Drain;
+use self::hand_over::holds_all_open;
 use self::holders::{Holders, HoldersAnswer};
 use self::outbox::{DELIVERED_MANY, FOLLOWED_MAX, Outbox};
 use self::retention::Retention;
-use crate::context::{Context, Operations, Phase, Signal};
-use crate::envelope::{Envelope, SyncKey};
-use crate::event::{Event, LoadWhat, Loaded, OutboxList, Output, SendPriority};
+use crate::context::{Context, Operations, Signal};
+use crate::envelope::Envelope;
+use crate::event::{LoadWhat, Loaded, OutboxList, Output, SendPriority};
 use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
+use crate::register::{Declaration, Presence, RegisterId, Role, Scope};
+use crate::register_table::Register;
 use crate::timers::Timer;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
-use crate::view::DrainView;
 
 /// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
 /// enough to batch many.
 const TELL_AFTER: Duration = Duration::from_secs(1);
-/// How often a drain checks its progress; a caller is waiting for it. Guess: a few round trips.
-const DRAIN_EVERY: Duration = Duration::from_millis(100);
-/// Interval between two reconciliation rounds of a drain, long enough for sent transactions to become durable there. Guess.
-const DRAIN_ROUND_EVERY: Duration = Duration::from_secs(1);
 
 /// The purpose of a pending effect.
 #[derive(Debug)]
@@ -41,6 +41,8 @@ pub(crate) enum Operation {
     Retry,
     /// Lists the outbox in the store.
     List,
+    /// Finds out whether a transaction that a caller waits for is private.
+    LookUp(TxId),
     /// Republishes a transaction: it is read, signed and written.
     Read(TxId),
     Sign(TxId, Option<Payload>),
@@ -53,21 +55,35 @@ pub(crate) struct Coverage<'a> {
     pub(crate) peer: PeerId,
     /// Start of the round. The peer holds what was stored here at that time, with the two exceptions below.
     pub(crate) began: Time,
-    /// Transactions published before this were not compared.
+    /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which the floors follow.
     pub(crate) floor: WallTime,
     /// Transactions that the peer is not known to hold.
     pub(crate) uncovered: &'a [TxId],
+    pub(crate) scope: Scope,
+    /// The registers that were compared, by id, unless the scope is [`Scope::Open`].
+    pub(crate) registers: &'a [RegisterId],
 }
 
-/// What a drain asks of a staying peer.
-#[derive(Debug)]
-pub(crate) struct HandOver {
-    pub(crate) link: LinkId,
-    pub(crate) peer: PeerId,
-    /// A reconciliation round with this peer is due.
-    pub(crate) wants_round: bool,
-    /// Ids to ask the peer about.
-    pub(crate) questions: Vec<TxId>,
+impl Coverage<'_> {
+    /// From when on the transactions of open registers (`None`) or of a private one were compared; `None` if they were not. The outbox
+    /// does not know which open register a transaction is of, so a round about chosen ones says nothing.
+    fn floor_of(&self, private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
+        match (private, self.scope) {
+            (None, Scope::Open) => Some(self.floor.max(ctx.store.floor)),
+            (Some(id), Scope::Private) if self.registers.binary_search(&id).is_ok() => ctx
+                .registers
+                .get(&id)
+                .filter(|register| register.is_shared_with(&self.peer))
+                .map(|register| register.floor(self.floor)),
+            _ => None,
+        }
+    }
+}
+
+/// The floor of a private register now, or `open` for open ones. `None` for a register that this peer is no member of.
+fn floor_now(private: Option<RegisterId>, open: WallTime, ctx: &Context) -> Option<WallTime> {
+    let Some(id) = private else { return Some(open) };
+    ctx.registers.get(&id).filter(|register| register.is_member).map(|register| register.floor(ctx.now.wall))
 }
 
 /// State of the durability subsystem.
@@ -88,13 +104,17 @@ fn is_keeper(peer: &PeerId, links: &Links) -> bool {
 }
 
 /// Picks a random established link for which `counts` is true, preferring responsive ones.
-fn choose_link(counts: impl Fn(&Session) -> bool, links: &Links, ctx: &mut Context) -> Option<LinkId> {
+fn choose_link<'a>(
+    counts: impl Fn(&Session, &Context) -> bool,
+    links: &'a Links,
+    ctx: &mut Context,
+) -> Option<&'a Session> {
     let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
-    let standing = links.standing().filter(|session| counts(session));
+    let standing = links.standing().filter(|session| counts(session, ctx));
     let (answers, silent): (Vec<_>, Vec<_>) =
         standing.partition(|session| !session.is_suspect(now, interval));
     let from = if answers.is_empty() { silent } else { answers };
-    from.choose(&mut ctx.rng).map(|session| session.link)
+    from.choose(&mut ctx.rng).copied()
 }
 
 fn answer_holders(answers: impl IntoIterator<Item = HoldersAnswer>, ctx: &mut Context) {
@@ -115,9 +135,10 @@ impl Durability {
     }
 
     /// Records that a transaction of this peer is durable.
-    pub(crate) fn accepted(&mut self, key: SyncKey, ctx: &mut Context) {
-        self.outbox.accepted(key, ctx.now.time);
-        self.holders.accepted(key.id, ctx.now.time);
+    pub(crate) fn accepted(&mut self, envelope: &Envelope, ctx: &mut Context) {
+        let private = envelope.header().private;
+        self.outbox.accepted(envelope.key(), private, ctx.now.time);
+        self.holders.accepted(envelope.id(), private, ctx.now.time);
         self.wake_for_outbox(ctx);
     }
 
@@ -132,8 +153,16 @@ impl Durability {
             return;
         }
         for id in ids {
+            // A member that was removed may still hold it, but does not count.
+            if matches!(self.holders.presence(id), Some(Presence::Private(id)) if !ctx.registers.may_tell(Some(id), peer))
+            {
+                continue;
+            }
             answer_holders(self.holders.confirmed(peer, id), ctx);
-            self.outbox.confirmed(id, ctx.store.floor);
+            let floor_of = |private| {
+                floor_now(private, ctx.store.floor, ctx).filter(|_| ctx.registers.may_tell(private, peer))
+            };
+            self.outbox.confirmed(id, floor_of);
             if let Some(drain) = &mut self.drain {
                 drain.confirmed(peer, id);
             }
@@ -157,25 +186,56 @@ impl Durability {
 
     /// Applies what a reconciliation round has shown another peer to hold.
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
-        let Coverage { peer, began, uncovered, .. } = coverage;
-        if !is_keeper(peer, links) {
+        let Coverage { peer, began, uncovered, scope, registers, .. } = *coverage;
+        if !is_keeper(&peer, links) {
             return;
         }
-        // Neither side compares what lies below its floor.
-        let floor = coverage.floor.max(ctx.store.floor);
-        self.outbox.covered(*began, floor, uncovered);
+        self.outbox.covered(began, |private| coverage.floor_of(private, ctx), uncovered);
         self.look_after_outbox(ctx);
         // A round with a floor proves nothing about older transactions.
-        if coverage.floor == WallTime::default() {
-            answer_holders(self.holders.covered(peer, *began, uncovered), ctx);
-        }
+        let is_compared = |presence| match presence {
+            Presence::Absent => false,
+            Presence::Open => scope == Scope::Open && coverage.floor == WallTime::default(),
+            Presence::Private(id) => coverage.floor_of(Some(id), ctx) == Some(WallTime::default()),
+        };
+        answer_holders(self.holders.covered(&peer, began, uncovered, is_compared), ctx);
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here that were not compared may exist nowhere else.
-            let uncovered: Vec<TxId> = uncovered.iter().chain(self.outbox.below(floor)).copied().collect();
-            drain.covered(peer, *began, &uncovered);
+            let below = self.outbox.below(|private| coverage.floor_of(private, ctx));
+            let uncovered: Vec<TxId> = uncovered.iter().chain(below).copied().collect();
+            if scope == Scope::Private {
+                drain.covered_private(&peer, began, registers, &uncovered);
+            } else if links.of(&peer).is_none_or(|session| holds_all_open(session, ctx)) {
+                drain.covered(&peer, began, &uncovered);
+            }
             ctx.wake_at(Timer::Drain, ctx.now.time);
         }
+        let floor =
+            if scope == Scope::Private { self.renew_before } else { coverage.floor.max(ctx.store.floor) };
         self.publish_again(floor, ctx);
+    }
+
+    /// Handles a change of a private register, before it is stored.
+    pub(crate) fn register_changed(&mut self, id: RegisterId, ctx: &mut Context) {
+        let Some(declaration) = ctx.registers.get(&id).map(Register::declaration) else { return };
+        if declaration.writer_removal(&ctx.uri).is_some() {
+            self.outbox.stop_confirming(id);
+        }
+        if declaration.retention.age_ms.is_some() {
+            retention::plan(ctx);
+        }
+        self.wake_for_outbox(ctx);
+    }
+
+    /// Handles a stored change of a private register, which may have returned transactions of this peer to the outbox.
+    pub(crate) fn register_saved(&mut self, id: RegisterId, ctx: &mut Context) {
+        let was_removed = |declaration: &Declaration| {
+            [Role::Member, Role::Writer].iter().any(|role| declaration.changes(&ctx.uri, *role).len() > 1)
+        };
+        if ctx.registers.get(&id).is_some_and(|register| was_removed(register.declaration())) {
+            self.outbox.list_again();
+            ctx.wake_at(Timer::Delivered, ctx.now.time);
+        }
     }
 
     /// Registers a caller that waits until enough other peers hold a transaction.
@@ -189,6 +249,24 @@ impl Durability {
     ) {
         answer_holders(self.holders.wait(token, id, wanted, wait, ctx.now.time), ctx);
         ctx.wake_at(Timer::Holders, self.holders.next());
+        if wait.is_zero() || self.holders.presence(&id).is_some() {
+            return;
+        }
+        if ctx.registers.is_empty() {
+            self.holders.set_presence(&id, Presence::Open);
+        } else {
+            let op = self.operations.begin(Operation::LookUp(id), ctx);
+            ctx.output(Output::Lookup { op, ids: vec![id] });
+        }
+    }
+
+    /// Handles the store's answer about a transaction that a caller waits for.
+    pub(crate) fn looked_up(&mut self, op: OpId, held: &[Presence]) {
+        if let (Some(Operation::LookUp(id)), [presence @ (Presence::Open | Presence::Private(_))]) =
+            (self.operations.end(op), held)
+        {
+            self.holders.set_presence(&id, *presence);
+        }
     }
 
     /// Queries peers about the transactions that callers wait for, and answers the callers that have timed out.
@@ -197,7 +275,16 @@ impl Durability {
         let mut questions: BTreeMap<LinkId, Vec<TxId>> = BTreeMap::new();
         let round_trip = links.mean_delay() * 2;
         for (id, more) in self.holders.due(round_trip, ctx.now.time) {
-            let open = |session: &&Session| session.keeps && !self.holders.is_held_by(&id, &session.peer.id);
+            let private = match self.holders.presence(&id) {
+                Some(Presence::Open) => None,
+                Some(Presence::Private(register)) => Some(register),
+                Some(Presence::Absent) | None => continue,
+            };
+            let open = |session: &&Session| {
+                session.keeps
+                    && session.may_know(private, ctx)
+                    && !self.holders.is_held_by(&id, &session.peer.id)
+            };
             let open = links.standing().filter(open);
             let mut open: Vec<(bool, LinkId)> =
                 open.map(|session| (session.was_sent(&id), session.link)).collect();
@@ -218,15 +305,31 @@ impl Durability {
         ctx.wake_at(Timer::Holders, self.holders.next());
     }
 
-    /// Asks a peer about the transactions in the outbox. A peer without durable storage is not asked: its answer would not count.
+    /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its answer would not count.
     pub(crate) fn ask_about_outbox(&mut self, links: &mut Links, ctx: &mut Context) {
-        let ids = self.outbox.due(ctx.now.time);
-        if !ids.is_empty() {
-            // If there is no such link, the timer is set when the next link is established.
-            let Some(link) = choose_link(|session| session.keeps, links, ctx) else { return };
-            let peer = links.get(link).map(|session| session.peer.id);
-            self.outbox.asked(peer, &ids, ctx.now.time);
-            links.send(link, SendPriority::Bulk, Message::HoldsRequest { ids }, ctx);
+        let due = self.outbox.due(ctx.now.time);
+        let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
+        let has_full_holder = links.standing().any(|session| session.keeps && holds_all_open(session, ctx));
+        for (private, ids) in due.iter().filter(|(_, ids)| !ids.is_empty()) {
+            let may_hold = |session: &Session, ctx: &Context| match private {
+                None => session.keeps && (!has_full_holder || holds_all_open(session, ctx)),
+                Some(_) => session.keeps && session.may_know(*private, ctx),
+            };
+            if let Some(session) = choose_link(may_hold, links, ctx) {
+                let asked = questions.entry(session.peer.id).or_default();
+                asked.extend(ids.iter().take(IDS_PER_FRAME_MAX - asked.len()));
+            }
+        }
+        for (peer, ids) in &questions {
+            if let Some(link) = links.of(peer).map(|session| session.link) {
+                links.send(link, SendPriority::Bulk, Message::HoldsRequest { ids: ids.clone() }, ctx);
+            }
+        }
+        if !questions.is_empty() || due.iter().any(|(private, _)| private.is_some()) {
+            self.outbox.asked(questions, ctx.now.time);
+        } else if !due.is_empty() {
+            // The timer is set when the next link is established.
+            return;
         }
         self.wake_for_outbox(ctx);
     }
@@ -258,6 +361,9 @@ impl Durability {
             ctx.wake_in(Timer::Delivered, TELL_AFTER);
         }
         self.outbox.listed(list, ctx.now.time);
+        if self.outbox.is_outdated {
+            ctx.wake_in(Timer::Delivered, TELL_AFTER);
+        }
         self.wake_for_outbox(ctx);
         self.compare_soon(ctx);
     }
@@ -295,7 +401,7 @@ impl Durability {
     fn publish_again(&mut self, floor: WallTime, ctx: &mut Context) {
         // A floor in the future means that a clock is wrong, and a transaction published now would be refused too.
         self.renew_before = if floor > ctx.now.wall { WallTime::default() } else { floor };
-        for id in self.outbox.renew(self.renew_before, ctx.now.time) {
+        for id in self.outbox.renew(|private| floor_now(private, self.renew_before, ctx), ctx.now.time) {
             let op = self.operations.begin(Operation::Read(id), ctx);
             ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
         }
@@ -315,7 +421,8 @@ impl Durability {
             }
             (Operation::Read(id), Some(Loaded::Envelope { envelope, body })) => {
                 let op = self.operations.begin(Operation::Sign(id, body), ctx);
-                let at = ctx.now.wall.max(ctx.store.floor).max(envelope.key().published);
+                let floor = if envelope.header().private.is_some() { ctx.now.wall } else { ctx.store.floor };
+                let at = ctx.now.wall.max(floor).max(envelope.key().published);
                 ctx.output(Output::SignAgain { op, envelope, at });
             }
             (Operation::Read(id), _) => self.renewed(id, None, ctx),
@@ -355,75 +462,5 @@ impl Durability {
             self.publish_again(self.renew_before, ctx);
             self.compare_soon(ctx);
         }
-    }
-
-    /// Begins to hand over what is held here to peers that stay. `leave`: the members forget this peer afterwards.
-    pub(crate) fn drain(&mut self, leaving: Vec<PeerId>, leave: bool, ctx: &mut Context) {
-        self.drain.get_or_insert_with(Drain::default).ask(leaving, leave);
-        ctx.lifecycle.is_draining = true;
-        ctx.wake_at(Timer::Drain, ctx.now.time);
-    }
-
-    /// Cancels a drain. Returns whether there was one.
-    pub(crate) fn resume(&mut self, ctx: &mut Context) -> bool {
-        ctx.lifecycle.is_draining = false;
-        self.drain.take().is_some()
-    }
-
-    /// Advances a drain. Returns whether it is done and the members must now be told to forget this peer.
-    pub(crate) fn go_on_draining(&mut self, submissions: usize, ctx: &mut Context) -> bool {
-        let Some(drain) = &mut self.drain else { return false };
-        if drain.is_done() {
-            if !std::mem::replace(&mut drain.is_told, true) {
-                ctx.event(Event::Drained);
-            }
-            return drain.leave && !ctx.lifecycle.has_left && ctx.lifecycle.phase == Phase::Running;
-        }
-        if submissions == 0 {
-            drain.begin(ctx.now.time);
-        }
-        ctx.wake_in(Timer::Drain, DRAIN_EVERY);
-        false
-    }
-
-    /// Returns what to ask a staying peer now, during a drain.
-    pub(crate) fn hand_over(&mut self, links: &Links, ctx: &mut Context) -> Option<HandOver> {
-        let drain = self.drain.as_mut().filter(|drain| drain.began.is_some() && !drain.is_done())?;
-        if ctx.lifecycle.phase != Phase::Running {
-            return None;
-        }
-        let link = choose_link(|session| drain.counts(&session.peer.id), links, ctx)?;
-        let peer = links.get(link)?.peer.id;
-        let questions = drain.questions();
-        let now = ctx.now.time;
-        let wants_round = drain.opened.is_none_or(|at| now.since(at) >= DRAIN_ROUND_EVERY);
-        if wants_round {
-            drain.opened = Some(now);
-        }
-        Some(HandOver { link, peer, wants_round, questions })
-    }
-
-    pub(crate) fn drain_view(&self, links: &Links, ctx: &Context) -> Option<DrainView> {
-        let drain = self.drain.as_ref()?;
-        let drained = drain.is_done() && (!drain.leave || ctx.lifecycle.phase == Phase::Disconnected);
-        let staying = || links.standing().filter(|session| drain.counts(&session.peer.id));
-        let reason = if drained {
-            ""
-        } else if drain.is_done() {
-            "the others are being told that this peer leaves"
-        } else if drain.began.is_none() {
-            "submissions that were accepted before are still being made durable"
-        } else if staying().next().is_none() {
-            "no staying peer is linked"
-        } else if !staying().any(|session| session.keeps) {
-            "all staying peers that are linked have state.durable: false, so they do not count as holders"
-        } else {
-            ""
-        };
-        Some(DrainView {
-            drained,
-            remaining: drain.remaining().unwrap_or(ctx.store.held.max(self.outbox.len())),
-            reason: reason.to_owned(),
-        })
     }
 }

@@ -7,13 +7,16 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::context::Context;
 use crate::envelope::SyncKey;
-use crate::event::OutboxList;
+use crate::event::{OutboxItem, OutboxList};
+use crate::register::RegisterId;
+use crate::register_table::Register;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
 use crate::view::{OutboxView, Size};
 
-/// Ids tracked in memory, 5 MB; further ones wait in the store's list.
+/// Ids tracked in memory, 10 MB; further ones wait in the store's list.
 pub(crate) const FOLLOWED_MAX: usize = 65_536;
 /// With this many removals pending, the store is updated at once. Guess: one write of some ms.
 pub(crate) const DELIVERED_MANY: usize = 4096;
@@ -35,6 +38,9 @@ const UNDELIVERABLE_AFTER: Duration = Duration::from_secs(60);
 struct OutboxEntry {
     at: Time,
     published: WallTime,
+    /// See [`OutboxItem`].
+    private: Option<RegisterId>,
+    is_returned: bool,
     denied: u32,
     /// How often it was published again.
     renewals: u32,
@@ -49,10 +55,16 @@ struct OutboxEntry {
 pub(crate) struct Outbox {
     followed: BTreeMap<TxId, OutboxEntry>,
     by_age: BTreeSet<(Time, TxId)>,
+    /// The same by private register; `None`: of open ones.
+    by_register: BTreeMap<Option<RegisterId>, BTreeSet<(Time, TxId)>>,
     /// Entries in the store's list that are not tracked in memory.
     beyond: u64,
     /// A request for the store's list is pending.
     is_listing: bool,
+    /// The store has set transactions aside or restored them, and the next list says which.
+    pub(super) is_outdated: bool,
+    /// The pending list was requested after that.
+    is_relisting: bool,
     /// Number of transactions that are being republished.
     renewed: usize,
     /// The current batch to republish is not full.
@@ -60,11 +72,49 @@ pub(crate) struct Outbox {
     /// Removed from the outbox, but not yet from the store's list.
     pub(super) delivered: Vec<SyncKey>,
     asked: Option<Time>,
-    /// The last question, until it is answered.
-    question: Option<(PeerId, Vec<TxId>)>,
+    /// The last questions, until they are answered.
+    questions: BTreeMap<PeerId, Vec<TxId>>,
 }
 
+/// Gives the floor of open registers (`None`) or of a private one; `None` for those that are left out.
+pub(crate) trait Floors: Fn(Option<RegisterId>) -> Option<WallTime> {}
+
+impl<F: Fn(Option<RegisterId>) -> Option<WallTime>> Floors for F {}
+
 impl OutboxEntry {
+    /// Whether it was published at or after its floor. `None`: it is left out, or was returned.
+    fn is_above(&self, floors: &impl Floors) -> Option<bool> {
+        floors(self.private).filter(|_| !self.is_returned).map(|floor| self.published >= floor)
+    }
+
+    /// Why no other peer will take it; empty while it waits for links or is in flight.
+    fn problem(&self, now: Time, ctx: &Context) -> String {
+        let register = self.private.map(|id| ctx.registers.get(&id));
+        let declaration = register.flatten().map(Register::declaration);
+        let is_cut_off = self.is_returned || register.flatten().is_some_and(|register| !register.is_member);
+        if let Some(declaration) = declaration.filter(|_| is_cut_off)
+            && let Some(removal) = declaration.writer_removal(&ctx.uri)
+        {
+            format!(
+                "{} removed this peer as a writer of register {} in declaration {}, before the members had accepted it: have the peer added again, or submit it elsewhere and discard it here",
+                removal.by, declaration.name, removal.number
+            )
+        } else if register.is_some_and(|register| register.is_none()) {
+            "its register was replaced by another of the same name: submit it again, and discard it here"
+                .to_owned()
+        } else if register.flatten().is_some_and(|register| register.members.len() == 1) {
+            "its register has no other member: add one".to_owned()
+        } else if self.is_stuck(now) {
+            format!(
+                "linked peers have said {} times that they do not hold it: look there for quarantine, a full store, \
+                 or a clock that is behind",
+                self.denied
+            )
+        } else {
+            String::new()
+        }
+    }
+
     /// Whether linked peers keep denying that they hold it.
     fn is_stuck(&self, now: Time) -> bool {
         self.denied >= DENIED_MIN && now.since(self.at) >= UNDELIVERABLE_AFTER
@@ -101,45 +151,77 @@ impl Outbox {
     }
 
     /// Adds a transaction of this peer that is durable and in the store's list.
-    pub(crate) fn accepted(&mut self, key: SyncKey, now: Time) {
-        if !self.follow(key, now) {
+    pub(crate) fn accepted(&mut self, key: SyncKey, private: Option<RegisterId>, now: Time) {
+        if !self.follow(OutboxItem { key, private, is_returned: false }, now) {
             self.beyond += 1;
         }
     }
 
     /// Tracks a transaction in memory. Returns `false` if `FOLLOWED_MAX` is reached.
-    fn follow(&mut self, key: SyncKey, now: Time) -> bool {
+    fn follow(&mut self, OutboxItem { key, private, is_returned }: OutboxItem, now: Time) -> bool {
         if self.followed.len() >= FOLLOWED_MAX {
             return false;
         }
         if let Entry::Vacant(entry) = self.followed.entry(key.id) {
-            entry.insert(OutboxEntry { at: now, published: key.published, ..OutboxEntry::default() });
+            entry.insert(OutboxEntry {
+                at: now,
+                published: key.published,
+                private,
+                is_returned,
+                ..OutboxEntry::default()
+            });
             self.by_age.insert((now, key.id));
+            self.by_register.entry(private).or_default().insert((now, key.id));
         }
         true
     }
 
     /// Whether to request the store's list now. Pass the answer to [`Self::listed`].
     pub(crate) fn wants_list(&mut self) -> bool {
-        let wants = self.beyond > 0 && self.followed.len() <= FOLLOWED_FEW && !self.is_listing;
-        self.is_listing |= wants;
+        let has_room = self.beyond > 0 && self.followed.len() <= FOLLOWED_FEW;
+        let wants = (has_room || self.is_outdated) && !self.is_listing;
+        if wants {
+            (self.is_listing, self.is_relisting) = (true, std::mem::take(&mut self.is_outdated));
+        }
         wants
+    }
+
+    /// This peer is no longer a writer of a register. Until the store has listed which transactions return to the outbox, none of the
+    /// register leaves it. Recent removals are undone, because they may be among those.
+    pub(crate) fn stop_confirming(&mut self, register: RegisterId) {
+        for followed in self.followed.values_mut().filter(|followed| followed.private == Some(register)) {
+            followed.is_returned = true;
+        }
+        self.beyond += std::mem::take(&mut self.delivered).len() as u64;
+    }
+
+    /// The store has set transactions of this peer aside, or has restored them.
+    pub(crate) fn list_again(&mut self) {
+        self.is_outdated = true;
     }
 
     /// Takes the store's list; `None` if it could not be read.
     pub(crate) fn listed(&mut self, list: Option<OutboxList>, now: Time) {
         self.is_listing = false;
-        let Some(OutboxList { oldest, len }) = list else { return };
-        for key in oldest {
-            self.follow(key, now);
+        let Some(OutboxList { oldest, len }) = list else {
+            self.is_outdated |= self.is_relisting;
+            return;
+        };
+        for item in oldest {
+            self.follow(item, now);
+            if let Some(followed) = self.followed.get_mut(&item.key.id).filter(|_| self.is_relisting) {
+                followed.is_returned = item.is_returned;
+            }
         }
         self.beyond = len.saturating_sub(self.followed.len() as u64);
     }
 
-    /// Records that another peer reports holding a transaction. One report is not enough if it was published before `floor`, since
+    /// Records that another peer reports holding a transaction. One report is not enough if it was published before its floor, since
     /// retention would then remove it at once: it is republished first, so that all peers have time to get it.
-    pub(crate) fn confirmed(&mut self, id: &TxId, floor: WallTime) {
-        let is_safe = |followed: &OutboxEntry| followed.is_renewed || followed.published >= floor;
+    pub(crate) fn confirmed(&mut self, id: &TxId, floors: impl Floors) {
+        let is_safe = |followed: &OutboxEntry| {
+            followed.is_above(&floors).is_some_and(|is_above| is_above || followed.is_renewed)
+        };
         if self.followed.get(id).is_some_and(is_safe) {
             self.discarded(id);
         }
@@ -151,6 +233,12 @@ impl Outbox {
             followed.is_held = true;
         } else if let Some(followed) = self.followed.remove(id) {
             self.by_age.remove(&(followed.at, *id));
+            if let Entry::Occupied(mut ids) = self.by_register.entry(followed.private) {
+                ids.get_mut().remove(&(followed.at, *id));
+                if ids.get().is_empty() {
+                    ids.remove();
+                }
+            }
             self.delivered.push(SyncKey { published: followed.published, id: *id });
         }
     }
@@ -161,36 +249,51 @@ impl Outbox {
     }
 
     /// Records that another peer holds everything that was stored here when a round began, except `uncovered` and transactions published
-    /// before `floor`.
-    pub(crate) fn covered(&mut self, began: Time, floor: WallTime, uncovered: &[TxId]) {
+    /// before their floor.
+    pub(crate) fn covered(&mut self, began: Time, floors: impl Floors, uncovered: &[TxId]) {
         let kept: BTreeSet<&TxId> = uncovered.iter().collect();
         let old: Vec<TxId> =
             self.by_age.iter().take_while(|(at, _)| *at < began).map(|(_, id)| *id).collect();
-        let compared = |id: &TxId| self.followed.get(id).is_some_and(|followed| followed.published >= floor);
+        let compared = |id: &TxId| {
+            self.followed.get(id).is_some_and(|followed| followed.is_above(&floors) == Some(true))
+        };
         let held: Vec<TxId> = old.into_iter().filter(|id| !kept.contains(id) && compared(id)).collect();
         for id in held {
             self.discarded(&id);
         }
     }
 
-    /// Ids to ask another peer about now, oldest first.
-    pub(crate) fn due(&self, now: Time) -> Vec<TxId> {
+    /// Ids to ask other peers about now, by private register, oldest first.
+    pub(crate) fn due(&self, now: Time) -> Vec<(Option<RegisterId>, Vec<TxId>)> {
         if self.next().is_none_or(|next| next > now) {
             return Vec::new();
         }
-        let old = self.by_age.iter().take_while(|(at, _)| *at + ASK_AFTER <= now);
-        old.take(IDS_PER_FRAME_MAX).map(|(_, id)| *id).collect()
+        let due = |ids: &BTreeSet<(Time, TxId)>| -> Vec<TxId> {
+            let old = ids.iter().take_while(|(at, _)| *at + ASK_AFTER <= now).take(IDS_PER_FRAME_MAX);
+            old.map(|(_, id)| *id).filter(|id| !self.is_returned(id)).collect()
+        };
+        self.by_register.iter().map(|(private, ids)| (*private, due(ids))).collect()
     }
 
-    /// Records that a peer was asked about these ids.
-    pub(crate) fn asked(&mut self, peer: Option<PeerId>, ids: &[TxId], now: Time) {
-        self.asked = Some(now);
-        self.question = peer.map(|peer| (peer, ids.to_vec()));
+    fn is_returned(&self, id: &TxId) -> bool {
+        self.followed.get(id).is_some_and(|followed| followed.is_returned)
+    }
+
+    /// Whether there is a transaction that `peer` may take.
+    pub(crate) fn has_any_for(&self, peer: &PeerId, ctx: &Context) -> bool {
+        let mut shared =
+            self.by_register.iter().filter(|(private, _)| ctx.registers.may_tell(**private, peer));
+        self.beyond > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, id)| !self.is_returned(id)))
+    }
+
+    /// Records which peers were asked about which ids.
+    pub(crate) fn asked(&mut self, questions: BTreeMap<PeerId, Vec<TxId>>, now: Time) {
+        (self.asked, self.questions) = (Some(now), questions);
     }
 
     /// Counts a denial for each id that `peer` was asked about and did not report in `held`.
     pub(crate) fn denied(&mut self, peer: &PeerId, held: &[TxId]) {
-        let Some((_, ids)) = self.question.take_if(|(asked, _)| asked == peer) else { return };
+        let Some(ids) = self.questions.remove(peer) else { return };
         for id in ids.iter().filter(|id| !held.contains(id)) {
             if let Some(followed) = self.followed.get_mut(id) {
                 followed.denied = followed.denied.saturating_add(1);
@@ -198,17 +301,22 @@ impl Outbox {
         }
     }
 
-    /// Ids published before `floor`, which a round with a peer of that floor does not compare.
-    pub(crate) fn below(&self, floor: WallTime) -> impl Iterator<Item = &TxId> {
-        self.followed.iter().filter(move |(_, followed)| followed.published < floor).map(|(id, _)| id)
+    /// Ids published before their floor, which a round does not compare.
+    pub(crate) fn below(&self, floors: impl Floors) -> impl Iterator<Item = &TxId> {
+        self.followed
+            .iter()
+            .filter(move |(_, followed)| followed.is_above(&floors) == Some(false))
+            .map(|(id, _)| id)
     }
 
-    /// Picks the next batch to republish: transactions older than `floor`, and undeliverable ones. Empty while a batch is in progress.
-    pub(crate) fn renew(&mut self, floor: WallTime, now: Time) -> Vec<TxId> {
+    /// Picks the next batch to republish: transactions older than their floor, and undeliverable ones. Empty while a batch is in progress.
+    pub(crate) fn renew(&mut self, floors: impl Floors, now: Time) -> Vec<TxId> {
         if self.renewed > 0 {
             return Vec::new();
         }
-        let old = |followed: &OutboxEntry| followed.published < floor || followed.may_be_taken_now(now);
+        let old = |followed: &OutboxEntry| {
+            followed.is_above(&floors).is_some_and(|is_above| !is_above || followed.may_be_taken_now(now))
+        };
         let ids = self.followed.iter().filter(|(_, followed)| old(followed)).map(|(id, _)| *id);
         let ids: Vec<TxId> = ids.take(IDS_PER_FRAME_MAX).collect();
         for id in &ids {
@@ -246,22 +354,17 @@ impl Outbox {
     }
 
     /// The oldest entries, for display.
-    pub(crate) fn views(&self, limit: usize, now: Now) -> Vec<OutboxView> {
+    pub(crate) fn views(&self, limit: usize, now: Now, ctx: &Context) -> Vec<OutboxView> {
         let view = |(at, id): &(Time, TxId)| {
             let followed = self.followed.get(id);
             let (denied, since) =
                 followed.map_or((0, now.wall), |followed| (followed.denied, followed.published));
             let in_run = now.time.since(*at);
-            let undeliverable = if followed.is_some_and(|followed| followed.is_stuck(now.time)) {
-                format!(
-                    "linked peers have said {denied} times that they do not hold it: look there for quarantine, a full store, \
-                     or a clock that is behind"
-                )
-            } else {
-                String::new()
-            };
+            let undeliverable = followed.map(|followed| followed.problem(now.time, ctx)).unwrap_or_default();
+            let register = followed.and_then(|followed| ctx.registers.get(&followed.private?));
+            let private = register.map(|register| register.declaration().name.clone());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
-            OutboxView { id: *id, age: age.max(in_run), denied, undeliverable }
+            OutboxView { id: *id, age: age.max(in_run), denied, undeliverable, private }
         };
         self.by_age.iter().take(limit).map(view).collect()
     }

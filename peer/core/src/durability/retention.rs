@@ -8,6 +8,8 @@ use std::time::Duration;
 use crate::context::{Context, Operations};
 use crate::event::{Event, Output, RetentionLimits, RetentionStep};
 use crate::links::Links;
+use crate::register::RegisterId;
+use crate::register_table::Register;
 use crate::timers::Timer;
 use crate::types::{Now, OpId, Time, WallTime};
 
@@ -53,7 +55,13 @@ impl Retention {
     /// Asks the store to remove the transactions beyond the retention limits.
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let (age, wall) = (ctx.config.retention_age, ctx.now.wall);
-        let is_believed = self.check_clock(ctx.now) >= age.unwrap_or(EVEN_FOR).min(EVEN_FOR);
+        let even_for = self.check_clock(ctx.now);
+        let is_believed = even_for >= age.unwrap_or(EVEN_FOR).min(EVEN_FOR);
+        let floor_of = |(id, register): (&RegisterId, &Register)| {
+            let age = Duration::from_millis(register.declaration().retention.age_ms?);
+            (register.has_transactions && even_for >= age.min(EVEN_FOR)).then(|| (*id, register.floor(wall)))
+        };
+        let private = ctx.registers.iter().filter_map(floor_of).collect();
         let mut limits = RetentionLimits {
             bytes_max: ctx.config.retention_bytes.unwrap_or(u64::MAX),
             keep_from: before(wall, YOUNGEST),
@@ -70,7 +78,7 @@ impl Retention {
         let floor = ctx.store.floor.min(limits.floor_max);
         ctx.store.floor = floor.max(limits.floor(floor));
         let op = self.operations.begin((), ctx);
-        ctx.output(Output::Expire { op, limits });
+        ctx.output(Output::Expire { op, limits, private });
     }
 
     pub(crate) fn expired(&mut self, op: OpId, result: Option<RetentionStep>, ctx: &mut Context) {
@@ -87,9 +95,16 @@ impl Retention {
 
 /// Schedules the first run, if a retention limit is configured.
 pub(super) fn start(ctx: &mut Context) {
-    if ctx.config.retention_age.is_some() || ctx.config.retention_bytes.is_some() {
-        ctx.wake_in(Timer::Retention, EVERY);
+    let has_private =
+        ctx.registers.iter().any(|(_, register)| register.declaration().retention.age_ms.is_some());
+    if ctx.config.retention_age.is_some() || ctx.config.retention_bytes.is_some() || has_private {
+        plan(ctx);
     }
+}
+
+/// Schedules the next run.
+pub(super) fn plan(ctx: &mut Context) {
+    ctx.wake_in(Timer::Retention, EVERY);
 }
 
 fn before(wall: WallTime, age: Duration) -> WallTime {

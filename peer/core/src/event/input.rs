@@ -9,6 +9,7 @@ use crate::ban::{Ban, Subject};
 use crate::envelope::{Envelope, SignedRecord, SyncKey};
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
 use crate::payload::Payload;
+use crate::register::{Presence, RegisterId, SignedDeclaration};
 use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, OpId, PeerId, TransportKind, TxId, WallTime};
 
@@ -39,6 +40,18 @@ pub enum Input {
     },
     /// The trust configuration has changed: quarantined transactions are verified again.
     TrustChanged,
+    /// The trust domains that the peer trusts have changed, see [`Config::trust_domains`](crate::Config::trust_domains).
+    TrustDomains {
+        /// All of them.
+        domains: Vec<String>,
+    },
+    /// The local API or the operator hands over a declaration of a private register. It is verified like one from a peer.
+    Declare {
+        /// Comes back in [`Output::DeclareReply`].
+        token: u64,
+        /// Signed by an owner.
+        declaration: Arc<SignedDeclaration>,
+    },
     /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
     CertificateChanged,
     /// Send these transactions to other peers now. Those not in the outbox are skipped.
@@ -84,7 +97,7 @@ pub enum Input {
         /// The result of the verification.
         verdict: Verdict,
     },
-    /// Answer to [`Output::Persist`] and [`Output::Replace`].
+    /// Answer to [`Output::Persist`], [`Output::Replace`] and [`Output::SaveRegister`].
     Persisted {
         /// The effect's token.
         op: OpId,
@@ -103,7 +116,7 @@ pub enum Input {
         /// The effect's token.
         op: OpId,
         /// One for each id.
-        held: Vec<bool>,
+        held: Vec<Presence>,
     },
     /// Answer to [`Output::SummarizeRanges`]: one view per query; empty if the store failed.
     RangesSummarized {
@@ -135,7 +148,7 @@ pub enum Input {
         /// Human-readable reason.
         reason: String,
     },
-    /// Answer to [`Output::Dial`] if the dial failed.
+    /// Answer to [`Output::Dial`] and [`Output::DialThrough`] if the dial failed.
     DialFailed {
         /// The effect's token.
         op: OpId,
@@ -218,9 +231,20 @@ impl Input {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OutboxList {
     /// The oldest entries.
-    pub oldest: Vec<SyncKey>,
+    pub oldest: Vec<OutboxItem>,
     /// Total number of entries.
     pub len: u64,
+}
+
+/// One transaction in the outbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OutboxItem {
+    /// The transaction.
+    pub key: SyncKey,
+    /// Its register, if that is private.
+    pub private: Option<RegisterId>,
+    /// It is set aside, because this peer was removed as a writer of the register.
+    pub is_returned: bool,
 }
 
 /// A transaction as an application hands it over.
@@ -234,6 +258,8 @@ pub struct Submit {
     pub body: Arc<Body>,
     /// Empty: none.
     pub idempotency_key: String,
+    /// Other peers that the caller will wait for. A private register with fewer other members refuses the submission.
+    pub holders_wanted: u32,
 }
 
 /// A newly opened link.
@@ -351,6 +377,8 @@ pub enum Loaded {
         data: Payload,
         /// Inclusion proof, leaf side first.
         proof: Vec<Hash>,
+        /// The transaction's register, if that is private.
+        private: Option<RegisterId>,
     },
 }
 

@@ -181,6 +181,24 @@ pub enum Event {
     Banned(Ban),
     /// A ban has expired or was lifted.
     Unbanned(Ban),
+    /// A declaration of a private register was admitted.
+    RegisterChanged {
+        /// Its full name.
+        register: String,
+        /// The highest number among its declarations.
+        number: u32,
+        /// Whether this peer is a member now.
+        is_member: bool,
+    },
+    /// A declaration from another peer was not admitted.
+    DeclarationRefused {
+        /// The register's full name.
+        register: String,
+        /// The peer that sent it.
+        from: PeerId,
+        /// Human-readable reason.
+        reason: String,
+    },
     /// Evidence was recorded about a peer.
     Evidence {
         /// The peer that the evidence concerns.

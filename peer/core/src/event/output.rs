@@ -11,6 +11,7 @@ use super::{Event, LoadWhat, RangeQuery, StoreFault};
 use crate::ban::Ban;
 use crate::envelope::{Envelope, Header, Record, SignedRecord, SyncKey};
 use crate::message::Frame;
+use crate::register::{RegisterId, RegisterUpdate, Selection, SignedDeclaration};
 use crate::tree::Body;
 use crate::types::{Address, LinkId, OpId, PeerId, TxId, WallTime};
 
@@ -35,6 +36,15 @@ pub enum Output {
         /// The peer expected at the address; `None` for a bootstrap address.
         expect: Option<PeerId>,
     },
+    /// Open a link through another peer, which forwards the TLS connection.
+    DialThrough {
+        /// Answered by `LinkUp` or `DialFailed`.
+        op: OpId,
+        /// The link to the peer that forwards.
+        relay: LinkId,
+        /// The peer to reach.
+        peer: PeerId,
+    },
     /// Send what is queued, then close.
     Close {
         /// The link; `LinkDown` follows.
@@ -50,7 +60,7 @@ pub enum Output {
         /// The new certificate, DER.
         certificate: Bytes,
     },
-    /// Sign the header of a transaction.
+    /// Sign the header of a transaction. One signature may cover several headers, but only of the same `private`.
     Sign {
         /// Answered by `Signed`.
         op: OpId,
@@ -138,13 +148,24 @@ pub enum Output {
         op: OpId,
         /// At most `SYNC_RANGES_MAX`.
         queries: Vec<RangeQuery>,
+        /// `None`: the transactions of all open registers, by publication time and id.
+        selection: Option<Selection>,
     },
     /// Remove a limited batch of transactions that are beyond the retention limits, oldest first.
     Expire {
         /// Answered by `Expired`.
         op: OpId,
-        /// The retention limits.
+        /// The limits for open registers.
         limits: RetentionLimits,
+        /// Private registers, each with the time before which its transactions are removed.
+        private: Vec<(RegisterId, WallTime)>,
+    },
+    /// Store the declarations of a private register, and set aside or restore its transactions accordingly, after all earlier writes.
+    SaveRegister {
+        /// Answered by `Persisted`.
+        op: OpId,
+        /// What to store.
+        update: Arc<RegisterUpdate>,
     },
     /// Persist this record across restarts; not answered.
     SaveRecord {
@@ -172,6 +193,13 @@ pub enum Output {
         /// Other peers that are known to hold it; at most 64 are counted.
         holders: u32,
     },
+    /// Answer to [`Input::Declare`].
+    DeclareReply {
+        /// The request's token.
+        token: u64,
+        /// The declaration is admitted and durable, or why not, as a sentence.
+        result: Result<(), String>,
+    },
     /// Answer to [`Input::Ping`].
     PingReply {
         /// The request's token.
@@ -188,6 +216,8 @@ impl Output {
     pub const fn op(&self) -> Option<OpId> {
         match self {
             Self::Dial { op, .. }
+            | Self::DialThrough { op, .. }
+            | Self::SaveRegister { op, .. }
             | Self::Sign { op, .. }
             | Self::SignAgain { op, .. }
             | Self::SignRecord { op, .. }
@@ -225,6 +255,8 @@ pub enum Verifiable {
     Envelope(Arc<Envelope>),
     /// A peer's record: the certificate must be valid now.
     Record(Arc<SignedRecord>),
+    /// A register's declaration: the certificate must have been valid when it was issued, and its root must not be retired.
+    Declaration(Arc<SignedDeclaration>),
 }
 
 /// A submission that is durable.
@@ -280,6 +312,40 @@ pub enum SubmitRefused {
     /// The peer is stopping, or is drained.
     #[error("the peer is shutting down or being drained: submit to another, or to this one later")]
     Draining,
+    /// The name is that of a private register of which this peer has no declaration.
+    #[error(
+        "this peer has no declaration of the private register '{register}', so it does not know who may read it: add the peer to the register, or wait until it has reached a member. If this is an open register, list it in registers.open"
+    )]
+    Undeclared {
+        /// The submitted name.
+        register: String,
+    },
+    /// This peer may not publish in the private register.
+    #[error(
+        "this peer is no writer of register {register}: submit at a writer, or have an owner add this peer"
+    )]
+    NotAWriter {
+        /// Its full name.
+        register: String,
+    },
+    /// This peer is partial, and the open register is not among its own.
+    #[error(
+        "this peer does not hold register '{register}': submit at another peer, or add it to registers.hold"
+    )]
+    NotHeld {
+        /// The submitted label.
+        register: String,
+    },
+    /// The caller wants more holders than the private register has.
+    #[error("ack={wanted} cannot be met: register {register} has {others} members besides this peer")]
+    TooFewHolders {
+        /// Its full name.
+        register: String,
+        /// The submission's level.
+        wanted: u32,
+        /// Other members.
+        others: usize,
+    },
 }
 
 /// Why the core wants to be woken; the earliest counts.

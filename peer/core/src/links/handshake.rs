@@ -32,6 +32,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         keeps_nothing: !ctx.config.durable,
         codings: ctx.config.codings,
         references: ctx.config.references_after.is_some(),
+        holds: Some(ctx.config.holds.clone()),
     }
 }
 
@@ -152,6 +153,8 @@ impl Links {
         session.rows = theirs.rows;
         session.incarnation = theirs.incarnation;
         session.keeps = !theirs.keeps_nothing;
+        session.knows_registers = theirs.holds.is_some();
+        session.holds = theirs.holds.clone().unwrap_or_default();
         session.codings = theirs.codings.and(ours.codings);
         let references = ctx.config.references_after.filter(|_| theirs.references);
         session.refers_from = references.map(|after| ctx.now.time + after);

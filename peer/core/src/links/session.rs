@@ -4,7 +4,7 @@
 
 mod watch;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 pub(crate) use self::watch::{Acknowledged, HEAD_SENDS, SENDS_MAX};
@@ -13,9 +13,12 @@ use super::budget::{self, Bulk};
 use super::clock::peer_fault;
 use super::rtt::Rtt;
 use super::window::RequestWindow;
+use crate::context::Context;
+use crate::envelope::Header;
 use crate::event::{LinkOrigin, LinkUp, TransportKind};
 use crate::message::{Frame, LinkPeer, Message};
 use crate::payload::Codings;
+use crate::register::{OpenRegisters, RegisterId};
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Address, LinkId, Now, Time, TxId, WallTime};
 use crate::view::{LinkView, Size};
@@ -57,6 +60,9 @@ const ANSWER_WAIT_MIN: Duration = Duration::from_secs(2);
 const UNANSWERED_MIN: u32 = 3;
 /// Refused transactions remembered on one link. Guess: an honest mistake affects every transaction, and each is resent within seconds.
 const REFUSED_MAX: usize = 64;
+
+/// How long a private register whose declaration the remote peer has refused is left out. Guess: its trust may change.
+const REGISTER_REFUSED_FOR: Duration = Duration::from_secs(60);
 
 /// The lifecycle phase of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -181,6 +187,12 @@ pub(crate) struct Session {
     pub(crate) unused: bool,
     /// The remote peer stores durably, so it counts as a holder.
     pub(crate) keeps: bool,
+    /// The remote peer supports private registers, chosen ones and relays.
+    pub(crate) knows_registers: bool,
+    /// The open registers that the remote peer holds.
+    pub(crate) holds: OpenRegisters,
+    /// Shared private registers whose declarations the remote peer has refused, each with the time until which it is left out.
+    pub(crate) refused_registers: BTreeMap<RegisterId, Time>,
     /// Compressions that both peers support; none until the hello arrives.
     pub(crate) codings: Codings,
     /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported, or no hello has arrived.
@@ -245,6 +257,32 @@ impl Session {
         }
     }
 
+    /// Whether the remote peer holds the register of this transaction. Nothing of a transaction is sent to any other peer.
+    pub(crate) fn takes(&self, header: &Header, ctx: &Context) -> bool {
+        match header.private {
+            None => self.holds.contains(&header.register),
+            private => self.may_know(private, ctx),
+        }
+    }
+
+    /// Whether the remote peer may learn that a transaction exists; `private` as in its header.
+    pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
+        private.is_none() || self.knows_registers && ctx.registers.may_tell(private, &self.peer.id)
+    }
+
+    /// The private registers to compare with the remote peer, by id.
+    pub(crate) fn shared_registers(&self, ctx: &Context) -> Vec<RegisterId> {
+        let mut shared =
+            if self.knows_registers { ctx.registers.shared_with(&self.peer.id) } else { Vec::new() };
+        shared.retain(|id| self.refused_registers.get(id).is_none_or(|until| *until <= ctx.now.time));
+        shared
+    }
+
+    /// Records that the remote peer has refused the declaration of a shared register.
+    pub(crate) fn refuse_register(&mut self, id: RegisterId, now: Time) {
+        self.refused_registers.insert(id, now + REGISTER_REFUSED_FOR);
+    }
+
     /// Numbers a message and piggybacks the acknowledgements. Bodies are sent in a coding that the remote peer supports.
     pub(crate) fn stamp(&mut self, message: Message) -> Frame {
         // These need no acknowledgement: a pong answers a ping, records answer a request for records, and the next exchange repairs
@@ -255,7 +293,10 @@ impl Session {
             | Message::Pong { .. }
             | Message::RecordsRequest { .. }
             | Message::Records { .. }
-            | Message::Missed { .. } => 0,
+            | Message::Missed { .. }
+            | Message::RegisterDigest { .. }
+            | Message::RegisterList { .. }
+            | Message::RegisterDeclarations { .. } => 0,
             _ => {
                 self.sent += 1;
                 self.sent

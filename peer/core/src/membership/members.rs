@@ -59,6 +59,8 @@ pub struct KnownRecords {
     pub(crate) dialable: Vec<u16>,
     /// Number of members that cannot be dialled.
     pub(crate) hidden: u16,
+    /// Number of members that hold only some of the open registers.
+    pub(crate) partial: u16,
 }
 
 impl KnownRecords {
@@ -123,11 +125,14 @@ impl KnownRecords {
         let row = &mut self.dialable[grid::row(peer, ROWS_MAX) as usize];
         let members = if member.is_reachable { row } else { &mut self.hidden };
         let mark = mark(peer, &member.record.record);
+        let partial = u16::from(member.record.record.is_partial);
         if is_there {
+            self.partial += partial;
             *members += 1;
             self.digest.add(&mark);
             self.sum = self.sum.wrapping_add(peer.prefix());
         } else {
+            self.partial -= partial;
             *members -= 1;
             self.digest.remove(&mark);
             self.sum = self.sum.wrapping_sub(peer.prefix());

@@ -1,6 +1,7 @@
 //! Network membership: discovers peers, exchanges their records, dials them and forgets unreachable ones.
 
 mod bootstrap;
+mod co_members;
 mod crowd;
 mod dialer;
 mod directory;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use rand::Rng;
 
+use self::co_members::CoMembers;
 use self::dialer::{DIAL_PAUSE, Dial, Dialer, HIGHER_ID_WAIT};
 use self::duplicates::Duplicates;
 use self::exchange::Exchange;
@@ -55,6 +57,7 @@ const REDIAL_JITTER_US: u64 = 100_000;
 pub(crate) struct Membership {
     pub(crate) directory: Directory,
     pub(crate) dialer: Dialer,
+    pub(crate) co_members: CoMembers,
     exchange: Exchange,
     pub(crate) duplicates: Duplicates,
     pub(crate) operations: Operations<records::Operation>,
@@ -67,6 +70,7 @@ impl Membership {
         Self {
             directory: Directory::new(me),
             dialer: Dialer::default(),
+            co_members: CoMembers::default(),
             exchange: Exchange::default(),
             duplicates: Duplicates::new(wall),
             operations: Operations::default(),
@@ -130,6 +134,9 @@ impl Membership {
         self.directory.settle_rows(&self.dialer.banned, links, ctx);
         self.end_visits(is_caught_up, links, ctx);
         self.dialer.dial(&self.directory, links, ctx);
+        let dialer = &self.dialer;
+        let may_dial = |peer: &PeerId| !dialer.contacts.dialled.contains(peer);
+        self.co_members.dial(&dialer.banned, may_dial, &self.directory, links, ctx);
     }
 
     /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has caught up. Otherwise the
@@ -142,7 +149,7 @@ impl Membership {
         let (mut asked_for, mut visits) = (Tally::new(grid), Vec::new());
         for session in links.standing() {
             let row = grid.row(&session.peer.id);
-            if session.visit {
+            if session.visit && !self.co_members.wants(&session.peer.id) {
                 visits.push((session.link, session.peer.id, row));
             } else {
                 asked_for.add(row, session.reachable);
@@ -158,6 +165,7 @@ impl Membership {
 
     /// Handles a dial that opened a link. Returns whether it is a visit, which the grid does not need.
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
+        self.co_members.dial_ended(op);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
         let (now, dialer) = (ctx.now.time, &mut self.dialer);
         match dialer.end(op) {
@@ -176,6 +184,7 @@ impl Membership {
     }
 
     pub(crate) fn dial_failed(&mut self, op: OpId, error: DialError, links: &Links, ctx: &mut Context) {
+        self.co_members.dial_ended(op);
         let now = ctx.now.time;
         let is_unfinished = matches!(error, DialError::Unfinished(_));
         let (address, peer, failures) = match self.dialer.end(op) {
@@ -436,8 +445,13 @@ impl Membership {
         self.directory.use_wanted_rows();
     }
 
-    pub(crate) fn sizes(&self) -> impl Iterator<Item = Size> {
+    pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
         let sizes = self.directory.roster.sizes().into_iter().chain(self.exchange.sizes());
-        sizes.chain(self.duplicates.sizes()).chain([self.dialer.size()])
+        sizes.chain(self.duplicates.sizes()).chain([self.dialer.size(), self.co_members.size(ctx)])
     }
+}
+
+/// Handles a change of a private register, whose members may need links.
+pub(crate) fn register_changed(ctx: &mut Context) {
+    ctx.wake_in(Timer::Dial, DIAL_PAUSE);
 }

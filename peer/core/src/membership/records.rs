@@ -52,6 +52,7 @@ impl Membership {
             site: ctx.config.site.clone(),
             leaving,
             software: ctx.config.software.clone(),
+            is_partial: ctx.config.holds.is_partial(),
         };
         if let Some(record) = self.exchange.sign(record, ctx.now.wall) {
             self.forgotten = 0;

@@ -9,6 +9,8 @@ use crate::envelope::SyncKey;
 use crate::event::{Event, LinkOrigin, LinkUp, SendPriority, StoreFault};
 use crate::links::{LinkChoice, Session};
 use crate::message::{GoodbyeReason, Hello, Message};
+
+use crate::registers;
 use crate::sync::{self, Round, Side};
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId, TxId};
@@ -49,6 +51,7 @@ impl Peer {
         }
         links.begin_bulk(link, ctx.now.time);
         membership.link_ready(link, hello, links, ctx);
+        registers::send_digest(&peer, links, ctx);
         sync.link_ready(peer, ctx);
         durability.wake_for_outbox(ctx);
         dissemination.link_ready(ctx);
@@ -76,16 +79,30 @@ impl Peer {
 
     /// Passes the result of a store write to the subsystem that requested it.
     pub(super) fn written(&mut self, op: OpId, result: Result<(), StoreFault>) {
-        let Self { context: ctx, links, membership, dissemination, sync, durability, submissions, .. } = self;
+        let Self {
+            context: ctx,
+            links,
+            membership,
+            dissemination,
+            sync,
+            durability,
+            registers,
+            submissions,
+            ..
+        } = self;
         ctx.note_written(&result);
-        if submissions.waiting.contains(op) {
+        if registers.operations.contains(op) {
+            if let Some(id) = registers.saved(op, result, ctx) {
+                durability.register_saved(id, ctx);
+            }
+        } else if submissions.waiting.contains(op) {
             if let Err(fault) = result {
                 if let Some(id) = submissions.not_persisted(op, fault, ctx) {
                     dissemination.seen.release(&id);
                 }
             } else if let Some((envelope, body)) = submissions.persisted(op, ctx) {
                 dissemination.own_persisted(&envelope, ctx);
-                durability.accepted(envelope.key(), ctx);
+                durability.accepted(&envelope, ctx);
                 ctx.event(Event::Accepted { id: envelope.id(), body_bytes: envelope.header().body_bytes });
                 let network = &mut membership.network(links, ctx);
                 dissemination.publish(envelope, Some(body.payload().clone()), network);
@@ -130,11 +147,11 @@ impl Peer {
         sync::report_ended(round, ctx);
         if side == Side::Own {
             if round.is_complete() {
-                let (peer, began, floor, uncovered) =
-                    (round.peer, round.began, round.floor, &round.uncovered[..]);
-                durability.covered(&Coverage { peer, began, floor, uncovered }, links, ctx);
+                let Round { peer, began, floor, scope, .. } = *round;
+                let (uncovered, registers) = (&round.uncovered[..], &round.registers[..]);
+                durability.covered(&Coverage { peer, began, floor, uncovered, scope, registers }, links, ctx);
             }
-            sync.note_caught_up(round, ctx);
+            sync.note_caught_up(round, links, ctx);
         }
     }
 
@@ -146,6 +163,7 @@ impl Peer {
         durability.discard_outbox(ids, ctx);
         dissemination::fetch_lost(ids, links, ctx);
         sync.enqueue_random(links, ctx);
+        sync.enqueue_co_members(links, ctx);
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
 
@@ -202,13 +220,15 @@ impl Peer {
     }
 
     pub(super) fn go_on_draining(&mut self) {
-        let Self { context: ctx, links, membership, sync, durability, submissions, .. } = self;
+        let Self { context: ctx, links, membership, durability, submissions, .. } = self;
         if durability.go_on_draining(submissions.waiting.len(), ctx) {
             (ctx.lifecycle.has_left, ctx.lifecycle.phase) = (true, Phase::Leaving);
             membership.sign_record(true, ctx);
-        } else if let Some(hand_over) = durability.hand_over(links, ctx) {
+            return;
+        }
+        for hand_over in durability.hand_over(links, ctx) {
             if hand_over.wants_round {
-                sync.schedule.enqueue_first(hand_over.peer);
+                self.sync.schedule.enqueue_first(hand_over.peer, hand_over.is_private);
                 self.reconcile();
             }
             if !hand_over.questions.is_empty() {

@@ -2,6 +2,7 @@
 
 use crate::ban::Ban;
 use crate::membership::KnownRecords;
+use crate::register::StoredRegister;
 use crate::types::WallTime;
 
 /// The inputs that differ from one start to the next.
@@ -21,4 +22,6 @@ pub struct Start {
     pub floor: WallTime,
     /// Bans that are configured, and those kept from earlier runs.
     pub bans: Vec<Ban>,
+    /// The private registers in the store.
+    pub registers: Vec<StoredRegister>,
 }

@@ -6,8 +6,10 @@ use crate::dissemination::PENDING_MAX;
 use crate::event::TransportKind;
 use crate::links::Session;
 use crate::links::budget::LOADS_MAX;
+use crate::register::RegisterId;
+use crate::register_table::Register;
 use crate::types::{Now, PeerId, TxId};
-use crate::view::{OutboxView, PeerView, QuarantineView, Size, StatusView};
+use crate::view::{OutboxView, PeerView, QuarantineView, RegisterCounts, RegisterView, Size, StatusView};
 
 /// Allowance for pending effects that no subsystem limits: dials, record verifications, store queries of a round, lookups and loads for
 /// relaying. Generous: it only has to catch unbounded growth.
@@ -16,8 +18,9 @@ const OTHER_EFFECTS_MAX: usize = 16_384;
 impl Peer {
     /// The peer at a glance.
     pub fn status(&self) -> StatusView {
-        let Self { context: ctx, links, membership, dissemination, sync, durability, submissions, trust } =
-            self;
+        let Self {
+            context: ctx, links, membership, dissemination, sync, durability, submissions, trust, ..
+        } = self;
         let (directory, grid) = (&membership.directory, &membership.directory.wanted);
         let peers_known = directory.network_size() - 1;
         StatusView {
@@ -36,12 +39,58 @@ impl Peer {
             quarantined: trust.quarantine.len(),
             bans: trust.bans.len(),
             bootstrap: membership.dialer.bootstrap.views(&ctx.me),
-            links: [TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest].map(|transport| {
+            links: [
+                TransportKind::Stream,
+                TransportKind::Exchange,
+                TransportKind::Rest,
+                TransportKind::Relayed,
+            ]
+            .map(|transport| {
                 (transport, links.standing().filter(|session| session.transport == transport).count())
             }),
             duplicate: membership.duplicate(ctx),
             clock: links.clock_view(),
             held_back: dissemination.intake.held_back.len(),
+            registers: self.count_registers(),
+        }
+    }
+
+    fn count_registers(&self) -> RegisterCounts {
+        let mut counts = RegisterCounts::default();
+        for (_, register) in self.context.registers.iter() {
+            let is_alone = register.members.len() == 1;
+            counts.conflicts += usize::from(register.conflict.is_some());
+            if register.is_member {
+                counts.held += 1;
+                counts.single_holder += usize::from(is_alone);
+                counts.unlinked +=
+                    usize::from(!is_alone && !register.members.iter().any(|peer| self.links.is_linked(peer)));
+            } else {
+                counts.removed += 1;
+            }
+        }
+        counts
+    }
+
+    /// All private registers that this peer is or was a member of, by id.
+    pub fn registers(&self) -> Vec<RegisterView> {
+        self.context.registers.iter().map(|(id, register)| self.register_view(*id, register)).collect()
+    }
+
+    /// The private register with this full name.
+    pub fn register(&self, name: &str) -> Option<RegisterView> {
+        self.context.registers.named(name).map(|(id, register)| self.register_view(id, register))
+    }
+
+    fn register_view(&self, id: RegisterId, register: &Register) -> RegisterView {
+        RegisterView {
+            id,
+            declaration: register.declaration().clone(),
+            signed: register.declarations.current(),
+            is_member: register.is_member,
+            linked: register.members.iter().filter(|peer| self.links.is_linked(peer)).copied().collect(),
+            is_caught_up: register.is_caught_up || register.members.len() == 1,
+            conflict: register.conflict.clone(),
         }
     }
 
@@ -52,13 +101,16 @@ impl Peer {
 
     /// Transactions that no other peer is known to hold, oldest first, at most `limit`.
     pub fn outbox(&self, now: Now, limit: usize) -> Vec<OutboxView> {
-        self.durability.outbox.views(limit, now)
+        self.durability.outbox.views(limit, now, &self.context)
     }
 
     /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with durable storage.
     pub fn can_hand_over(&self) -> bool {
-        let is_alone = self.durability.outbox.len() > 0 || self.submissions.waiting.len() > 0;
-        is_alone && self.links.standing().any(|session| session.keeps)
+        let mut keepers = self.links.standing().filter(|session| session.keeps);
+        keepers.any(|session| {
+            self.submissions.waiting.len() > 0
+                || self.durability.outbox.has_any_for(&session.peer.id, &self.context)
+        })
     }
 
     /// SPIFFE URIs of other peers that are known to hold a transaction durably; at most 64 are counted.
@@ -88,7 +140,8 @@ impl Peer {
         let mut sizes = self.dissemination.sizes();
         sizes.extend(self.sync.schedule.sizes());
         sizes.extend(self.durability.outbox.sizes());
-        sizes.extend(self.membership.sizes());
+        sizes.extend(self.membership.sizes(&self.context));
+        sizes.extend(self.registers.sizes());
         sizes.extend(links.ids().into_iter().filter_map(|link| links.get(link)).flat_map(Session::sizes));
         let (submissions, effects) = (self.submissions.waiting.len(), self.effects_under_way());
         let effects_max =
@@ -96,6 +149,7 @@ impl Peer {
         sizes.extend([
             self.context.reputation.size(),
             self.trust.bans.size(),
+            self.context.registers.size(),
             links.cautions.size(),
             Size { name: "submissions under way", len: submissions, max: config.submissions_max },
             Size { name: "links", len: links.len(), max: config.links_max },
@@ -108,6 +162,8 @@ impl Peer {
     pub fn effects_under_way(&self) -> usize {
         self.membership.operations.len()
             + self.membership.dialer.operations.len()
+            + self.membership.co_members.operations.len()
+            + self.registers.operations.len()
             + self.dissemination.operations.len()
             + self.sync.operations.len()
             + self.durability.operations.len()

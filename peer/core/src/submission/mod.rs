@@ -3,10 +3,14 @@
 //! A submission takes the lowest free sequence number when it is signed. If it fails, the number is freed for the next submission. A gap
 //! remains if no further submission follows in this incarnation, or if the store cannot tell whether anything was written.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod numbers;
+mod permission;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::numbers::{Numbering, Numbers};
 use crate::context::{Context, Operations, Phase};
 use crate::envelope::{Envelope, Header, SyncKey};
 use crate::event::{Accepted, Output, StoreFault, Submit, SubmitRefused};
@@ -23,8 +27,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Submission {
     submit: Submit,
-    /// Its sequence number, assigned at signing.
-    sequence: Option<u64>,
+    /// Assigned at signing.
+    numbers: Option<Numbers>,
     /// Set once it is signed.
     envelope: Option<Arc<Envelope>>,
     /// Tokens of further submissions with the same key.
@@ -37,9 +41,7 @@ pub(crate) struct Submissions {
     /// All submissions under way, each with the effect that it waits for.
     pub(crate) waiting: Operations<Submission>,
     keys: BTreeMap<String, OpId>,
-    last_sequence: u64,
-    /// Numbers up to `last_sequence` that no transaction uses.
-    free: BTreeSet<u64>,
+    numbering: Numbering,
 }
 
 impl Submissions {
@@ -73,6 +75,7 @@ impl Submissions {
         if submit.idempotency_key.len() > IDEMPOTENCY_KEY_BYTES_MAX {
             return Err(SubmitRefused::BadKey { bytes: submit.idempotency_key.len() });
         }
+        permission::check(&submit, ctx)?;
         let pending = self.waiting.len();
         let busy = SubmitRefused::Busy { pending, retry_after: RETRY_AFTER };
         if let Some(first) = self.keys.get(&submit.idempotency_key).and_then(|op| self.waiting.get_mut(*op)) {
@@ -85,7 +88,7 @@ impl Submissions {
         if pending >= ctx.config.submissions_max {
             return Err(busy);
         }
-        Ok(Some(Submission { submit, sequence: None, envelope: None, followers: Vec::new() }))
+        Ok(Some(Submission { submit, numbers: None, envelope: None, followers: Vec::new() }))
     }
 
     /// Parks a submission until the effect with the returned id is answered.
@@ -124,20 +127,24 @@ impl Submissions {
     }
 
     fn sign(&mut self, mut submission: Submission, ctx: &mut Context) {
-        let sequence = self.free.pop_first().unwrap_or_else(|| {
-            self.last_sequence += 1;
-            self.last_sequence
-        });
-        submission.sequence = Some(sequence);
+        // Checked again, because a declaration may have come while the idempotency key was looked up.
+        let private = match permission::check(&submission.submit, ctx) {
+            Ok(private) => private,
+            Err(refused) => return answer(&submission, Err(refused), ctx),
+        };
+        let numbers = self.numbering.take(private, &submission.submit.register);
+        submission.numbers = Some(numbers);
         let Submit { register, body, .. } = &submission.submit;
         let header = Header {
             network: ctx.config.network.clone(),
             origin: ctx.me,
             incarnation: ctx.incarnation,
-            sequence,
+            sequence: numbers.sequence,
             register: register.clone(),
+            private,
+            register_sequence: numbers.register_sequence,
             // A clock that was set back must not produce a transaction that is already below the floor.
-            published: ctx.now.wall.max(ctx.store.floor),
+            published: if private.is_some() { ctx.now.wall } else { ctx.now.wall.max(ctx.store.floor) },
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
         };
@@ -154,6 +161,13 @@ impl Submissions {
     ) -> Option<SyncKey> {
         let mut submission = self.take(op)?;
         match result {
+            // This peer was removed as a writer meanwhile.
+            Ok(envelope) if !ctx.registers.is_valid(envelope.header()) => {
+                self.numbering.free(submission.numbers);
+                let register = submission.submit.register.clone();
+                answer(&submission, Err(SubmitRefused::NotAWriter { register }), ctx);
+                None
+            }
             Ok(envelope) => {
                 let key = envelope.key();
                 submission.envelope = Some(envelope.clone());
@@ -164,7 +178,7 @@ impl Submissions {
                 Some(key)
             }
             Err(reason) => {
-                self.free.extend(submission.sequence);
+                self.numbering.free(submission.numbers);
                 answer(&submission, Err(SubmitRefused::Unsigned(reason)), ctx);
                 None
             }
@@ -185,7 +199,7 @@ impl Submissions {
         let submission = self.take(op)?;
         // After a device error it may have been written anyway, and its number must not be used for two transactions.
         if !matches!(fault, StoreFault::Failed(_)) {
-            self.free.extend(submission.sequence);
+            self.numbering.free(submission.numbers);
         }
         answer(&submission, Err(SubmitRefused::Store(fault)), ctx);
         submission.envelope.map(|envelope| envelope.id())

@@ -9,7 +9,7 @@ use crate::types::WallTime;
 
 /// The lowest bound of the transactions published at or after `floor`.
 pub(crate) fn bound(floor: WallTime) -> SyncBound {
-    SyncBound { published: floor, id: [0; 32] }
+    SyncBound::open(floor, [0; 32])
 }
 
 /// Clips the remote peer's ranges at `floor`. Ranges below it are dropped, and the rest of a range that crosses it counts as different.

@@ -6,9 +6,9 @@ mod floor;
 mod gap;
 mod ranges;
 mod schedule;
+mod scope;
 
 use rand::Rng;
-use rand::seq::IndexedRandom;
 
 use self::ranges::{ListedRange, Step};
 use self::schedule::Schedule;
@@ -17,9 +17,10 @@ use crate::dissemination::{Dissemination, TransactionStatus};
 use crate::event::{Event, Output, RangeDetail, RangeQuery, RangeView, SendPriority};
 use crate::links::Links;
 use crate::message::{Message, Sync, SyncBound, SyncContent, SyncRange};
+use crate::register::{OpenRegisters, Scope};
 use crate::timers::Timer;
 use crate::types::bounds::SYNC_LISTS_MAX;
-use crate::types::{LinkId, OpId, PeerId, TxId, WallTime};
+use crate::types::{LinkId, OpId, PeerId, TxId};
 
 pub(crate) use self::schedule::{Round, Side};
 
@@ -32,7 +33,7 @@ pub(crate) enum Operation {
     /// To open a round.
     Open {
         link: LinkId,
-        floor: WallTime,
+        lower: SyncBound,
     },
     /// To find the end of a gap.
     MeasureGap(LinkId),
@@ -66,9 +67,27 @@ impl Reconciliation {
     pub(crate) fn link_ready(&mut self, peer: PeerId, ctx: &mut Context) {
         // The peer with the lower id opens the round. A peer that has not caught up since its start always opens one.
         if ctx.me < peer || !self.is_caught_up {
-            self.schedule.enqueue(peer);
+            self.schedule.enqueue(peer, false);
             ctx.wake_at(Timer::SyncRound, ctx.now.time);
         }
+        self.enqueue_private(peer, ctx);
+    }
+
+    /// Queues a round about the private registers that are shared with `peer`, if there are any.
+    pub(crate) fn enqueue_private(&mut self, peer: PeerId, ctx: &mut Context) {
+        if ctx.registers.shares_any_with(&peer) {
+            self.schedule.enqueue(peer, true);
+            ctx.wake_at(Timer::SyncRound, ctx.now.time);
+        }
+    }
+
+    /// Queues rounds with a member of each private register. Returns these peers.
+    pub(crate) fn enqueue_co_members(&mut self, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
+        let peers = scope::random_co_members(links, ctx);
+        for peer in &peers {
+            self.schedule.enqueue(*peer, true);
+        }
+        peers
     }
 
     /// Ends the rounds of a closed link.
@@ -80,8 +99,8 @@ impl Reconciliation {
 
     /// Queues a round with a random linked peer.
     pub(crate) fn enqueue_random(&mut self, links: &Links, ctx: &mut Context) {
-        if let Some((peer, _)) = links.standing_links().choose(&mut ctx.rng) {
-            self.schedule.enqueue(*peer);
+        if let Some(peer) = scope::random_partner(links, ctx) {
+            self.schedule.enqueue(peer, false);
         }
     }
 
@@ -93,11 +112,21 @@ impl Reconciliation {
     }
 
     /// Checks whether this peer has caught up, after a round that it opened has ended.
-    pub(crate) fn note_caught_up(&mut self, round: &Round, ctx: &mut Context) {
+    pub(crate) fn note_caught_up(&mut self, round: &Round, links: &Links, ctx: &mut Context) {
+        let is_caught_up = round.is_caught_up() && ctx.store.fault.is_none();
+        if round.is_private() {
+            for id in &round.registers {
+                if let Some(register) = ctx.registers.get_mut(id) {
+                    register.is_caught_up |= is_caught_up;
+                }
+            }
+            return;
+        }
         if self.is_caught_up {
             return;
         }
-        if round.is_caught_up() && ctx.store.fault.is_none() {
+        if is_caught_up && links.of(&round.peer).is_none_or(|session| scope::is_best_partner(session, links))
+        {
             self.is_caught_up = true;
         } else {
             ctx.wake_in(Timer::SyncPeriodic, CATCH_UP_AFTER);
@@ -121,6 +150,7 @@ impl Reconciliation {
         let ids: Vec<TxId> = round.left_over().filter(is_missing).copied().collect();
         if let Some(link) = links.of(&round.peer).map(|session| session.link)
             && !ids.is_empty()
+            && scope::is_allowed(round, ctx)
         {
             self.schedule.by_name = ids.iter().copied().collect();
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
@@ -129,22 +159,33 @@ impl Reconciliation {
         // If the round received something, there may be more. Having sent something is no reason for another round: the remote peer may be
         // unable to store it, and otherwise asks again itself.
         if round.received > 0 {
-            self.schedule.enqueue(round.peer);
+            self.schedule.enqueue(round.peer, round.is_private());
+        } else if side == Side::Own && round.fell_silent() && round.is_private() {
+            self.enqueue_co_members(links, ctx);
         } else if side == Side::Own && round.fell_silent() {
             self.enqueue_random(links, ctx);
         } else if side == Side::Answer && has_fetched(round, links) && has_outbox {
             // The remote peer has fetched all that it lacked. A round opened by this peer verifies that, and so confirms the outbox.
-            self.schedule.enqueue(round.peer);
+            self.schedule.enqueue(round.peer, round.is_private());
         }
     }
 
     /// Opens the rounds that are due.
     pub(crate) fn open_rounds(&mut self, links: &Links, ctx: &mut Context) {
-        while let Some(peer) = self.schedule.next() {
-            let session = links.of(&peer).map(|session| (session.link, session.rtt.timeout()));
-            let Some((link, answer)) = session else { continue };
-            let number = ctx.rng.random();
-            if self.schedule.open(link, peer, number, answer, ctx.now.time) {
+        while let Some((peer, is_private)) = self.schedule.next() {
+            let Some(session) = links.of(&peer) else { continue };
+            let Some(compared) = scope::of(session, is_private, ctx) else {
+                // This peer has nothing to catch up with if no linked peer can hold any of its open registers.
+                let is_all_there_is = session.holds.is_partial() && scope::is_best_partner(session, links);
+                self.is_caught_up |=
+                    !is_private && (is_all_there_is || ctx.config.holds == OpenRegisters::chosen([]));
+                continue;
+            };
+            let (link, number) = (session.link, ctx.rng.random());
+            if self.schedule.open(link, peer, number, session.rtt.timeout(), ctx.now.time)
+                && let Some(round) = self.schedule.get_mut(link, Side::Own)
+            {
+                (round.scope, round.registers) = compared;
                 self.open_round(link, ctx);
             }
         }
@@ -154,10 +195,34 @@ impl Reconciliation {
     /// Requests the fingerprint of the store, for the first message of a round.
     pub(crate) fn open_round(&mut self, link: LinkId, ctx: &mut Context) {
         self.ask_store(link, Side::Own, ctx);
-        let floor = ctx.store.floor;
-        let queries = vec![ranges::opening_query(floor::bound(floor), SyncBound::MAX)];
-        let op = self.operations.begin(Operation::Open { link, floor }, ctx);
-        ctx.output(Output::SummarizeRanges { op, queries });
+        let is_open = self.schedule.get_mut(link, Side::Own).is_some_and(|round| round.scope == Scope::Open);
+        let lower = if is_open { floor::bound(ctx.store.floor) } else { SyncBound::MIN };
+        self.summarize(
+            link,
+            Side::Own,
+            vec![ranges::opening_query(lower, SyncBound::MAX)],
+            Operation::Open { link, lower },
+            ctx,
+        );
+    }
+
+    /// Queries the store about ranges of what a round compares.
+    fn summarize(
+        &mut self,
+        link: LinkId,
+        side: Side,
+        queries: Vec<RangeQuery>,
+        purpose: Operation,
+        ctx: &mut Context,
+    ) {
+        let Some(round) = self.schedule.get_mut(link, side) else { return };
+        let floor = round.floor.max(scope::floor(round.scope, ctx));
+        let selection = scope::selection(round, floor, ctx);
+        if round.is_private() {
+            round.floor = floor;
+        }
+        let op = self.operations.begin(purpose, ctx);
+        ctx.output(Output::SummarizeRanges { op, queries, selection });
     }
 
     fn ask_store(&mut self, link: LinkId, side: Side, ctx: &Context) {
@@ -170,7 +235,6 @@ impl Reconciliation {
     pub(crate) fn hear(
         &mut self,
         link: LinkId,
-        peer: PeerId,
         sync: Sync,
         links: &mut Links,
         ctx: &mut Context,
@@ -188,16 +252,17 @@ impl Reconciliation {
             return None;
         }
         let nothing = Step { partial: true, ..Step::default() };
-        if sync.opening && !self.schedule.start(link, Side::Answer, peer, number, now) {
+        let scope = sync.scope;
+        if sync.opening && !self.start_answering(link, &sync, links, ctx) {
             // Nothing was compared.
-            say(link, number, nothing, false, links, ctx);
+            say(link, (number, scope), nothing, false, links, ctx);
             return None;
         }
         // Ignore the message if the round's exchange has ended or a store query is pending.
-        let hears = |round: &Round| round.talking && !round.asking;
+        let hears = |round: &Round| round.talking && !round.asking && round.scope == scope;
         let (side, round) = self.schedule.find(link, number).filter(|(_, round)| hears(round))?;
         if !round.hears() {
-            say(link, number, nothing, false, links, ctx);
+            say(link, (number, scope), nothing, false, links, ctx);
             ctx.wake_at(Timer::SyncRound, now);
             return None;
         }
@@ -214,17 +279,33 @@ impl Reconciliation {
         self.ask_store(link, side, ctx);
         ctx.wake_at(Timer::SyncRound, self.schedule.next_timeout());
         // If no range is left above the floor, there is nothing to compare and the answer is empty.
-        let ranges = floor::lift(sync.ranges, ctx.store.floor.max(sync.floor));
+        let ranges = if scope == Scope::Open {
+            floor::lift(sync.ranges, ctx.store.floor.max(sync.floor))
+        } else {
+            sync.ranges
+        };
         let lists = sync.lists.min(SYNC_LISTS_MAX - 1);
         let comparison = Comparison { link, side, round: number, ranges, listed, lists };
         Some((sync.want, Some(comparison)))
     }
 
+    /// Starts to answer a round that the remote peer has opened. Returns `false` if there is no room, or nothing to compare.
+    fn start_answering(&mut self, link: LinkId, opening: &Sync, links: &Links, ctx: &Context) -> bool {
+        let Some(session) = links.get(link) else { return false };
+        let compared = scope::of(session, opening.scope == Scope::Private, ctx);
+        let Some(compared) = compared.filter(|(scope, _)| *scope == opening.scope) else { return false };
+        let is_started =
+            self.schedule.start(link, Side::Answer, session.peer.id, opening.round, ctx.now.time);
+        if let Some(round) = self.schedule.get_mut(link, Side::Answer).filter(|_| is_started) {
+            (round.scope, round.registers) = compared;
+        }
+        is_started
+    }
+
     /// Queries the store about these ranges; the result determines the next message.
     pub(crate) fn compare(&mut self, comparison: Comparison, ctx: &mut Context) {
         let queries = ranges::queries(&comparison.ranges);
-        let op = self.operations.begin(Operation::Compare(comparison), ctx);
-        ctx.output(Output::SummarizeRanges { op, queries });
+        self.summarize(comparison.link, comparison.side, queries, Operation::Compare(comparison), ctx);
     }
 
     /// Handles the store's summaries of ranges.
@@ -237,16 +318,15 @@ impl Reconciliation {
         ctx: &mut Context,
     ) {
         match self.operations.end(op) {
-            Some(Operation::Open { link, floor }) => {
+            Some(Operation::Open { link, lower }) => {
                 // Without an answer of the store the round times out.
                 let round = self.schedule.progress(link, Side::Own, ctx.now.time);
                 let (Some(view), Some(round)) = (views.pop(), round) else { return };
                 round.asking = false;
-                let number = round.number;
-                ctx.store.held = view.fingerprint.count;
-                let step = ranges::open(floor::bound(floor), SyncBound::MAX, &view);
-                let step = self.proceed(link, Side::Own, step, ctx);
-                say(link, number, step, true, links, ctx);
+                if round.scope == Scope::Open {
+                    ctx.store.held = view.fingerprint.count;
+                }
+                self.proceed(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
             }
             Some(Operation::MeasureGap(link)) => self.ask_for_lists(link, views.pop(), links, ctx),
             Some(Operation::Compare(comparison)) => {
@@ -270,6 +350,9 @@ impl Reconciliation {
         round.asking = false;
         if views.len() != ranges.len() {
             return;
+        }
+        if !scope::is_allowed(round, ctx) {
+            return self.proceed(link, side, Step::default(), false, links, ctx);
         }
         let (schedule, now, held_back) = (&self.schedule, ctx.now.time, transactions.intake.held_back());
         let leaves = side == Side::Answer && schedule.fills_gap(now);
@@ -299,8 +382,7 @@ impl Reconciliation {
         }
         let rest = asked.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
         step.lists = if rest.is_some() { lists } else { 0 };
-        let step = self.proceed(link, side, step, ctx);
-        say(link, number, step, false, links, ctx);
+        self.proceed(link, side, step, false, links, ctx);
         if let Some(range) = rest {
             self.ask_store(link, side, ctx);
             let (ranges, listed, lists) = (vec![range], Vec::new(), lists - 1);
@@ -308,23 +390,40 @@ impl Reconciliation {
         }
     }
 
-    /// Records the outgoing step in its round.
-    fn proceed(&mut self, link: LinkId, side: Side, mut step: Step, ctx: &mut Context) -> Step {
+    /// Records the next step in its round, and sends it.
+    fn proceed(
+        &mut self,
+        link: LinkId,
+        side: Side,
+        mut step: Step,
+        opening: bool,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        if self.schedule.get_mut(link, side).is_some_and(|round| !scope::is_allowed(round, ctx)) {
+            // The remote peer was removed from a register while the store was read.
+            step = Step { partial: true, ..Step::default() };
+        }
         self.schedule.want(link, side, &step.want);
         self.schedule.uncovered(link, side, std::mem::take(&mut step.uncovered));
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
             round.listed = std::mem::take(&mut step.listed);
             round.talking = !step.ranges.is_empty();
             round.partial |= step.partial;
+            say(link, (round.number, round.scope), step, opening, links, ctx);
         }
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
-        step
     }
 
     /// Requests the listed transactions of a long gap, and more lists, as far as there is room.
     pub(crate) fn fill_gap(&mut self, transactions: &Dissemination, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         let Some((link, came)) = self.schedule.gap_came(now) else { return };
+        let Some(round) = self.schedule.get_mut(link, Side::Own) else { return };
+        let scope = round.scope;
+        if !scope::is_allowed(round, ctx) {
+            return self.schedule.end_gap();
+        }
         let Some(session) = links.get_mut(link) else { return };
         if let Some((on_their_way, took)) = came {
             session.asks.came(on_their_way, took, now);
@@ -337,19 +436,23 @@ impl Reconciliation {
             };
             let Some(want) = self.schedule.ask_of_gap(most, wants, now) else { break };
             // Sent as the opening message of a round, marked as partial.
-            say(link, 0, Step { want, partial: true, ..Step::default() }, true, links, ctx);
+            say(link, (0, scope), Step { want, partial: true, ..Step::default() }, true, links, ctx);
         }
         if let Some((link, lower)) = self.schedule.measure_gap(now) {
             // Find the next stored transaction, which ends the gap.
             let query = RangeQuery { lower, upper: SyncBound::MAX, ids_max: 0, parts: 0, unless: None };
-            let op = self.operations.begin(Operation::MeasureGap(link), ctx);
-            ctx.output(Output::SummarizeRanges { op, queries: vec![query] });
+            self.summarize(link, Side::Own, vec![query], Operation::MeasureGap(link), ctx);
         }
     }
 
     /// Requests id lists of the gap from the remote peer, now that the store has shown where it ends.
     fn ask_for_lists(&mut self, link: LinkId, view: Option<RangeView>, links: &mut Links, ctx: &mut Context) {
         let number = ctx.rng.random();
+        let Some(round) = self.schedule.get_mut(link, Side::Own) else { return };
+        let scope = round.scope;
+        if !scope::is_allowed(round, ctx) {
+            return self.schedule.end_gap();
+        }
         let until = match view.map(|view| view.detail) {
             Some(RangeDetail::First { until, .. }) => until,
             Some(RangeDetail::Ids(_)) => SyncBound::MAX,
@@ -359,7 +462,7 @@ impl Reconciliation {
         if let Some((lower, upper)) = self.schedule.gap_of(link).and_then(|gap| gap.measured(until, number)) {
             let ranges = vec![SyncRange { lower, upper, content: SyncContent::Ids(Vec::new()) }];
             let step = Step { ranges, partial: true, lists: SYNC_LISTS_MAX - 1, ..Step::default() };
-            say(link, number, step, true, links, ctx);
+            say(link, (number, scope), step, true, links, ctx);
         }
         ctx.wake_at(Timer::SyncRound, ctx.now.time);
     }
@@ -398,8 +501,15 @@ fn has_fetched(round: &Round, links: &mut Links) -> bool {
     session.note_fetches(round.sent > 0) && round.sent == 0
 }
 
-fn say(link: LinkId, round: u64, step: Step, opening: bool, links: &mut Links, ctx: &mut Context) {
-    let (floor, partial, lists) = (ctx.store.floor, step.partial, step.lists);
-    let sync = Sync { round, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
+fn say(
+    link: LinkId,
+    (round, scope): (u64, Scope),
+    step: Step,
+    opening: bool,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
+    let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
     links.send(link, SendPriority::Bulk, Message::Sync(sync), ctx);
 }

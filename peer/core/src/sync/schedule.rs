@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::gap::{Gap, WANTED_MAX};
 use super::ranges::ListedRange;
 use crate::message::SyncBound;
+use crate::register::{RegisterId, Scope};
 use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX};
 use crate::types::{LinkId, PeerId, Time, TxId, WallTime};
 use crate::view::Size;
@@ -18,6 +19,8 @@ const ANSWERING_MAX: usize = 4;
 /// Peers queued for an own round; further ones are left to the periodic round. Guess: what this peer lacks compared with a few peers it
 /// lacks compared with most, so a peer with hundreds of links gains nothing from asking each.
 const QUEUE_MAX: usize = 8;
+/// The same for rounds about private registers, where each peer may have others.
+const PRIVATE_QUEUE_MAX: usize = 256;
 /// A round ends if none of its transactions arrives for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
 /// A round with at most this many outstanding transactions times out as fast as an unanswered one: requesting so few again is as quick as
@@ -54,6 +57,9 @@ const UNCOVERED_MAX: usize = 8192;
 pub(crate) struct Round {
     pub(crate) peer: PeerId,
     pub(crate) number: u64,
+    pub(crate) scope: Scope,
+    /// The registers that are compared, by id; empty with [`Scope::Open`].
+    pub(crate) registers: Vec<RegisterId>,
     pub(crate) listed: Vec<ListedRange>,
     pub(crate) received: u64,
     pub(crate) sent: u64,
@@ -65,7 +71,7 @@ pub(crate) struct Round {
     pub(crate) began: Time,
     /// Something was left out by either side.
     pub(crate) partial: bool,
-    /// The other side said that it takes nothing published before this.
+    /// The other side said that it takes nothing published before this. With [`Scope::Private`]: the later of both peers' times.
     pub(crate) floor: WallTime,
     /// Held here, and not known to be held there.
     pub(crate) uncovered: Vec<TxId>,
@@ -94,6 +100,11 @@ impl Round {
             patience: SILENT_MAX,
             ..Self::default()
         }
+    }
+
+    /// Whether it is about private registers.
+    pub(crate) fn is_private(&self) -> bool {
+        self.scope == Scope::Private
     }
 
     /// Counts a message of the remote peer. Returns whether to process it: after `MESSAGES_MAX` the exchange ends.
@@ -152,6 +163,9 @@ pub(crate) enum Side {
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     queue: VecDeque<PeerId>,
+    private_queue: VecDeque<PeerId>,
+    /// The last own round was about private registers; the two queues take turns.
+    was_private: bool,
     rounds: BTreeMap<(LinkId, Side), Round>,
     wanted: BTreeMap<TxId, (LinkId, Side)>,
     /// The gap that the own round has found.
@@ -164,8 +178,13 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     /// Current sizes and limits.
-    pub(crate) fn sizes(&self) -> [Size; 5] {
+    pub(crate) fn sizes(&self) -> [Size; 6] {
         [
+            Size {
+                name: "members waiting for a round",
+                len: self.private_queue.len(),
+                max: PRIVATE_QUEUE_MAX,
+            },
             Size { name: "peers waiting for a round", len: self.queue.len(), max: QUEUE_MAX },
             Size { name: "rounds under way", len: self.rounds.len(), max: ANSWERING_MAX + 1 },
             Size { name: "ids wanted", len: self.wanted.len(), max: WANTED_MAX + SYNC_IDS_MAX },
@@ -174,24 +193,33 @@ impl Schedule {
         ]
     }
 
-    /// Queues an own round with this peer.
-    pub(crate) fn enqueue(&mut self, peer: PeerId) {
-        if self.queue.len() < QUEUE_MAX && !self.queue.contains(&peer) {
-            self.queue.push_back(peer);
+    fn queue(&mut self, is_private: bool) -> (&mut VecDeque<PeerId>, usize) {
+        if is_private { (&mut self.private_queue, PRIVATE_QUEUE_MAX) } else { (&mut self.queue, QUEUE_MAX) }
+    }
+
+    /// Queues an own round with this peer, about private or about open registers.
+    pub(crate) fn enqueue(&mut self, peer: PeerId, is_private: bool) {
+        let (queue, max) = self.queue(is_private);
+        if queue.len() < max && !queue.contains(&peer) {
+            queue.push_back(peer);
         }
     }
 
     /// As [`Schedule::enqueue`], before all others: a caller waits for it.
-    pub(crate) fn enqueue_first(&mut self, peer: PeerId) {
-        self.queue.retain(|waiting| *waiting != peer);
-        self.queue.truncate(QUEUE_MAX - 1);
-        self.queue.push_front(peer);
+    pub(crate) fn enqueue_first(&mut self, peer: PeerId, is_private: bool) {
+        let (queue, max) = self.queue(is_private);
+        queue.retain(|waiting| *waiting != peer);
+        queue.truncate(max - 1);
+        queue.push_front(peer);
     }
 
-    /// The next peer in the queue, unless an own round is under way.
-    pub(crate) fn next(&mut self) -> Option<PeerId> {
-        let is_busy = self.rounds.keys().any(|(_, side)| *side == Side::Own);
-        if is_busy { None } else { self.queue.pop_front() }
+    /// The next peer in a queue and whether its round is about private registers, unless an own round is under way.
+    pub(crate) fn next(&mut self) -> Option<(PeerId, bool)> {
+        if self.rounds.keys().any(|(_, side)| *side == Side::Own) {
+            return None;
+        }
+        self.was_private = !self.private_queue.is_empty() && (!self.was_private || self.queue.is_empty());
+        Some((self.queue(self.was_private).0.pop_front()?, self.was_private))
     }
 
     /// Starts a round. Returns `false` if too many are being answered, or if the round that it would replace waits for the store.
@@ -247,7 +275,9 @@ impl Schedule {
     /// does not count as caught up.
     pub(crate) fn follow(&mut self, link: LinkId, number: u64, now: Time) -> Option<Round> {
         let round = self.rounds.get_mut(&(link, Side::Own))?;
-        let next = Round { patience: round.patience, ..Round::new(round.peer, number, now) };
+        let (scope, registers) = (round.scope, round.registers.clone());
+        let next =
+            Round { patience: round.patience, scope, registers, ..Round::new(round.peer, number, now) };
         let mut last = std::mem::replace(round, next);
         round.waiting = std::mem::take(&mut last.waiting);
         last.unsettled = true;
@@ -260,6 +290,11 @@ impl Schedule {
             round.partial = true;
             self.gap = Some(Gap::new(link, from, listed));
         }
+    }
+
+    /// Stops filling the gap.
+    pub(crate) fn end_gap(&mut self) {
+        self.gap = None;
     }
 
     /// The gap that is filled over this link.
@@ -318,6 +353,11 @@ impl Schedule {
             |side| self.rounds.get(&(link, side)).is_some_and(|round: &Round| round.number == number);
         let side = [Side::Own, Side::Answer].into_iter().find(|side| matches(*side))?;
         self.rounds.get_mut(&(link, side)).map(|round| (side, round))
+    }
+
+    /// The round of one side on this link.
+    pub(crate) fn get_mut(&mut self, link: LinkId, side: Side) -> Option<&mut Round> {
+        self.rounds.get_mut(&(link, side))
     }
 
     /// Records progress in the round, which resets its idle timeout.

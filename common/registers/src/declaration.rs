@@ -1,0 +1,276 @@
+//! A declaration: who is a member, writer or owner of one private register, with every change since it was founded.
+//!
+//! The changes of one peer in one role alternate: granted, removed, granted. Two declarations merge entry by entry, and the longer
+//! list of changes counts (a causal-length set: Yu and Rostad, PaPoC 2020). So a removal wins over everything that did not know of it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sha2::{Digest, Sha256};
+
+use crate::name::{RegisterId, full_name, operator_uri, trust_domain_of};
+
+/// What a peer may do with a register. Writers and owners must be members too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Holds and reads all transactions, also those from before it joined.
+    Member,
+    /// Publishes.
+    Writer,
+    /// Signs declarations. A removed owner cannot become one again.
+    Owner,
+}
+
+impl Role {
+    /// All roles, in order.
+    pub const ALL: [Self; 3] = [Self::Member, Self::Writer, Self::Owner];
+
+    /// The word used in output and logs.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Member => "member",
+            Self::Writer => "writer",
+            Self::Owner => "owner",
+        }
+    }
+}
+
+/// The place of a transaction among those of its origin in one register.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct TransactionNumber {
+    /// Number of the origin's start.
+    pub incarnation: u64,
+    /// From 1 in each incarnation.
+    pub sequence: u64,
+}
+
+impl TransactionNumber {
+    /// After every transaction.
+    pub const MAX: Self = Self { incarnation: u64::MAX, sequence: u64::MAX };
+}
+
+/// One grant or removal of a role.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    /// SPIFFE URI of the peer concerned.
+    pub peer: Arc<str>,
+    /// The role concerned.
+    pub role: Role,
+    /// Whether the role was granted; otherwise it was removed.
+    pub is_grant: bool,
+    /// SPIFFE URI of the owner that made the change.
+    pub by: Arc<str>,
+    /// Number of the declaration that made it.
+    pub number: u32,
+    /// When it was made, by that owner's clock.
+    pub at_unix_ms: u64,
+    /// Of a removal: the peer's last transaction that stays valid, if it had published any. Boxed, because few changes have one.
+    pub last_valid: Option<Box<TransactionNumber>>,
+}
+
+impl Change {
+    /// Of two versions of the same step the higher rank counts: the one that keeps more transactions, then the earlier one.
+    fn rank(&self) -> impl Ord {
+        (&self.last_valid, Reverse(self.at_unix_ms), self.number, &self.by)
+    }
+}
+
+/// How long members keep a register's transactions. Of two values the later one counts, then the longer one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Retention {
+    /// `None`: for ever.
+    pub age_ms: Option<u64>,
+    /// Number of the declaration that set it.
+    pub number: u32,
+}
+
+impl Retention {
+    fn rank(self) -> (u32, u64) {
+        (self.number, self.age_ms.unwrap_or(u64::MAX))
+    }
+}
+
+/// Everything that one owner knew and decided about a register when it signed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Declaration {
+    /// Network id.
+    pub network: String,
+    /// `<trust domain>/<name>`.
+    pub name: String,
+    /// SPIFFE URI of the peer or operator that created the register.
+    pub founder: Arc<str>,
+    /// Random; zero in a register of the operator, which keeps no state.
+    pub nonce: [u8; 16],
+    /// One more than the highest number that the signer knew.
+    pub number: u32,
+    /// SPIFFE URI of the owner that signs.
+    pub signer: Arc<str>,
+    /// When it was signed. The signer's certificate must have been valid then.
+    pub issued_unix_ms: u64,
+    /// How long transactions are kept.
+    pub retention: Retention,
+    /// All changes, by peer and role, and within those in the order in which they were made.
+    pub history: Vec<Change>,
+}
+
+impl Declaration {
+    /// A register without members, to be passed to [`Declaration::edited`]. `nonce` is ignored if the founder is the operator.
+    pub fn founded(network: &str, name: &str, founder: &str, nonce: [u8; 16]) -> Self {
+        let founder: Arc<str> = founder.into();
+        let mut empty = Self {
+            network: network.to_owned(),
+            name: name.to_owned(),
+            signer: founder.clone(),
+            founder,
+            nonce,
+            number: 0,
+            issued_unix_ms: 0,
+            retention: Retention::default(),
+            history: Vec::new(),
+        };
+        if empty.is_of_operator() {
+            empty.nonce = [0; 16];
+        }
+        empty
+    }
+
+    /// The register's id.
+    pub fn id(&self) -> RegisterId {
+        RegisterId::of_private(&self.name, &self.founder, &self.nonce)
+    }
+
+    /// Whether the operator founded the register. It is then the only owner.
+    pub fn is_of_operator(&self) -> bool {
+        *self.founder == operator_uri(trust_domain_of(&self.name), &self.network)
+    }
+
+    /// The changes of one peer in one role, in order.
+    pub fn changes(&self, peer: &str, role: Role) -> &[Change] {
+        let from = self.history.partition_point(|change| (&*change.peer, change.role) < (peer, role));
+        let rest = &self.history[from..];
+        &rest[..rest.partition_point(|change| (&*change.peer, change.role) == (peer, role))]
+    }
+
+    /// Whether a peer has a role now.
+    pub fn has(&self, peer: &str, role: Role) -> bool {
+        if role == Role::Owner && self.is_of_operator() {
+            return peer == &*self.founder;
+        }
+        self.is_granted(peer, role) && self.is_granted(peer, Role::Member)
+    }
+
+    pub(crate) fn is_granted(&self, peer: &str, role: Role) -> bool {
+        self.changes(peer, role).last().is_some_and(|last| last.is_grant)
+    }
+
+    /// Whether a peer was a member at that time.
+    pub fn was_member_at(&self, peer: &str, unix_ms: u64) -> bool {
+        let last = self.changes(peer, Role::Member).iter().rfind(|change| change.at_unix_ms <= unix_ms);
+        last.is_some_and(|last| last.is_grant)
+    }
+
+    /// All peers that are or were members, by URI.
+    pub fn peers(&self) -> impl Iterator<Item = &str> {
+        self.history.chunk_by(|one, other| one.peer == other.peer).map(|changes| &*changes[0].peer)
+    }
+
+    /// The peers that have a role now, by URI.
+    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &str> {
+        self.peers().filter(move |peer| self.has(peer, role))
+    }
+
+    /// The change by which a former writer lost the right to publish. `None` for a writer, and for a peer that never was one.
+    pub fn writer_removal(&self, peer: &str) -> Option<&Change> {
+        let writer = self.changes(peer, Role::Writer).last()?;
+        let last = if writer.is_grant { self.changes(peer, Role::Member).last()? } else { writer };
+        (!last.is_grant).then_some(last)
+    }
+
+    /// The last valid transaction of a peer: [`TransactionNumber::MAX`] for a writer, `None` if none is valid.
+    pub fn last_valid(&self, peer: &str) -> Option<TransactionNumber> {
+        if self.has(peer, Role::Writer) {
+            return Some(TransactionNumber::MAX);
+        }
+        self.writer_removal(peer)?.last_valid.as_deref().copied()
+    }
+
+    /// Joins two declarations of one register. The result is the same in any order.
+    #[must_use]
+    pub fn merged(&self, other: &Self) -> Self {
+        let mut entries: BTreeMap<(&str, Role), Vec<Change>> = BTreeMap::new();
+        for changes in self.entries().chain(other.entries()) {
+            let known = entries.entry((&changes[0].peer, changes[0].role)).or_default();
+            for (step, change) in changes.iter().enumerate() {
+                match known.get_mut(step) {
+                    Some(known) if known.rank() < change.rank() => *known = change.clone(),
+                    Some(_) => {}
+                    None => known.push(change.clone()),
+                }
+            }
+        }
+        let latest = if self.rank() < other.rank() { other } else { self };
+        let retention = std::cmp::max_by_key(self.retention, other.retention, |retention| retention.rank());
+        Self { retention, history: entries.into_values().flatten().collect(), ..latest.clone() }
+    }
+
+    /// Orders declarations by age.
+    pub(crate) fn rank(&self) -> (u32, u64, &str) {
+        (self.number, self.issued_unix_ms, &self.signer)
+    }
+
+    /// The changes of each peer and role.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = &[Change]> {
+        self.history.chunk_by(|one, other| (&one.peer, one.role) == (&other.peer, other.role))
+    }
+
+    /// A digest by which two members find out whether they know the same.
+    pub fn digest(&self) -> u64 {
+        let mut hash = Sha256::new().chain_update(self.id().0).chain_update(self.signer.as_bytes());
+        let (set_in, age_ms) = self.retention.rank();
+        let mut numbers = vec![self.number.into(), self.issued_unix_ms, set_in.into(), age_ms];
+        for change in &self.history {
+            hash.update(change.peer.as_bytes());
+            let last = change.last_valid.as_deref().copied().unwrap_or_default();
+            numbers.extend([change.role as u64, change.at_unix_ms, last.incarnation, last.sequence]);
+        }
+        let digest = numbers.iter().fold(hash, |hash, number| hash.chain_update(number.to_be_bytes()));
+        u64::from_be_bytes(*digest.finalize().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
+    /// Checks a declaration that came from elsewhere. The error is a sentence.
+    pub fn check(&self) -> Result<(), String> {
+        let domain = trust_domain_of(&self.name);
+        if full_name(&self.name, "").map_err(|error| error.to_string())? != self.name {
+            return Err("the register's name is not in lower case".to_owned());
+        }
+        let owners = self.history.iter().filter(|change| change.role == Role::Owner);
+        let owners = owners.map(|change| &change.peer).chain([&self.founder, &self.signer]);
+        let is_foreign = |owner: &Arc<str>| trust_domain_of(owner) != domain;
+        let uris = self.history.iter().flat_map(|change| [&change.peer, &change.by]);
+        let is_uri =
+            |uri: &Arc<str>| uri.starts_with("spiffe://") && uri.bytes().all(|byte| byte.is_ascii_graphic());
+        let alternates = |changes: &[Change]| {
+            changes.iter().enumerate().all(|(step, change)| change.is_grant == (step % 2 == 0))
+                && (changes[0].role != Role::Owner || changes.len() <= 2)
+        };
+        let problem = if !uris.chain([&self.founder, &self.signer]).all(is_uri) {
+            "it names a peer by something else than a SPIFFE URI"
+        } else if owners.into_iter().any(is_foreign) {
+            "an owner is not of the register's trust domain"
+        } else if !self.history.is_sorted_by_key(|change| (&change.peer, change.role)) {
+            "its changes are not sorted by peer and role"
+        } else if !self.entries().all(alternates) {
+            "grants and removals of a role do not alternate"
+        } else if self.is_of_operator() && (self.signer != self.founder || self.nonce != [0; 16]) {
+            "only the operator signs for a register of the operator"
+        } else if !self.is_of_operator() && self.changes(&self.signer, Role::Owner).is_empty() {
+            "its signer is no owner"
+        } else if self.retention.age_ms.is_some_and(|age_ms| age_ms < crate::RETENTION_AGE_MS_MIN) {
+            "its retention is shorter than a minute"
+        } else {
+            return Ok(());
+        };
+        Err(format!("the declaration of register {} is not valid: {problem}", self.name))
+    }
+}

@@ -1,0 +1,161 @@
+//! Makes the next declaration of a register from the wanted members and their roles.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::declaration::{Change, Declaration, Retention, Role, TransactionNumber};
+use crate::name::trust_domain_of;
+use crate::{DECLARATION_BYTES_MAX, RETENTION_AGE_MS_MIN};
+
+/// Upper bounds of the encoded size: the fixed fields, what a URI takes besides its text, a grant, a removal.
+const FIXED_BYTES: usize = 1024;
+const URI_BYTES: usize = 3;
+const GRANT_BYTES: usize = 25;
+const REMOVAL_BYTES: usize = 42;
+
+/// What a member may do besides holding and reading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Roles {
+    /// It may publish.
+    pub is_writer: bool,
+    /// It may sign declarations.
+    pub is_owner: bool,
+}
+
+/// What a register shall be.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Edit {
+    /// All members, by SPIFFE URI. Any other member is removed.
+    pub members: BTreeMap<String, Roles>,
+    /// How long transactions are kept; `None`: for ever.
+    pub retention_age_ms: Option<u64>,
+    /// The last transaction of each writer that the signer knows of. Later ones of a writer that is removed are not valid.
+    pub last_numbers: BTreeMap<String, TransactionNumber>,
+}
+
+impl Edit {
+    /// The register as it is.
+    pub fn of(declaration: &Declaration) -> Self {
+        let roles = |peer| Roles {
+            is_writer: declaration.has(peer, Role::Writer),
+            is_owner: declaration.has(peer, Role::Owner),
+        };
+        Self {
+            members: declaration.with_role(Role::Member).map(|peer| (peer.to_owned(), roles(peer))).collect(),
+            retention_age_ms: declaration.retention.age_ms,
+            last_numbers: BTreeMap::new(),
+        }
+    }
+
+    /// Whether applying it would change members, roles or retention.
+    pub fn changes(&self, declaration: &Declaration) -> bool {
+        let now = Self::of(declaration);
+        (&self.members, self.retention_age_ms) != (&now.members, now.retention_age_ms)
+    }
+
+    fn wants(&self, peer: &str, role: Role) -> bool {
+        self.members.get(peer).is_some_and(|roles| match role {
+            Role::Member => true,
+            Role::Writer => roles.is_writer,
+            Role::Owner => roles.is_owner,
+        })
+    }
+}
+
+/// Why a register cannot be changed in this way.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "each message says it")]
+pub enum EditError {
+    #[error("{signer} is no owner of register {register}: make the change at one of {owners}")]
+    NotAnOwner { register: String, signer: String, owners: String },
+    #[error("register {register} is declared by the operator: change spec.registers in the manifest")]
+    OfOperator { register: String },
+    #[error("{peer} cannot own register {register}: owners must be of its trust domain")]
+    ForeignOwner { register: String, peer: String },
+    #[error("{peer} was removed as an owner of register {register}, which is final: choose another owner")]
+    RemovedOwner { register: String, peer: String },
+    #[error("register {register} would have no owner: make another member an owner first")]
+    NoOwner { register: String },
+    #[error("the retention of register {register} is below one minute: choose a longer one")]
+    ShortRetention { register: String },
+    #[error(
+        "register {register} has no room for more members: its history lists {peers} peers and {changes} changes; \
+         declare a new register"
+    )]
+    Full { register: String, peers: usize, changes: usize },
+}
+
+impl Declaration {
+    /// The next declaration, to be signed by `signer`. An edit that changes nothing only signs again.
+    pub fn edited(&self, edit: &Edit, signer: &str, now_unix_ms: u64) -> Result<Self, EditError> {
+        self.check_edit(edit, signer)?;
+        let (number, signer) = (self.number.saturating_add(1), Arc::<str>::from(signer));
+        let mut history = Vec::new();
+        let mut has_grant = false;
+        for peer in self.peers().chain(edit.members.keys().map(String::as_str)).collect::<BTreeSet<_>>() {
+            let uri = Arc::<str>::from(peer);
+            for role in Role::ALL {
+                history.extend_from_slice(self.changes(peer, role));
+                let is_grant = edit.wants(peer, role);
+                if is_grant != self.is_granted(peer, role) {
+                    // The transactions of a peer that had lost the right to publish before stay as they were.
+                    let earlier = self.writer_removal(peer).map(|removal| removal.last_valid.as_deref());
+                    let last = earlier.unwrap_or(edit.last_numbers.get(peer));
+                    let last_valid = last.filter(|_| !is_grant && role != Role::Owner).copied().map(Box::new);
+                    let (peer, by, at_unix_ms) = (uri.clone(), signer.clone(), now_unix_ms);
+                    history.push(Change { peer, role, is_grant, by, number, at_unix_ms, last_valid });
+                    has_grant |= is_grant;
+                }
+            }
+        }
+        let mut retention = self.retention;
+        if edit.retention_age_ms != retention.age_ms {
+            retention = Retention { age_ms: edit.retention_age_ms, number };
+        }
+        let next = Self { number, signer, issued_unix_ms: now_unix_ms, retention, history, ..self.clone() };
+        if has_grant && next.bytes_after_removing_all() > DECLARATION_BYTES_MAX {
+            let (peers, changes) = (next.peers().count(), next.history.len());
+            return Err(EditError::Full { register: next.name, peers, changes });
+        }
+        Ok(next)
+    }
+
+    fn check_edit(&self, edit: &Edit, signer: &str) -> Result<(), EditError> {
+        let register = self.name.clone();
+        let is_founding = self.number == 0 && signer == &*self.founder;
+        let mut owners = edit.members.iter().filter(|(_, roles)| roles.is_owner).map(|(peer, _)| peer);
+        if edit.retention_age_ms.is_some_and(|age_ms| age_ms < RETENTION_AGE_MS_MIN) {
+            return Err(EditError::ShortRetention { register });
+        }
+        if self.is_of_operator() {
+            let is_allowed = signer == &*self.founder && owners.next().is_none();
+            return if is_allowed { Ok(()) } else { Err(EditError::OfOperator { register }) };
+        }
+        if !is_founding && !self.has(signer, Role::Owner) {
+            let owners = self.with_role(Role::Owner).collect::<Vec<_>>().join(", ");
+            return Err(EditError::NotAnOwner { register, signer: signer.to_owned(), owners });
+        }
+        if owners.clone().next().is_none() || is_founding && !edit.wants(signer, Role::Owner) {
+            return Err(EditError::NoOwner { register });
+        }
+        if let Some(peer) = owners.clone().find(|peer| trust_domain_of(peer) != trust_domain_of(&self.name)) {
+            return Err(EditError::ForeignOwner { register, peer: peer.clone() });
+        }
+        match owners.find(|peer| self.is_removed_owner(peer)) {
+            Some(peer) => Err(EditError::RemovedOwner { register, peer: peer.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether a peer was an owner and is none any more.
+    pub(crate) fn is_removed_owner(&self, peer: &str) -> bool {
+        self.changes(peer, Role::Owner).len() > 1
+    }
+
+    /// An upper bound of the encoded size once every role is removed. Grants stop before that, so that a removal always fits.
+    fn bytes_after_removing_all(&self) -> usize {
+        let uris: usize = self.peers().map(|peer| peer.len() + URI_BYTES).sum();
+        let grants = self.history.iter().filter(|change| change.is_grant).count();
+        FIXED_BYTES + uris + grants * (GRANT_BYTES + REMOVAL_BYTES)
+    }
+}

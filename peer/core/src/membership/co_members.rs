@@ -1,0 +1,220 @@
+//! Links to the peers that hold the same registers, beyond those of the grid. A member that cannot be dialled is reached through a
+//! peer that is linked to both.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::directory::Directory;
+use crate::backoff::Retry;
+use crate::context::{Context, Operations};
+use crate::event::{Output, TransportKind};
+use crate::grid;
+use crate::links::{Links, Session};
+use crate::timers::Timer;
+use crate::types::bounds::GRID_PEERS_MIN;
+use crate::types::{OpId, PeerId, Time};
+use crate::view::Size;
+
+/// How often missing links are looked for. Guess: they are also needed when the grid changes or a link ends.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long a peer leaves the first dial to the grid, or to the other side. Guess: two WAN handshakes.
+const YIELD_FOR: Duration = Duration::from_millis(1500);
+/// Pending dials; further ones wait for the next check.
+const DIALS_MAX: usize = 16;
+/// Peers with all open registers that a partial peer links to: one may be down, and one behind.
+const FULL_HOLDERS: usize = 3;
+
+/// A peer to which a link is wanted.
+#[derive(Debug, Default)]
+struct Target {
+    retry: Retry,
+    /// Since when it has been without the link; `None` while it has it.
+    missing_since: Option<Time>,
+    /// Incarnation of its record at the last attempt. A peer that has started again is dialled at once.
+    incarnation: Option<u64>,
+    is_dialled: bool,
+}
+
+/// The wanted links and their dials.
+#[derive(Debug, Default)]
+pub(crate) struct CoMembers {
+    targets: BTreeMap<PeerId, Target>,
+    /// The version of the registers, and the checksum and partial peers of the roster, that `targets` was computed from.
+    computed_from: (u64, u64, u16),
+    pub(crate) operations: Operations<PeerId>,
+}
+
+/// The members that `me` links to, most important first: all of a small set; in a large one those at distances 1, 2, 4, ... in both
+/// directions on the ring of ids, so that both ends want each link. `set` is sorted and contains `me`.
+fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
+    let (own, len) = (set.partition_point(|peer| peer < me), set.len());
+    let distances = (1..=len / 2).filter(|distance| len < GRID_PEERS_MIN || distance.is_power_of_two());
+    distances.flat_map(|distance| [set[(own + distance) % len], set[(own + len - distance) % len]]).collect()
+}
+
+/// While some peers are partial, the grid no longer connects those that hold everything, nor every partial peer to one of them.
+fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
+    let is_partial = ctx.config.holds.is_partial();
+    if !is_partial && directory.roster.members.partial == 0 {
+        return Vec::new();
+    }
+    let full = directory.roster.iter().filter(|(_, member)| !member.record.record.is_partial);
+    if is_partial {
+        let mut full: Vec<_> = full.map(|(peer, member)| (!member.is_reachable, *peer)).collect();
+        full.sort_by_key(|(is_hidden, peer)| (*is_hidden, grid::preference(&ctx.me, peer)));
+        return full.into_iter().take(FULL_HOLDERS).map(|(_, peer)| peer).collect();
+    }
+    let mut full: Vec<PeerId> = full.map(|(peer, _)| *peer).chain([ctx.me]).collect();
+    full.sort_unstable();
+    neighbours_in(&full, &ctx.me)
+}
+
+/// Links through which `peer` may be reached, best first: it is linked to every peer of its row that can be dialled.
+fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links) -> Vec<&'a Session> {
+    let serves = |session: &&Session| session.knows_registers && session.transport != TransportKind::Relayed;
+    let mut relays: Vec<&Session> = links.standing().filter(serves).collect();
+    let (grid, any_reachable) = (&directory.wanted, relays.iter().any(|relay| relay.reachable));
+    relays.retain(|relay| relay.reachable || !any_reachable || directory.is_reachable(peer));
+    relays.sort_by_key(|relay| {
+        (grid.row(&relay.peer.id) != grid.row(peer), grid::preference(peer, &relay.peer.id))
+    });
+    relays
+}
+
+impl CoMembers {
+    pub(super) fn size(&self, ctx: &Context) -> Size {
+        Size { name: "links wanted to co-members", len: self.targets.len(), max: ctx.config.links_max }
+    }
+
+    /// Whether a link to this peer is wanted.
+    pub(super) fn wants(&self, peer: &PeerId) -> bool {
+        self.targets.contains_key(peer)
+    }
+
+    /// Ends a dial, whatever its result. If it has failed, the backoff that was set at its start applies.
+    pub(crate) fn dial_ended(&mut self, op: OpId) {
+        if let Some(target) = self.operations.end(op).and_then(|peer| self.targets.get_mut(&peer)) {
+            target.is_dialled = false;
+        }
+    }
+
+    /// Recomputes the wanted links after a change. They take at most half of the links, nearest neighbours of all sets first.
+    fn update_targets(&mut self, directory: &Directory, ctx: &Context) {
+        let from = (ctx.registers.version, directory.checksum(), directory.roster.members.partial);
+        if std::mem::replace(&mut self.computed_from, from) == from {
+            return;
+        }
+        let sets = ctx.registers.holder_sets().map(|set| neighbours_in(set, &ctx.me));
+        let mut ranked: Vec<(usize, PeerId)> = sets
+            .chain([full_holders(directory, ctx)])
+            .flat_map(|peers| peers.into_iter().enumerate())
+            .collect();
+        ranked.sort_unstable();
+        let mut wanted = BTreeSet::new();
+        for (_, peer) in ranked {
+            if wanted.len() < ctx.config.links_max.div_ceil(2) {
+                wanted.insert(peer);
+            }
+        }
+        self.targets.retain(|peer, _| wanted.contains(peer));
+        for peer in wanted {
+            self.targets.entry(peer).or_default();
+        }
+    }
+
+    /// Dials the wanted peers that have no link, and those whose link is relayed although they have an address. `may_dial`: whether
+    /// a peer is not being dialled for the grid.
+    pub(super) fn dial(
+        &mut self,
+        banned: &BTreeSet<PeerId>,
+        may_dial: impl Fn(&PeerId) -> bool,
+        directory: &Directory,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        self.update_targets(directory, ctx);
+        if self.targets.is_empty() {
+            return;
+        }
+        let (now, reached) = (ctx.now.time, links.reached());
+        for (peer, target) in &mut self.targets {
+            let record = directory.roster.get(peer).map(|member| &member.record.record);
+            let addresses = record.map_or(&[][..], |record| &record.addresses);
+            let is_relayed =
+                links.of(peer).is_some_and(|session| session.transport == TransportKind::Relayed);
+            if reached.binary_search(peer).is_ok() && (!is_relayed || addresses.is_empty()) {
+                if links.of(peer).is_some_and(|session| now.since(session.since.time) >= YIELD_FOR) {
+                    (target.retry, target.missing_since) = (Retry::default(), None);
+                }
+                continue;
+            }
+            let incarnation = record.map(|record| record.incarnation);
+            if std::mem::replace(&mut target.incarnation, incarnation) != incarnation {
+                target.retry.reset();
+            }
+            // The side that can dial goes first; of two equals the lower id.
+            let goes_first = (addresses.is_empty(), ctx.me) < (ctx.config.advertise.is_empty(), *peer);
+            let is_for_grid = !addresses.is_empty() && directory.wanted.rows <= 1;
+            let wait = YIELD_FOR * (u32::from(!goes_first) + u32::from(is_for_grid));
+            let is_due = *target.missing_since.get_or_insert(now) + wait <= now && target.retry.next <= now;
+            let pending = self.operations.len();
+            let has_room = pending < DIALS_MAX && links.len() + pending < ctx.config.links_max;
+            if !is_due || !has_room || target.is_dialled || banned.contains(peer) {
+                continue;
+            }
+            // Direct and relayed attempts alternate, each with the next address or relay.
+            let attempt = target.retry.failures as usize;
+            let is_direct =
+                !addresses.is_empty() && may_dial(peer) && (is_relayed || attempt.is_multiple_of(2));
+            let relays = if is_direct || is_relayed { Vec::new() } else { relays(peer, directory, links) };
+            let turn = if addresses.is_empty() { attempt } else { attempt / 2 };
+            let relay = relays.get(turn % relays.len().max(1)).map(|relay| relay.link);
+            if !is_direct && relay.is_none() && addresses.is_empty() {
+                continue;
+            }
+            target.retry.failed(now, &mut ctx.rng);
+            if is_direct || relay.is_some() {
+                target.is_dialled = true;
+                let op = self.operations.begin(*peer, ctx);
+                ctx.output(match relay {
+                    Some(relay) => Output::DialThrough { op, relay, peer: *peer },
+                    None => Output::Dial {
+                        op,
+                        address: addresses[turn % addresses.len()].clone(),
+                        expect: Some(*peer),
+                    },
+                });
+            }
+        }
+        if self.targets.values().any(|target| target.missing_since.is_some()) {
+            ctx.wake_in(Timer::Dial, CHECK_EVERY);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(len: usize) -> Vec<PeerId> {
+        let mut set: Vec<PeerId> = (0..len).map(|number| PeerId::of_uri(&number.to_string())).collect();
+        set.sort_unstable();
+        set
+    }
+
+    #[test]
+    fn a_small_set_is_linked_fully_and_a_large_one_by_few_links_that_both_ends_want() {
+        for len in [1, 2, 3, 10, 23, 24, 250] {
+            let set = set(len);
+            for me in &set {
+                let wanted: BTreeSet<PeerId> = neighbours_in(&set, me).into_iter().collect();
+                assert!(!wanted.contains(me));
+                assert!(wanted.iter().all(|other| neighbours_in(&set, other).contains(me)));
+                assert!(
+                    if len < GRID_PEERS_MIN { wanted.len() == len - 1 } else { wanted.len() <= 14 },
+                    "{len}"
+                );
+            }
+        }
+    }
+}

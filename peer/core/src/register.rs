@@ -1,0 +1,129 @@
+//! The values by which the core, the store and the wire speak of registers (docs/internals/registers.md).
+
+use std::sync::Arc;
+
+pub use sorcha_registers::{Declaration, RegisterId, Role, SignedDeclaration, TransactionNumber};
+
+use crate::types::{PeerId, WallTime};
+
+/// Which open registers a peer holds.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum OpenRegisters {
+    /// All, also those that it has never heard of.
+    #[default]
+    All,
+    /// Only these, by id. Such a peer is called partial.
+    Chosen(Arc<[RegisterId]>),
+}
+
+impl OpenRegisters {
+    /// Only the registers with these ids, in any order.
+    pub fn chosen(ids: impl IntoIterator<Item = RegisterId>) -> Self {
+        let mut ids: Vec<RegisterId> = ids.into_iter().collect();
+        ids.sort_unstable();
+        ids.dedup();
+        Self::Chosen(ids.into())
+    }
+
+    /// Whether these are only some of the open registers.
+    pub fn is_partial(&self) -> bool {
+        matches!(self, Self::Chosen(_))
+    }
+
+    /// Whether the register with this label is among them.
+    pub fn contains(&self, label: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::Chosen(ids) => ids.binary_search(&RegisterId::of_open(label)).is_ok(),
+        }
+    }
+
+    /// The registers that both hold; `None`: all.
+    pub(crate) fn shared_with(&self, other: &Self) -> Option<Vec<RegisterId>> {
+        match (self, other) {
+            (Self::All, Self::All) => None,
+            (Self::All, Self::Chosen(ids)) | (Self::Chosen(ids), Self::All) => Some(ids.to_vec()),
+            (Self::Chosen(ours), Self::Chosen(theirs)) => {
+                Some(ours.iter().filter(|id| theirs.binary_search(id).is_ok()).copied().collect())
+            }
+        }
+    }
+}
+
+/// What a round of reconciliation compares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum Scope {
+    /// All open registers, in the order of publication.
+    #[default]
+    Open,
+    /// The open registers that both peers hold, if one of them is partial; by register, then by publication.
+    Chosen,
+    /// The private registers that both peers are members of, in the same order.
+    Private,
+}
+
+/// The transactions that a range query is about, if not those of all open registers. They are ordered by register, then by
+/// publication time and id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Selection {
+    /// Whether the registers are open ones, which a store may index only on demand.
+    pub is_open: bool,
+    /// The registers by id, each with the time before which its transactions are left out.
+    pub registers: Vec<(RegisterId, WallTime)>,
+}
+
+/// Whether a store holds a transaction, and who may learn that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// It is not stored, or is set aside.
+    Absent,
+    /// It is stored, and of an open register.
+    Open,
+    /// It is stored, and of this private register.
+    Private(RegisterId),
+}
+
+impl Presence {
+    /// Of a stored transaction; `private` as in its header.
+    pub fn of(private: Option<RegisterId>) -> Self {
+        private.map_or(Self::Open, Self::Private)
+    }
+}
+
+/// A private register as a store keeps it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredRegister {
+    /// Its declarations, verified, in the order in which they were saved.
+    pub declarations: Vec<Arc<SignedDeclaration>>,
+    /// Whether the store holds any of its transactions.
+    pub has_transactions: bool,
+}
+
+/// A change of a private register, to be stored in one step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RegisterUpdate {
+    /// The register.
+    pub id: RegisterId,
+    /// Replace the stored ones. None: the register is forgotten.
+    pub declarations: Vec<Arc<SignedDeclaration>>,
+    /// The last valid transaction of each origin, by origin. The store sets later ones aside, and all of other origins: it then
+    /// neither serves, compares nor delivers them, and those of this peer return to the outbox. Transactions that were set aside
+    /// and are valid again are restored, as new arrivals.
+    pub last_valid: Vec<(PeerId, TransactionNumber)>,
+}
+
+impl RegisterUpdate {
+    /// Whether the transaction of `origin` with this number is valid.
+    pub fn allows(&self, origin: &PeerId, number: TransactionNumber) -> bool {
+        is_valid(&self.last_valid, origin, number)
+    }
+}
+
+/// `last_valid`: see [`RegisterUpdate::last_valid`].
+pub(crate) fn is_valid(
+    last_valid: &[(PeerId, TransactionNumber)],
+    origin: &PeerId,
+    number: TransactionNumber,
+) -> bool {
+    last_valid.binary_search_by_key(origin, |(peer, _)| *peer).is_ok_and(|at| number <= last_valid[at].1)
+}

@@ -1,0 +1,252 @@
+//! The private registers that this peer is or was a member of. Every subsystem asks this table before it sends or accepts anything
+//! of a private register.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sorcha_registers::{Admission, Declarations, REGISTERS_MAX};
+
+use crate::envelope::Header;
+use crate::register::{
+    Declaration, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister, TransactionNumber,
+    is_valid,
+};
+use crate::types::{PeerId, WallTime};
+use crate::view::Size;
+
+/// The members of a register, by id. Registers with the same members share one.
+pub(crate) type HolderSet = Arc<[PeerId]>;
+
+/// One private register.
+#[derive(Debug)]
+pub(crate) struct Register {
+    pub(crate) declarations: Declarations,
+    pub(crate) digest: u64,
+    pub(crate) members: HolderSet,
+    /// See [`RegisterUpdate::last_valid`].
+    last_valid: Box<[(PeerId, TransactionNumber)]>,
+    /// Whether this peer is a member. A removed member keeps what it has, and exchanges nothing.
+    pub(crate) is_member: bool,
+    pub(crate) has_transactions: bool,
+    /// Since this start a round of reconciliation has shown that this peer holds all that another member held.
+    pub(crate) is_caught_up: bool,
+    /// The founder of another register of this name that lists this peer.
+    pub(crate) conflict: Option<Arc<str>>,
+}
+
+impl Register {
+    pub(crate) fn declaration(&self) -> &Arc<Declaration> {
+        self.declarations.merged()
+    }
+
+    /// Whether both this peer and `peer` are members.
+    pub(crate) fn is_shared_with(&self, peer: &PeerId) -> bool {
+        self.is_member && self.members.binary_search(peer).is_ok()
+    }
+
+    pub(crate) fn is_writer(&self, peer: &PeerId) -> bool {
+        is_valid(&self.last_valid, peer, TransactionNumber::MAX)
+    }
+
+    /// Transactions published before this are neither kept nor accepted.
+    pub(crate) fn floor(&self, now: WallTime) -> WallTime {
+        let age_ms = self.declaration().retention.age_ms.unwrap_or(u64::MAX);
+        WallTime::from_unix_ms(now.as_unix_ms().saturating_sub(age_ms))
+    }
+}
+
+/// What admitting a declaration has changed.
+#[derive(Debug, Default)]
+pub(crate) struct Admitted {
+    /// Members before the change that are none any more.
+    pub(crate) removed: Vec<PeerId>,
+    /// A peer's register of the same name that the operator's has replaced.
+    pub(crate) replaced: Option<RegisterId>,
+}
+
+/// All private registers of this peer.
+#[derive(Debug, Default)]
+pub(crate) struct RegisterTable {
+    by_id: BTreeMap<RegisterId, Register>,
+    by_name: BTreeMap<String, RegisterId>,
+    /// The registers that this peer is a member of, by their members.
+    sets: BTreeMap<HolderSet, BTreeSet<RegisterId>>,
+    /// Counts changes of `sets`.
+    pub(crate) version: u64,
+}
+
+impl RegisterTable {
+    /// Loads the registers of earlier runs. `me` is this peer's URI.
+    pub(crate) fn load(stored: Vec<StoredRegister>, me: &str) -> Self {
+        let mut table = Self::default();
+        for StoredRegister { declarations, has_transactions } in stored {
+            if let Some(declarations) = Declarations::restore(declarations) {
+                table.insert(declarations, me).has_transactions = has_transactions;
+            }
+        }
+        table
+    }
+
+    pub(crate) fn size(&self) -> Size {
+        Size { name: "private registers", len: self.by_id.len(), max: REGISTERS_MAX }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(crate) fn get(&self, id: &RegisterId) -> Option<&Register> {
+        self.by_id.get(id)
+    }
+
+    pub(crate) fn get_mut(&mut self, id: &RegisterId) -> Option<&mut Register> {
+        self.by_id.get_mut(id)
+    }
+
+    pub(crate) fn named(&self, name: &str) -> Option<(RegisterId, &Register)> {
+        let id = *self.by_name.get(name)?;
+        Some((id, self.get(&id)?))
+    }
+
+    /// All registers, by id.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&RegisterId, &Register)> {
+        self.by_id.iter()
+    }
+
+    /// The distinct sets of members that this peer belongs to.
+    pub(crate) fn holder_sets(&self) -> impl Iterator<Item = &HolderSet> {
+        self.sets.keys()
+    }
+
+    /// Whether this peer and `peer` are both members of any register.
+    pub(crate) fn shares_any_with(&self, peer: &PeerId) -> bool {
+        self.holder_sets().any(|set| set.binary_search(peer).is_ok())
+    }
+
+    /// The registers that this peer and `peer` are both members of, by id.
+    pub(crate) fn shared_with(&self, peer: &PeerId) -> Vec<RegisterId> {
+        let sets = self.sets.iter().filter(|(set, _)| set.binary_search(peer).is_ok());
+        let mut shared: Vec<RegisterId> = sets.flat_map(|(_, ids)| ids).copied().collect();
+        shared.sort_unstable();
+        shared
+    }
+
+    /// Whether `peer` may be sent anything about a transaction; `private` as in its header.
+    pub(crate) fn may_tell(&self, private: Option<RegisterId>, peer: &PeerId) -> bool {
+        private.is_none_or(|id| self.get(&id).is_some_and(|register| register.is_shared_with(peer)))
+    }
+
+    /// Whether a transaction is of an open register, or its origin was allowed to publish it in a register of this peer.
+    pub(crate) fn is_valid(&self, header: &Header) -> bool {
+        let Some(id) = &header.private else { return true };
+        self.get(id).is_some_and(|register| {
+            register.is_member
+                && register.declaration().name == header.register
+                && is_valid(&register.last_valid, &header.origin, header.number())
+        })
+    }
+
+    /// Records that a transaction is stored; `private` as in its header.
+    pub(crate) fn note_stored(&mut self, private: Option<RegisterId>) {
+        if let Some(register) = private.and_then(|id| self.get_mut(&id)) {
+            register.has_transactions = true;
+        }
+    }
+
+    /// What the store must know of a register now.
+    pub(crate) fn update(&self, id: RegisterId) -> RegisterUpdate {
+        let register = self.get(&id);
+        RegisterUpdate {
+            id,
+            declarations: register.map(|register| register.declarations.kept().to_vec()).unwrap_or_default(),
+            last_valid: register.map(|register| register.last_valid.to_vec()).unwrap_or_default(),
+        }
+    }
+
+    /// Takes a verified declaration. `Ok(None)`: it was known. The error says why it is refused.
+    pub(crate) fn admit(
+        &mut self,
+        signed: Arc<SignedDeclaration>,
+        me: &str,
+    ) -> Result<Option<Admitted>, String> {
+        let id = signed.declaration.id();
+        let Some(known) = self.by_id.get(&id) else { return self.admit_first(signed, me).map(Some) };
+        let mut declarations = known.declarations.clone();
+        match declarations.admit(signed) {
+            Admission::Known => return Ok(None),
+            Admission::Refused(reason) => return Err(reason),
+            Admission::Kept => {}
+        }
+        let old = self.remove(&id).expect("it was found above");
+        let new = self.insert(declarations, me);
+        (new.has_transactions, new.conflict) = (old.has_transactions, old.conflict);
+        new.is_caught_up = old.is_caught_up && old.is_member;
+        let removed = old.members.iter().filter(|peer| new.members.binary_search(peer).is_err());
+        Ok(Some(Admitted { removed: removed.copied().collect(), replaced: None }))
+    }
+
+    fn admit_first(&mut self, signed: Arc<SignedDeclaration>, me: &str) -> Result<Admitted, String> {
+        let declaration = &signed.declaration;
+        if !declaration.has(me, Role::Member) {
+            return Err("it does not list this peer as a member".to_owned());
+        }
+        let mut admitted = Admitted::default();
+        if let Some(other) = self.by_name.get(&declaration.name).copied() {
+            let known = self.get_mut(&other).expect("every name has its register");
+            let is_outranked = known.declaration().is_of_operator();
+            if is_outranked || known.is_member && !declaration.is_of_operator() {
+                known.conflict = (!is_outranked).then(|| declaration.founder.clone());
+                return Err(format!(
+                    "{} has founded another register of this name",
+                    known.declaration().founder
+                ));
+            }
+            self.remove(&other);
+            admitted.replaced = Some(other);
+        }
+        if self.by_id.len() >= REGISTERS_MAX {
+            return Err(format!("this peer holds {REGISTERS_MAX} private registers, as many as it can"));
+        }
+        self.insert(Declarations::new(signed), me);
+        Ok(admitted)
+    }
+
+    fn insert(&mut self, declarations: Declarations, me: &str) -> &mut Register {
+        let declaration = declarations.merged().clone();
+        let (id, is_member) = (declaration.id(), declaration.has(me, Role::Member));
+        let mut members: Vec<PeerId> = declaration.with_role(Role::Member).map(PeerId::of_uri).collect();
+        members.sort_unstable();
+        let members =
+            self.sets.get_key_value(&members[..]).map_or_else(|| members.into(), |(set, _)| set.clone());
+        let last_of = |peer| Some((PeerId::of_uri(peer), declaration.last_valid(peer)?));
+        let mut last_valid: Vec<_> = declaration.peers().filter_map(last_of).collect();
+        last_valid.sort_unstable();
+        if is_member {
+            self.sets.entry(members.clone()).or_default().insert(id);
+        }
+        self.by_name.insert(declaration.name.clone(), id);
+        self.version += 1;
+        self.by_id.entry(id).or_insert(Register {
+            declarations,
+            digest: declaration.digest(),
+            members,
+            last_valid: last_valid.into(),
+            is_member,
+            has_transactions: false,
+            is_caught_up: false,
+            conflict: None,
+        })
+    }
+
+    fn remove(&mut self, id: &RegisterId) -> Option<Register> {
+        let register = self.by_id.remove(id)?;
+        self.by_name.remove(&register.declaration().name);
+        if let Some(ids) = self.sets.get_mut(&register.members) {
+            ids.remove(id);
+            if ids.is_empty() {
+                self.sets.remove(&register.members);
+            }
+        }
+        Some(register)
+    }
+}

@@ -1,0 +1,249 @@
+//! Keeps the declarations of private registers: verifies, admits and saves them, and tells the other members.
+//!
+//! The table itself is in the context, because every subsystem asks it. `exchange` repairs what a member has missed.
+
+mod exchange;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_registers::{REGISTERS_MAX, trust_domain_of};
+
+use self::exchange::Outgoing;
+use crate::context::{Context, Operations, Signal};
+use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
+use crate::links::Links;
+use crate::register::{RegisterId, Role, SignedDeclaration};
+use crate::timers::Timer;
+use crate::types::{LinkId, OpId, PeerId};
+use crate::view::Size;
+
+pub(crate) use self::exchange::{answer_digest, answer_list, send_digest};
+
+/// Declarations being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
+const PENDING_MAX: usize = 2048;
+/// From a change until the digests go to the members concerned, so that a burst of changes costs one exchange. Guess: a WAN
+/// round trip.
+const TELL_AFTER: Duration = Duration::from_millis(200);
+/// From a failed write until the next attempt. Guess.
+const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// Where a declaration came from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Source {
+    /// The local API or the operator, which waits for the reply with this token.
+    Caller(u64),
+    /// Another peer.
+    Link(LinkId, PeerId),
+}
+
+/// The purpose of a pending effect.
+#[derive(Debug)]
+pub(crate) enum Operation {
+    Verify(Arc<SignedDeclaration>, Source),
+    /// `token`: of the caller that waits.
+    Save {
+        id: RegisterId,
+        token: Option<u64>,
+    },
+}
+
+/// State of the registers subsystem.
+#[derive(Debug, Default)]
+pub(crate) struct Registers {
+    /// Registers whose last change could not be written.
+    unsaved: BTreeSet<RegisterId>,
+    /// Linked members that are sent a digest when the timer fires.
+    to_tell: BTreeSet<PeerId>,
+    pub(crate) operations: Operations<Operation>,
+}
+
+impl Registers {
+    pub(crate) fn sizes(&self) -> [Size; 2] {
+        let pending_max = PENDING_MAX + 2 * REGISTERS_MAX;
+        [
+            Size { name: "registers to be saved again", len: self.unsaved.len(), max: 2 * REGISTERS_MAX },
+            Size { name: "declarations under way", len: self.operations.len(), max: pending_max },
+        ]
+    }
+
+    /// Has a declaration verified, unless it is known or cannot count.
+    pub(crate) fn consider(
+        &mut self,
+        signed: Arc<SignedDeclaration>,
+        source: Source,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let (declaration, id) = (&signed.declaration, signed.declaration.id());
+        let is_reserved = ctx.config.is_declared_by_operator
+            && trust_domain_of(&declaration.name) == trust_domain_of(&ctx.uri)
+            && !declaration.is_of_operator();
+        if declaration.network != ctx.config.network {
+            let reason = format!("it is of network '{}'", declaration.network);
+            return refuse(&signed, source, reason, links, ctx);
+        }
+        if is_reserved && ctx.registers.get(&id).is_none() {
+            let reason = "only the operator declares registers of this trust domain (registers.declaredBy)";
+            return refuse(&signed, source, reason.to_owned(), links, ctx);
+        }
+        let is_known = ctx.registers.get(&id).is_some_and(|register| register.declarations.knows(&signed));
+        match source {
+            Source::Link(link, _) if is_known => {
+                // A peer that sends a declaration by which it is a member may not know of its removal.
+                if links.get(link).is_some_and(|session| declaration.has(&session.peer.uri, Role::Member)) {
+                    exchange::tell_if_removed(link, [id], links, ctx);
+                }
+            }
+            Source::Link(..) if self.operations.len() >= PENDING_MAX => {}
+            Source::Caller(token) if self.operations.len() >= PENDING_MAX => {
+                let result = Err(format!("{PENDING_MAX} declarations are under way: try again in a moment"));
+                ctx.output(Output::DeclareReply { token, result });
+            }
+            _ => {
+                let op = self.operations.begin(Operation::Verify(signed.clone(), source), ctx);
+                ctx.output(Output::Verify { op, item: Verifiable::Declaration(signed) });
+            }
+        }
+    }
+
+    /// Admits a declaration whose signature is right. It applies at once, before it is durable, because it may remove a member.
+    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, links: &mut Links, ctx: &mut Context) {
+        let Some(Operation::Verify(signed, source)) = self.operations.end(op) else { return };
+        if let (Verdict::Forged(detail), Source::Link(_, from)) = (&verdict, source) {
+            ctx.report(from, EvidenceKind::BadSignature, detail.clone());
+        }
+        let admitted = match verdict {
+            Verdict::Valid => ctx.registers.admit(signed.clone(), &ctx.uri),
+            Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
+        };
+        let id = signed.declaration.id();
+        let token = if let Source::Caller(token) = source { Some(token) } else { None };
+        let admitted = match admitted {
+            Err(reason) => return refuse(&signed, source, reason, links, ctx),
+            // The caller is answered when it is durable, which an earlier write may not have achieved.
+            Ok(None) if token.is_some() => return self.save(id, token, ctx),
+            Ok(None) => return,
+            Ok(Some(admitted)) => admitted,
+        };
+        if let Some(replaced) = admitted.replaced {
+            self.save(replaced, None, ctx);
+            ctx.signal(Signal::RegisterChanged { id: replaced });
+        }
+        self.save(id, token, ctx);
+        ctx.signal(Signal::RegisterChanged { id });
+        self.spread(id, token.is_some() || !admitted.removed.is_empty(), &admitted.removed, links, ctx);
+    }
+
+    /// Tells linked members of a change, and removed ones of their removal. `is_urgent`: members get the declarations at once,
+    /// without comparing first.
+    fn spread(
+        &mut self,
+        id: RegisterId,
+        is_urgent: bool,
+        removed: &[PeerId],
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let Some(register) = ctx.registers.get(&id) else { return };
+        let (declaration, members) = (register.declaration(), register.members.clone());
+        let (register_name, number, is_member) =
+            (declaration.name.clone(), declaration.number, register.is_member);
+        let current = register.declarations.current();
+        ctx.event(Event::RegisterChanged { register: register_name, number, is_member });
+        for peer in members.iter().chain(removed) {
+            let Some(session) = links.of_mut(peer).filter(|session| session.knows_registers) else {
+                continue;
+            };
+            session.refused_registers.remove(&id);
+            let link = session.link;
+            if removed.contains(peer) {
+                exchange::tell_if_removed(link, [id], links, ctx);
+            } else if is_urgent {
+                // Also by a peer that has just removed itself: no other may know of it.
+                Outgoing { declarations: current.clone(), ..Outgoing::default() }.send(link, links, ctx);
+            }
+            self.to_tell.insert(*peer);
+        }
+        ctx.wake_in(Timer::Registers, TELL_AFTER);
+    }
+
+    fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {
+        self.unsaved.remove(&id);
+        let op = self.operations.begin(Operation::Save { id, token }, ctx);
+        ctx.output(Output::SaveRegister { op, update: Arc::new(ctx.registers.update(id)) });
+    }
+
+    /// Handles the store's answer to [`Output::SaveRegister`]. Returns the register if the change is durable.
+    pub(crate) fn saved(
+        &mut self,
+        op: OpId,
+        result: Result<(), StoreFault>,
+        ctx: &mut Context,
+    ) -> Option<RegisterId> {
+        let Some(Operation::Save { id, token }) = self.operations.end(op) else { return None };
+        if result.is_err() {
+            self.unsaved.insert(id);
+            ctx.wake_in(Timer::Registers, SAVE_AGAIN_AFTER);
+        }
+        let saved = result.is_ok().then_some(id);
+        if let Some(token) = token {
+            let result = result.map_err(|fault| format!("it applies, but is not stored yet: {fault}"));
+            ctx.output(Output::DeclareReply { token, result });
+        }
+        saved
+    }
+
+    /// Repeats failed writes, and sends digests to the members of registers that have changed. Returns those members.
+    pub(crate) fn follow_up(&mut self, links: &mut Links, ctx: &mut Context) -> BTreeSet<PeerId> {
+        for id in std::mem::take(&mut self.unsaved) {
+            self.save(id, None, ctx);
+        }
+        for peer in &self.to_tell {
+            send_digest(peer, links, ctx);
+        }
+        std::mem::take(&mut self.to_tell)
+    }
+
+    /// Handles a frame with declarations, requests for them, and refusals.
+    pub(crate) fn hear(
+        &mut self,
+        link: LinkId,
+        declarations: Vec<Arc<SignedDeclaration>>,
+        (wanted, refused): (&[RegisterId], &[RegisterId]),
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        let Some(session) = links.get_mut(link) else { return };
+        let peer = session.peer.id;
+        for id in refused.iter().filter(|id| ctx.registers.may_tell(Some(**id), &peer)) {
+            session.refuse_register(*id, ctx.now.time);
+        }
+        for signed in &declarations {
+            session.refused_registers.remove(&signed.declaration.id());
+        }
+        for signed in declarations {
+            self.consider(signed, Source::Link(link, peer), links, ctx);
+        }
+        Outgoing::of(wanted.iter().copied(), &peer, ctx).send(link, links, ctx);
+    }
+}
+
+/// Reports a declaration that is not admitted, to the log and to its source.
+fn refuse(signed: &SignedDeclaration, source: Source, reason: String, links: &mut Links, ctx: &mut Context) {
+    let (register, id) = (signed.declaration.name.clone(), signed.declaration.id());
+    match source {
+        Source::Caller(token) => {
+            let result = Err(format!("the declaration of register {register} is refused: {reason}"));
+            ctx.output(Output::DeclareReply { token, result });
+        }
+        Source::Link(link, from) => {
+            // The same answer for an unknown register and for one that is none of the sender's business.
+            if !ctx.registers.may_tell(Some(id), &from) {
+                Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
+            }
+            ctx.event(Event::DeclarationRefused { register, from, reason });
+        }
+    }
+}

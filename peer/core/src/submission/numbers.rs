@@ -1,0 +1,69 @@
+//! Gives submissions their sequence numbers: one series for all open registers together, and one for each register.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::register::RegisterId;
+
+/// Open registers with a series of their own, 1 MB; transactions of further ones have no number in their register.
+const OPEN_SERIES_MAX: usize = 16_384;
+
+/// Numbers from 1.
+#[derive(Debug, Default)]
+struct Series {
+    last: u64,
+    /// Numbers up to `last` that no transaction uses.
+    free: BTreeSet<u64>,
+}
+
+impl Series {
+    fn take(&mut self) -> u64 {
+        self.free.pop_first().unwrap_or_else(|| {
+            self.last += 1;
+            self.last
+        })
+    }
+}
+
+/// The numbers of one transaction, as in its header.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Numbers {
+    pub(super) sequence: u64,
+    pub(super) register_sequence: u64,
+    register: RegisterId,
+    is_private: bool,
+}
+
+/// All series of this incarnation.
+#[derive(Debug, Default)]
+pub(super) struct Numbering {
+    open: Series,
+    of_open: BTreeMap<RegisterId, Series>,
+    of_private: BTreeMap<RegisterId, Series>,
+}
+
+impl Numbering {
+    /// The lowest free numbers for a transaction; `private` and `label` as in its header.
+    pub(super) fn take(&mut self, private: Option<RegisterId>, label: &str) -> Numbers {
+        if let Some(register) = private {
+            let sequence = self.of_private.entry(register).or_default().take();
+            return Numbers { sequence, register_sequence: 0, register, is_private: true };
+        }
+        let register = RegisterId::of_open(label);
+        let has_series = self.of_open.len() < OPEN_SERIES_MAX || self.of_open.contains_key(&register);
+        let register_sequence = if has_series { self.of_open.entry(register).or_default().take() } else { 0 };
+        Numbers { sequence: self.open.take(), register_sequence, register, is_private: false }
+    }
+
+    /// Frees the numbers of a submission that has failed.
+    pub(super) fn free(&mut self, numbers: Option<Numbers>) {
+        let Some(Numbers { sequence, register_sequence, register, is_private }) = numbers else { return };
+        if is_private {
+            self.of_private.entry(register).or_default().free.insert(sequence);
+            return;
+        }
+        self.open.free.insert(sequence);
+        if let Some(series) = self.of_open.get_mut(&register) {
+            series.free.insert(register_sequence);
+        }
+    }
+}

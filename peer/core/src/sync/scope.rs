@@ -1,0 +1,74 @@
+//! Decides what a round with a peer compares, and with which peers rounds are opened.
+
+use rand::seq::{IndexedRandom, SliceRandom};
+
+use super::schedule::Round;
+use crate::context::Context;
+use crate::links::{Links, Session};
+use crate::register::{RegisterId, Scope, Selection};
+use crate::types::{PeerId, WallTime};
+
+/// Members with which private registers are compared in one interval. If they do not cover all holder sets, later draws do.
+const CO_MEMBERS_MAX: usize = 16;
+
+/// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is nothing to compare.
+pub(super) fn of(session: &Session, is_private: bool, ctx: &Context) -> Option<(Scope, Vec<RegisterId>)> {
+    let (scope, registers) = if is_private {
+        (Scope::Private, session.shared_registers(ctx))
+    } else if let Some(chosen) = ctx.config.holds.shared_with(&session.holds) {
+        (Scope::Chosen, chosen)
+    } else {
+        return Some((Scope::Open, Vec::new()));
+    };
+    (session.knows_registers && !registers.is_empty()).then_some((scope, registers))
+}
+
+/// What this peer sends as its floor in a round of this scope.
+pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
+    if scope == Scope::Private { ctx.now.wall } else { ctx.store.floor }
+}
+
+/// Whether the remote peer is still a member of all private registers of a round.
+pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
+    round.scope != Scope::Private
+        || round.registers.iter().all(|id| ctx.registers.may_tell(Some(*id), &round.peer))
+}
+
+/// The transactions that a round's queries are about. `floor`: the higher one of both peers.
+pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option<Selection> {
+    let is_open = round.scope == Scope::Chosen;
+    let floor_of = |id: &RegisterId| {
+        let private = ctx.registers.get(id).filter(|_| !is_open);
+        (*id, private.map_or(floor, |register| register.floor(floor)))
+    };
+    (round.scope != Scope::Open)
+        .then(|| Selection { is_open, registers: round.registers.iter().map(floor_of).collect() })
+}
+
+/// Whether no linked peer holds more of this peer's open registers than the remote peer of this link.
+pub(super) fn is_best_partner(session: &Session, links: &Links) -> bool {
+    !session.holds.is_partial() || links.standing().all(|other| other.holds.is_partial())
+}
+
+/// A random linked peer to compare open registers with: one that holds them all, if there is one.
+pub(super) fn random_partner(links: &Links, ctx: &mut Context) -> Option<PeerId> {
+    let (partial, full): (Vec<&Session>, Vec<&Session>) = links
+        .standing()
+        .filter(|session| of(session, false, ctx).is_some())
+        .partition(|session| session.holds.is_partial());
+    if full.is_empty() { partial } else { full }.choose(&mut ctx.rng).map(|session| session.peer.id)
+}
+
+/// Linked peers among which every holder set has a member, drawn at random.
+pub(super) fn random_co_members(links: &Links, ctx: &mut Context) -> Vec<PeerId> {
+    let mut sets: Vec<_> = ctx.registers.holder_sets().collect();
+    sets.shuffle(&mut ctx.rng);
+    let mut drawn: Vec<PeerId> = Vec::new();
+    for set in sets {
+        if drawn.len() < CO_MEMBERS_MAX && !drawn.iter().any(|peer| set.binary_search(peer).is_ok()) {
+            let knows = |peer: &&PeerId| links.of(peer).is_some_and(|session| session.knows_registers);
+            drawn.extend(set.iter().filter(knows).collect::<Vec<_>>().choose(&mut ctx.rng).copied());
+        }
+    }
+    drawn
+}
