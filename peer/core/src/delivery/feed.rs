@@ -1,13 +1,13 @@
 //! Decides the next step of one subscription: read on, deliver, report a gap, or wait.
 //!
-//! Tracks how far the store has been read and what was acknowledged when the subscription began. The order within each origin is
+//! Tracks how far the store has been read and what was acknowledged when the subscription began. The order within each stream is
 //! decided in [`super::order`]. Transactions that a filter excludes take the same path, because later ones may wait for them; the
 //! caller skips them instead of sending them.
 
 use std::time::Duration;
 
 use super::cursor::{CursorState, Run};
-use super::order::{FeedItem, OriginOrder, PREDECESSOR_WAIT};
+use super::order::{FeedItem, PREDECESSOR_WAIT, StreamOrder};
 use crate::config::INCARNATION_SPREAD_MS;
 use crate::envelope::Header;
 use crate::types::{Now, Time, WallTime};
@@ -61,7 +61,7 @@ pub enum FeedStep {
 /// The state of one subscription.
 #[derive(Debug, Default)]
 pub struct Feed {
-    order: OriginOrder,
+    order: StreamOrder,
     /// Acknowledged when the subscription began.
     state: CursorState,
     /// Last position held when the subscription began.
@@ -77,6 +77,13 @@ impl Feed {
     /// Begins after what is acknowledged. `head` is the last position in the store. Call [`Self::read_start_window`] next.
     pub fn new(state: CursorState, head: u64) -> Self {
         Self { read_to: state.position, state, held_at_start: head, ..Self::default() }
+    }
+
+    /// Orders open transactions within each register, for a peer that holds only some registers. Call it before anything is read.
+    #[must_use]
+    pub fn by_register(mut self) -> Self {
+        self.order.order_by_register();
+        self
     }
 
     /// The transactions that [`Self::read_start_window`] needs.

@@ -1,6 +1,9 @@
-//! Order within each origin: which transactions can be delivered now, and which wait for an earlier one.
+//! Order within each stream: which transactions can be delivered now, and which wait for an earlier one.
 //!
-//! Transactions of one origin are delivered by (incarnation, sequence). One that arrives before its predecessor waits until
+//! A stream is one series of sequence numbers of one origin: that of all its open transactions, or that of one private register. A
+//! partial peer sees only a part of the former, and has a stream for each open register instead.
+//!
+//! Transactions of one stream are delivered by (incarnation, sequence). One that arrives before its predecessor waits until
 //! - the predecessor arrives,
 //! - `PREDECESSOR_WAIT` has passed and nothing is left to read,
 //! - `READ_AHEAD_MAX` further positions have been read, or
@@ -9,13 +12,14 @@
 //! Both limits are extended while reconciliation brings older transactions. After that the missing sequences are reported as a gap.
 //! Those that still arrive are delivered and marked as late, so nothing is lost.
 //!
-//! The next sequence of an origin is unknown before its first transaction, and after positions that retention has removed. The origin
+//! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
 //! then begins with the lowest sequence at hand.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::envelope::Header;
+use crate::register::RegisterId;
 use crate::types::{PeerId, Time};
 
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation, which brings what pushes and announcements have
@@ -30,17 +34,17 @@ const READ_AHEAD_CATCHING_UP_MAX: u64 = 65_536;
 const CATCHING_UP_WAIT_MAX: Duration = Duration::from_secs(120);
 /// Waiting transactions in one subscription: 1.6 MB. Guess: as many as one origin accepts during an outage.
 const WAITING_MAX: usize = 16_384;
-/// Origins remembered in one subscription, 2 MB. Beyond it an origin without waiting transactions is forgotten.
-const ORIGINS_MAX: usize = 16_384;
+/// Streams remembered in one subscription, a few MB. Beyond it a stream without waiting transactions is forgotten.
+const STREAMS_MAX: usize = 16_384;
 
 /// Something to deliver to the subscriber.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FeedItem {
     /// The transaction at this position.
     Transaction {
         /// In the order of arrival.
         position: u64,
-        /// A later transaction of its origin was delivered before.
+        /// A later transaction of its stream was delivered before.
         late: bool,
     },
     /// Sequences that have not arrived; both ends included.
@@ -53,14 +57,34 @@ pub enum FeedItem {
         from: u64,
         /// Last missing sequence.
         to: u64,
+        /// The register within which they are numbered; `None`: the series that all open registers share.
+        register: Option<String>,
     },
 }
 
 /// Incarnation and sequence.
 type Number = (u64, u64);
 
-fn number(header: &Header) -> Number {
-    (header.incarnation, header.sequence)
+/// One of an origin's series of sequence numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Series {
+    AllOpen,
+    Open(RegisterId),
+    Private(RegisterId),
+}
+
+/// An origin and one of its series.
+type Stream = (PeerId, Series);
+
+/// The stream of a transaction and its number there. `None`: its origin does not number within open registers.
+fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
+    let (series, sequence) = match header.private {
+        Some(id) => (Series::Private(id), header.sequence),
+        None if !is_by_register => (Series::AllOpen, header.sequence),
+        None if header.register_sequence == 0 => return None,
+        None => (Series::Open(header.register_id()), header.register_sequence),
+    };
+    Some(((header.origin, series), (header.incarnation, sequence)))
 }
 
 /// A transaction that waits for its predecessors.
@@ -72,9 +96,11 @@ struct Waiting {
     until: Time,
 }
 
-/// One origin.
+/// One stream.
 #[derive(Debug, Default)]
-struct OriginQueue {
+struct StreamQueue {
+    /// What its gaps name.
+    register: Option<String>,
     incarnation: u64,
     /// Sequence to deliver next.
     next: u64,
@@ -83,7 +109,7 @@ struct OriginQueue {
     waiting: BTreeMap<Number, Waiting>,
 }
 
-impl OriginQueue {
+impl StreamQueue {
     /// Continues with the lowest of the sequences at hand. Returns the gap before it, if the previous sequence is known.
     fn continue_at_lowest(
         &mut self,
@@ -94,7 +120,13 @@ impl OriginQueue {
         let (incarnation, sequence) = at_hand.filter(|number| *number >= next).min()?;
         (self.incarnation, self.next) = (incarnation, sequence);
         let is_gap = self.learned_at > 0 && incarnation == next.0 && sequence > next.1;
-        is_gap.then(|| FeedItem::Gap { origin, incarnation, from: next.1, to: sequence - 1 })
+        is_gap.then(|| FeedItem::Gap {
+            origin,
+            incarnation,
+            from: next.1,
+            to: sequence - 1,
+            register: self.register.clone(),
+        })
     }
 
     /// Moves the waiting transactions that follow without a gap to `items`. Returns how many.
@@ -118,26 +150,35 @@ impl OriginQueue {
     }
 }
 
-/// All origins of one subscription.
+/// All streams of one subscription.
 #[derive(Debug, Default)]
-pub(super) struct OriginOrder {
-    origins: BTreeMap<PeerId, OriginQueue>,
-    /// Waiting transactions of all origins.
+pub(super) struct StreamOrder {
+    /// Each open register has streams of its own.
+    is_by_register: bool,
+    streams: BTreeMap<Stream, StreamQueue>,
+    /// Waiting transactions of all streams.
     waiting: usize,
-    /// Lowest number in the start window, of origins without a delivered transaction.
-    upcoming: BTreeMap<PeerId, Number>,
+    /// Lowest number in the start window, of streams without a delivered transaction.
+    upcoming: BTreeMap<Stream, Number>,
     /// Last position whose transaction retention has removed; 0 if there is none.
     removed_to: u64,
     /// Last position that reconciliation has filled, and until when waiting transactions wait for more from it.
     reconciled: (u64, Time),
 }
 
-impl OriginOrder {
+impl StreamOrder {
+    /// Orders open transactions by their number within the register.
+    pub(super) fn order_by_register(&mut self) {
+        self.is_by_register = true;
+    }
+
     /// Takes a transaction that was delivered or acknowledged before this subscription. Returns those that waited for it.
     pub(super) fn mark_delivered(&mut self, header: &Header, position: u64) -> Vec<FeedItem> {
         let mut items = Vec::new();
-        let (incarnation, sequence) = number(header);
-        let queue = self.queue(header.origin);
+        let Some((stream, (incarnation, sequence))) = locate(header, self.is_by_register) else {
+            return items;
+        };
+        let queue = self.queue(stream, header);
         if (incarnation, sequence) >= (queue.incarnation, queue.next) {
             (queue.incarnation, queue.next) = (incarnation, sequence.saturating_add(1));
             queue.learned_at = position;
@@ -146,10 +187,11 @@ impl OriginOrder {
         items
     }
 
-    /// Takes a transaction that will be read later, of an origin that may have none before it.
+    /// Takes a transaction that will be read later, of a stream that may have none before it.
     pub(super) fn note_upcoming(&mut self, header: &Header) {
-        let lowest = self.upcoming.entry(header.origin).or_insert_with(|| number(header));
-        *lowest = number(header).min(*lowest);
+        let Some((stream, number)) = locate(header, self.is_by_register) else { return };
+        let lowest = self.upcoming.entry(stream).or_insert(number);
+        *lowest = number.min(*lowest);
     }
 
     /// Retention has removed transactions up to this position, of any origin.
@@ -175,7 +217,7 @@ impl OriginOrder {
 
     /// The next `count` positions were never assigned.
     pub(super) fn skip_unassigned(&mut self, count: u64) {
-        for waiting in self.origins.values_mut().flat_map(|queue| queue.waiting.values_mut()) {
+        for waiting in self.streams.values_mut().flat_map(|queue| queue.waiting.values_mut()) {
             waiting.counted_from = waiting.counted_from.saturating_add(count);
         }
         self.reconciled.0 = self.reconciled.0.saturating_add(count);
@@ -192,16 +234,22 @@ impl OriginOrder {
         following: impl Iterator<Item = &'a Header>,
     ) -> Vec<FeedItem> {
         let mut items = Vec::new();
-        let (origin, removed_to) = (header.origin, self.removed_to);
-        let upcoming = self.upcoming.remove(&origin);
-        let queue = self.queue(origin);
-        if number(header) < (queue.incarnation, queue.next) {
+        let (origin, removed_to, is_by_register) = (header.origin, self.removed_to, self.is_by_register);
+        let Some((stream, number)) = locate(header, is_by_register) else {
+            return vec![FeedItem::Transaction { position, late: false }];
+        };
+        let upcoming = self.upcoming.remove(&stream);
+        let queue = self.queue(stream, header);
+        if number < (queue.incarnation, queue.next) {
             return vec![FeedItem::Transaction { position, late: true }];
         }
         if queue.learned_at <= removed_to {
-            let following = following.filter(|other| other.origin == origin).map(number);
+            let following = following
+                .filter(|other| other.origin == origin)
+                .filter_map(|other| locate(other, is_by_register))
+                .filter_map(|(other, number)| (other == stream).then_some(number));
             let waiting = queue.waiting.keys().next().copied();
-            let at_hand = following.chain(upcoming).chain(waiting).chain([number(header)]);
+            let at_hand = following.chain(upcoming).chain(waiting).chain([number]);
             // If nothing was removed, an origin that is seen from its first sequence on begins with 1.
             if removed_to > 0 || queue.learned_at > 0 || !is_from_first {
                 items.extend(queue.continue_at_lowest(origin, at_hand));
@@ -209,7 +257,7 @@ impl OriginOrder {
             queue.learned_at = position;
         }
         let waiting = Waiting { position, counted_from: position, until };
-        let replaced = queue.waiting.insert(number(header), waiting);
+        let replaced = queue.waiting.insert(number, waiting);
         // Two transactions with the same number: both are delivered, in the order of arrival.
         items
             .extend(replaced.as_ref().map(|it| FeedItem::Transaction { position: it.position, late: false }));
@@ -228,9 +276,9 @@ impl OriginOrder {
             let is_due = |waiting: &Waiting| {
                 self.is_far_behind(waiting, read_to) || is_read && self.end_of_wait(waiting) <= now
             };
-            let found = self.origins.iter().find(|(_, queue)| queue.waiting.values().any(is_due));
-            let Some(origin) = found.map(|(origin, _)| *origin) else { break };
-            self.skip_missing(origin, &mut items);
+            let found = self.streams.iter().find(|(_, queue)| queue.waiting.values().any(is_due));
+            let Some(stream) = found.map(|(stream, _)| *stream) else { break };
+            self.skip_missing(stream, &mut items);
         }
         items
     }
@@ -246,36 +294,46 @@ impl OriginOrder {
     }
 
     fn all_waiting(&self) -> impl Iterator<Item = &Waiting> {
-        // Most of the time nothing waits, and there may be many origins.
-        let origins = if self.waiting == 0 { None } else { Some(self.origins.values()) };
-        origins.into_iter().flatten().flat_map(|queue| queue.waiting.values())
+        // Most of the time nothing waits, and there may be many streams.
+        let streams = if self.waiting == 0 { None } else { Some(self.streams.values()) };
+        streams.into_iter().flatten().flat_map(|queue| queue.waiting.values())
     }
 
-    fn queue(&mut self, origin: PeerId) -> &mut OriginQueue {
-        if self.origins.len() >= ORIGINS_MAX && !self.origins.contains_key(&origin) {
-            let idle = self.origins.iter().find(|(_, queue)| queue.waiting.is_empty());
-            if let Some(idle) = idle.map(|(origin, _)| *origin) {
-                self.origins.remove(&idle);
+    fn queue(&mut self, stream: Stream, header: &Header) -> &mut StreamQueue {
+        if self.streams.len() >= STREAMS_MAX && !self.streams.contains_key(&stream) {
+            let idle = self.streams.iter().find(|(_, queue)| queue.waiting.is_empty());
+            if let Some(idle) = idle.map(|(stream, _)| *stream) {
+                self.streams.remove(&idle);
             }
         }
-        self.origins.entry(origin).or_insert_with(|| OriginQueue { next: 1, ..OriginQueue::default() })
+        self.streams.entry(stream).or_insert_with(|| StreamQueue {
+            register: (stream.1 != Series::AllOpen).then(|| header.register.clone()),
+            next: 1,
+            ..StreamQueue::default()
+        })
     }
 
     fn skip_missing_of_oldest(&mut self, items: &mut Vec<FeedItem>) {
-        let first = |queue: &OriginQueue| queue.waiting.values().map(|waiting| waiting.position).min();
-        let positions = self.origins.iter().filter_map(|(origin, queue)| Some((first(queue)?, *origin)));
-        if let Some((_, origin)) = positions.min() {
-            self.skip_missing(origin, items);
+        let first = |queue: &StreamQueue| queue.waiting.values().map(|waiting| waiting.position).min();
+        let positions = self.streams.iter().filter_map(|(stream, queue)| Some((first(queue)?, *stream)));
+        if let Some((_, stream)) = positions.min() {
+            self.skip_missing(stream, items);
         }
     }
 
-    /// Continues an origin without the sequences that are missing, and reports them as a gap.
-    fn skip_missing(&mut self, origin: PeerId, items: &mut Vec<FeedItem>) {
-        let Some(queue) = self.origins.get_mut(&origin) else { return };
+    /// Continues a stream without the sequences that are missing, and reports them as a gap.
+    fn skip_missing(&mut self, stream: Stream, items: &mut Vec<FeedItem>) {
+        let Some(queue) = self.streams.get_mut(&stream) else { return };
         let Some((incarnation, sequence)) = queue.waiting.keys().next().copied() else { return };
         let from = if incarnation == queue.incarnation { queue.next } else { 1 };
         if from < sequence {
-            items.push(FeedItem::Gap { origin, incarnation, from, to: sequence - 1 });
+            items.push(FeedItem::Gap {
+                origin: stream.0,
+                incarnation,
+                from,
+                to: sequence - 1,
+                register: queue.register.clone(),
+            });
         }
         (queue.incarnation, queue.next) = (incarnation, sequence);
         self.waiting -= queue.release(items);
@@ -296,6 +354,8 @@ mod tests {
             incarnation,
             sequence,
             register: String::new(),
+            private: None,
+            register_sequence: 0,
             published: WallTime::default(),
             body_bytes: 0,
             body_root: Hash::from_bytes([0; 32]),
@@ -303,7 +363,7 @@ mod tests {
     }
 
     /// Reads numbers of one origin from this position on, each by itself; the positions delivered, and gaps.
-    fn deliver(order: &mut OriginOrder, from: u64, numbers: &[Number], from_first: bool) -> Vec<String> {
+    fn deliver(order: &mut StreamOrder, from: u64, numbers: &[Number], from_first: bool) -> Vec<String> {
         let until = Time::ZERO + PREDECESSOR_WAIT;
         let read = |(position, (incarnation, sequence)): (u64, &Number)| {
             let header = header("a", *incarnation, *sequence);
@@ -313,24 +373,67 @@ mod tests {
     }
 
     fn texts(items: Vec<FeedItem>) -> Vec<String> {
-        items.into_iter().map(text).collect()
+        items.into_iter().map(|item| text(&item)).collect()
     }
 
-    fn text(item: FeedItem) -> String {
+    fn text(item: &FeedItem) -> String {
         match item {
             FeedItem::Transaction { position, late } => {
-                format!("{position}{}", if late { " late" } else { "" })
+                format!("{position}{}", if *late { " late" } else { "" })
             }
-            FeedItem::Gap { incarnation, from, to, .. } => format!("gap {incarnation}: {from}-{to}"),
+            FeedItem::Gap { incarnation, from, to, register: None, .. } => {
+                format!("gap {incarnation}: {from}-{to}")
+            }
+            FeedItem::Gap { from, to, register: Some(register), .. } => {
+                format!("gap {register}: {from}-{to}")
+            }
         }
+    }
+
+    /// Reads the headers, then lets all waits run out.
+    fn deliver_all(mut order: StreamOrder, headers: &[Header]) -> Vec<String> {
+        let until = Time::ZERO + PREDECESSOR_WAIT;
+        let mut items = Vec::new();
+        for (position, header) in (1..).zip(headers) {
+            items.extend(order.accept(header, position, true, until, iter::empty()));
+        }
+        items.extend(order.take_overdue(headers.len() as u64, true, until));
+        texts(items)
+    }
+
+    #[test]
+    fn a_private_register_has_its_own_order_and_its_gaps_name_it() {
+        let private = |sequence: u64| Header {
+            register: "example.org/orders".to_owned(),
+            private: Some(RegisterId([7; 16])),
+            ..header("a", 1, sequence)
+        };
+        let headers = [private(2), header("a", 1, 1), private(1), private(4), header("a", 1, 2)];
+        assert_eq!(
+            deliver_all(StreamOrder::default(), &headers),
+            ["2", "3", "1", "5", "gap example.org/orders: 3-3", "4"]
+        );
+    }
+
+    #[test]
+    fn a_partial_peer_orders_by_the_number_within_each_register() {
+        let open = |register: &str, sequence: u64, register_sequence: u64| Header {
+            register: register.to_owned(),
+            register_sequence,
+            ..header("a", 1, sequence)
+        };
+        let mut order = StreamOrder::default();
+        order.order_by_register();
+        let headers = [open("x", 9, 2), open("y", 7, 1), open("x", 3, 1), open("x", 50, 0), open("y", 20, 3)];
+        assert_eq!(deliver_all(order, &headers), ["2", "3", "1", "4", "gap y: 2-2", "5"]);
     }
 
     #[test]
     fn numbers_of_an_origin_come_in_order() {
         let check = |numbers: &[(u64, u64)], expected: &[&str]| {
-            let mut order = OriginOrder::default();
+            let mut order = StreamOrder::default();
             assert_eq!(deliver(&mut order, 1, numbers, true), expected, "{numbers:?}");
-            assert_eq!(order.waiting, order.origins.values().map(|queue| queue.waiting.len()).sum::<usize>());
+            assert_eq!(order.waiting, order.streams.values().map(|queue| queue.waiting.len()).sum::<usize>());
         };
         check(&[(1, 1), (1, 2), (1, 3)], &["1", "2", "3"]);
         check(&[(1, 2), (1, 3), (1, 1)], &["3", "1", "2"]);
@@ -345,10 +448,10 @@ mod tests {
     #[test]
     fn where_an_origin_is_seen_first_it_begins() {
         assert_eq!(
-            deliver(&mut OriginOrder::default(), 1, &[(3, 7), (3, 9), (3, 8), (3, 6)], false),
+            deliver(&mut StreamOrder::default(), 1, &[(3, 7), (3, 9), (3, 8), (3, 6)], false),
             ["1", "3", "2", "4 late"]
         );
-        let mut order = OriginOrder::default();
+        let mut order = StreamOrder::default();
         assert!(order.mark_delivered(&header("a", 3, 7), 1).is_empty());
         assert_eq!(deliver(&mut order, 2, &[(3, 9), (3, 8)], false), ["3", "2"]);
         assert_eq!(
@@ -360,12 +463,12 @@ mod tests {
 
     #[test]
     fn an_earlier_number_that_is_held_already_comes_first() {
-        let (mut order, until) = (OriginOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
+        let (mut order, until) = (StreamOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
         let numbers = [7, 8, 6, 5].map(|sequence| header("a", 3, sequence));
         let items = order.accept(&numbers[0], 1, false, until, numbers[1..3].iter());
         assert_eq!(items, [], "6 was read with it");
         assert_eq!(deliver(&mut order, 2, &[(3, 8), (3, 6), (3, 5)], false), ["3", "1", "2", "4 late"]);
-        let mut order = OriginOrder::default();
+        let mut order = StreamOrder::default();
         for header in &numbers {
             order.note_upcoming(header);
         }
@@ -374,7 +477,7 @@ mod tests {
 
     #[test]
     fn numbers_that_retention_has_taken_are_not_waited_for() {
-        let mut order = OriginOrder::default();
+        let mut order = StreamOrder::default();
         assert_eq!(deliver(&mut order, 1, &[(3, 1), (3, 2), (3, 4)], false), ["1", "2"]);
         order.note_removed(9);
         assert_eq!(deliver(&mut order, 10, &[(3, 6)], false), ["gap 3: 3-3", "3"], "4 has waited");
@@ -387,7 +490,7 @@ mod tests {
 
     #[test]
     fn what_does_not_come_in_time_is_a_gap_and_late_afterwards() {
-        let mut order = OriginOrder::default();
+        let mut order = StreamOrder::default();
         let begin = Time::from_micros(1);
         assert_eq!(order.accept(&header("a", 1, 3), 1, true, begin + PREDECESSOR_WAIT, iter::empty()), []);
         assert_eq!(
@@ -399,7 +502,7 @@ mod tests {
         assert_eq!(order.take_overdue(2, false, begin + 2 * PREDECESSOR_WAIT), [], "there is more to read");
         assert_eq!(order.take_overdue(2, true, begin + PREDECESSOR_WAIT / 2), []);
         let items = order.take_overdue(2, true, begin + PREDECESSOR_WAIT);
-        assert_eq!(items.into_iter().map(text).collect::<Vec<_>>(), ["gap 1: 1-2", "1"]);
+        assert_eq!(texts(items), ["gap 1: 1-2", "1"]);
         let late = order.accept(&header("a", 1, 2), 3, true, begin, iter::empty());
         assert_eq!(late, [FeedItem::Transaction { position: 3, late: true }]);
         assert_eq!((order.waiting, order.lowest_waiting()), (0, None));
@@ -407,17 +510,13 @@ mod tests {
 
     #[test]
     fn only_so_many_wait_and_only_so_far_ahead() {
-        let (mut order, until) = (OriginOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
+        let (mut order, until) = (StreamOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
         let mut items = Vec::new();
         for number in 0..=WAITING_MAX as u64 {
             let header = header(&format!("{number}"), 1, 2);
             items.extend(order.accept(&header, number + 1, true, until, iter::empty()));
         }
-        assert_eq!(
-            items.into_iter().map(text).collect::<Vec<_>>(),
-            ["gap 1: 1-1", "1"],
-            "the oldest goes on"
-        );
+        assert_eq!(texts(items), ["gap 1: 1-1", "1"], "the oldest goes on");
         assert_eq!(order.waiting, WAITING_MAX);
         assert_eq!(order.take_overdue(READ_AHEAD_MAX + 1, false, Time::ZERO), []);
         assert_eq!(order.take_overdue(READ_AHEAD_MAX + 2, false, Time::ZERO).len(), 2);
@@ -426,7 +525,7 @@ mod tests {
     #[test]
     fn predecessors_are_waited_for_while_reconciliation_brings_more_and_not_for_ever() {
         let (begin, second) = (Time::from_micros(1), Duration::from_secs(1));
-        let mut order = OriginOrder::default();
+        let mut order = StreamOrder::default();
         assert_eq!(order.accept(&header("a", 1, 3), 1, true, begin + PREDECESSOR_WAIT, iter::empty()), []);
         for at in 1..=6 {
             let now = begin + 9 * second * at;
