@@ -1,6 +1,7 @@
 //! Real peers behind real NATs: they detect their own reachability, and every transaction reaches every peer.
 
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -86,6 +87,68 @@ fn peers_behind_two_nats_exchange_through_a_public_one() -> anyhow::Result<()> {
         "nat::peers",
         &format!("all is known after {known:.1?}; 30 transactions everywhere after {took:.1?}"),
     )
+}
+
+#[test]
+fn members_behind_nats_exchange_a_private_register_through_a_peer_that_cannot_read_it() -> anyhow::Result<()>
+{
+    const NAME: &str = "confidential-orders";
+    const BODY: &str = "forty crates of saffron";
+    if let Some(reason) = lab::lacks(&[]) {
+        skip!("nat::relayed", reason);
+    }
+    let lab = Lab::new()?;
+    let (home, carrier) = (lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?);
+    let public = lab.public.host()?;
+    let address = format!("{}:7450", public.ipv4);
+    let behind = vec![("alice", home.lan.host()?), ("bob", carrier.lan.host()?)];
+    let peers = network(public, &address, behind)?;
+    let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
+    let (carol, members) = (&peers[0], &peers[1..]);
+    for peer in members {
+        await_status(peer, "all peers", |status| status["peersKnown"] == 2)?;
+    }
+
+    members[0].cli(&["register", "create", NAME, "--members", "bob"])?.ok()?;
+    let (began, register) = (Instant::now(), format!("solo.test/{NAME}"));
+    for (peer, other) in members.iter().zip(["bob", "alice"]) {
+        let is_relayed = || {
+            let peers = peer.cli(&["peers", "-o", "json"]).ok()?.json().ok()?;
+            let link = peers["peers"].as_array()?.iter().find(|peer| peer["name"] == other)?.clone();
+            (link["transport"] == "relayed" && link["address"] == "via carol").then_some(())
+        };
+        wait::until(&format!("a relayed link to {other}"), SOON, is_relayed).with_context(|| peer.log())?;
+        // Bob is refused until the declaration has reached him.
+        let submit = || peer.cli(&["submit", "--register", &register, "--text", BODY]).ok()?.ok().ok();
+        wait::until("an accepted submission", SOON, submit).with_context(|| peer.log())?;
+    }
+    for peer in members {
+        await_status(peer, "both transactions", |status| status["transactions"] == 2)?;
+    }
+    let took = began.elapsed();
+
+    ensure!(contains_text(&members[1].state(), NAME)?, "the search finds the name at a member");
+    ensure!(carol.status()?["transactions"] == 0);
+    for secret in [NAME, BODY] {
+        ensure!(!contains_text(&carol.state(), secret)?, "the relay has stored '{secret}'");
+        ensure!(!carol.log().contains(secret), "the relay has logged '{secret}'");
+    }
+    figure("nat::relayed", &format!("both members hold both transactions after {took:.1?}"))
+}
+
+/// Whether any file at or below this path contains the text.
+fn contains_text(path: &Path, text: &str) -> anyhow::Result<bool> {
+    if path.is_file() {
+        return Ok(std::fs::read(path)?.windows(text.len()).any(|part| part == text.as_bytes()));
+    }
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            if contains_text(&entry?.path(), text)? {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 #[test]

@@ -11,6 +11,7 @@ use sorcha_peer_core::message::{
     Fingerprint, Frame, Hello, Message, Push, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
+use sorcha_peer_core::register::Scope;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_proto::v1;
 
@@ -74,6 +75,7 @@ pub(crate) fn hello() -> v1::Frame {
             keeps_nothing: false,
             codings: Codings::ALL,
             references: false,
+            holds: None,
         }),
     )
 }
@@ -109,6 +111,7 @@ pub(crate) fn frame(kind: Kind, number: u64, known: &Known) -> Result<v1::Frame>
                 upper: SyncBound::MAX,
                 content: SyncContent::Fingerprint(Fingerprint { count: number, sum: random.random() }),
             }],
+            scope: Scope::Open,
             floor: WallTime::default(),
             want: Vec::new(),
             opening: true,
@@ -156,6 +159,7 @@ fn ghost(random: &mut rand::rngs::StdRng, known: &Known) -> SignedRecord {
         site: String::new(),
         leaving: false,
         software: "ghost".to_owned(),
+        is_partial: false,
     };
     let certificate = known.pushes.first().and_then(|push| match &push.envelope {
         Carried::Whole(envelope) => Some(envelope.certificate().clone()),

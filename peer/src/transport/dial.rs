@@ -102,13 +102,18 @@ impl Dial<'_> {
         Err(DialError::Unreachable(format!("{address}: {}", errors.join("; "))))
     }
 
+    /// Fails if each peer would refuse this peer's certificate, and log that.
+    pub(super) fn check_own_certificate(self) -> Result<(), DialError> {
+        match self.inner.tls.current().certificate_fault(jiff::Timestamp::now()) {
+            Some(fault) => Err(DialError::Untrusted(format!("{} is not dialled: {fault}", self.address))),
+            None => Ok(()),
+        }
+    }
+
     /// Opens the link with the first of these transports that works.
     pub(super) async fn open_with(self, transports: &[TransportKind]) -> Result<DialledLink, DialError> {
         let Self { inner, address, .. } = self;
-        // Each peer would refuse the certificate, and log that.
-        if let Some(fault) = inner.tls.current().certificate_fault(jiff::Timestamp::now()) {
-            return Err(DialError::Untrusted(format!("{address} is not dialled: {fault}")));
-        }
+        self.check_own_certificate()?;
         let deadline = Instant::now() + DIAL_TIMEOUT;
         let mut first_error: Option<DialError> = None;
         for transport in transports {
@@ -154,8 +159,7 @@ impl Dial<'_> {
         transport: TransportKind,
         (tcp, remote): (TcpStream, SocketAddr),
     ) -> Result<DialledLink, DialError> {
-        let Self { inner, opened, address, expected } = self;
-        // If the certificate is renewed during the handshake, the link is replaced once more than needed.
+        let Self { inner, address, .. } = self;
         let own = inner.tls.current();
         let connector = |tcp, config| tls_connector(inner, address, (tcp, remote), Arc::clone(config));
         let socket = match transport {
@@ -167,8 +171,19 @@ impl Dial<'_> {
                 let calls = HttpCalls::new(address.to_string(), connector(tcp, &own.tunnel_client));
                 open_tunnel(calls).await.map(Either::Right)
             }
+            TransportKind::Relayed => {
+                Err("a relayed link is opened through a peer, not at an address".to_owned())
+            }
         };
         let socket = socket.map_err(|error| unfinished(address, error))?;
+        self.open_on(socket, remote).await
+    }
+
+    /// Opens the link on a byte stream that leads to the remote peer.
+    pub(super) async fn open_on(self, socket: Socket, remote: SocketAddr) -> Result<DialledLink, DialError> {
+        let Self { inner, opened, address, expected } = self;
+        // If the certificate is renewed during the handshake, the link is replaced once more than needed.
+        let own = inner.tls.current();
         let (stream, info) = identify(inner, address, expected, (socket, remote)).await?;
         let (id, link) = inner.links.add(info, own.certificate_sha256).ok_or_else(|| {
             DialError::Unreachable(format!("connect to {address}: this peer has the maximum number of links"))
@@ -187,7 +202,7 @@ impl Dial<'_> {
             .max_decoding_message_size(settings::FRAME_BYTES_MAX)
             .max_encoding_message_size(settings::FRAME_BYTES_MAX);
         let mut request = Request::new(outgoing_frames(Arc::clone(&link)));
-        if transport == TransportKind::Stream && inner.proxy_for(address).is_none() {
+        if link.info.transport == TransportKind::Stream && inner.proxy_for(address).is_none() {
             let dialled = SocketAddr::new(remote.ip().to_canonical(), remote.port()).to_string();
             let dialled = dialled.parse().expect("an address is ASCII");
             request.metadata_mut().insert(DIALLED_ADDRESS, dialled);
@@ -207,6 +222,7 @@ fn add_error(first: Option<DialError>, transport: TransportKind, error: DialErro
         TransportKind::Stream => "as a stream",
         TransportKind::Exchange => "by unary calls",
         TransportKind::Rest => "over HTTP/1.1",
+        TransportKind::Relayed => "through a relay",
     };
     match first {
         None => error,

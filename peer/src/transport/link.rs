@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures::Stream;
@@ -12,8 +13,10 @@ use parking_lot::Mutex;
 use prost::Message;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{LinkOrigin, LinkUp};
-use sorcha_peer_core::types::{Address, LinkId};
+use sorcha_peer_core::types::{Address, LinkId, PeerId};
 use sorcha_proto::v1;
+use sorcha_proto::v1::frame::Body;
+use sorcha_proto::v1::relay::Step;
 use tokio::sync::{Notify, broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -22,6 +25,7 @@ use tonic::{Status, Streaming};
 use super::connection_error::printable;
 use super::message_cost::MessageCostLimit;
 use super::peer_stream::PeerInfo;
+use super::relay::{Forwarder, LinkRelay};
 use super::reports::{LinkReports, ReportRequest};
 use super::send_queue::{QueuedBytes, SendQueue};
 use super::settings::FRAME_BYTES_MAX;
@@ -58,6 +62,8 @@ pub(super) struct Link {
     /// For further calls on the connection of a link that this side has dialled.
     pub(super) channel: OnceLock<Channel>,
     pub(super) reports: LinkReports,
+    /// The relayed connections that this link carries.
+    pub(super) relay: Arc<LinkRelay>,
     /// Why this side closed it; the first reason counts.
     close_reason: OnceLock<String>,
     /// The task that reads the link has ended.
@@ -67,6 +73,11 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn traffic(&self) -> Traffic {
         Traffic { sent: self.sent.load(Ordering::Relaxed), received: self.received.load(Ordering::Relaxed) }
+    }
+
+    /// The channel for further calls, if this side has dialled the link and it is not relayed.
+    fn direct_channel(&self) -> Option<&Channel> {
+        self.channel.get().filter(|_| !self.info.is_relayed())
     }
 
     /// Closes it at once, without sending what is queued.
@@ -111,12 +122,13 @@ pub(super) struct Links {
     inputs: mpsc::Sender<Input>,
     queued: QueuedBytes,
     pub(super) report_requests: broadcast::Sender<ReportRequest>,
+    pub(super) forwarder: Forwarder,
     /// Notified whenever a link is removed.
     removed: Notify,
 }
 
 impl Links {
-    pub(super) fn new(max_count: usize, inputs: mpsc::Sender<Input>) -> Self {
+    pub(super) fn new(max_count: usize, inputs: mpsc::Sender<Input>, forwarder: Forwarder) -> Self {
         Self {
             by_id: Mutex::default(),
             next_id: AtomicU64::new(1),
@@ -124,6 +136,7 @@ impl Links {
             inputs,
             queued: QueuedBytes::default(),
             report_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
+            forwarder,
             removed: Notify::new(),
         }
     }
@@ -140,18 +153,26 @@ impl Links {
         self.by_id.lock().values().cloned().collect()
     }
 
-    /// Of the links that this side has dialled, the one after `last`; after the newest the oldest.
+    /// The newest link to this peer that can carry relayed connections.
+    fn relay_to(&self, peer: PeerId) -> Option<Arc<LinkRelay>> {
+        let by_id = self.by_id.lock();
+        let mut open = by_id.values().filter(|link| link.close_reason.get().is_none());
+        let link = open.rfind(|link| link.info.peer.id == peer && link.relay.is_ready())?;
+        Some(Arc::clone(&link.relay))
+    }
+
+    /// Of the direct links that this side has dialled, the one after `last`; after the newest the oldest.
     pub(super) fn next_dialled(&self, last: LinkId) -> Option<(LinkId, Arc<Link>)> {
         let by_id = self.by_id.lock();
         let after = by_id.range((Bound::Excluded(last), Bound::Unbounded));
         let mut links = after.chain(by_id.range(..=last));
-        links.find(|(_, link)| link.channel.get().is_some()).map(|(id, link)| (*id, Arc::clone(link)))
+        links.find(|(_, link)| link.direct_channel().is_some()).map(|(id, link)| (*id, Arc::clone(link)))
     }
 
-    /// The links that this side has dialled, each with the URI of the remote peer and the channel for further calls.
+    /// The direct links that this side has dialled, each with the URI of the remote peer and the channel for further calls.
     pub(super) fn dialled(&self) -> Vec<(LinkId, String, Channel)> {
         let by_id = self.by_id.lock();
-        let dialled = by_id.iter().filter_map(|(id, link)| Some((*id, link, link.channel.get()?.clone())));
+        let dialled = by_id.iter().filter_map(|(id, link)| Some((*id, link, link.direct_channel()?.clone())));
         dialled.map(|(id, link, channel)| (id, link.info.peer.uri.clone(), channel)).collect()
     }
 
@@ -188,6 +209,7 @@ impl Links {
             queue: SendQueue::new(self.queued.clone()),
             sent: AtomicU64::new(0),
             received: AtomicU64::new(0),
+            relay: Arc::new(LinkRelay::new(&info)),
             info,
             own_certificate_sha256,
             outdated: Notify::new(),
@@ -214,7 +236,8 @@ impl Links {
         address: Address,
         incoming: Streaming<v1::Frame>,
     ) -> LinkEnd {
-        let PeerInfo { peer, connection, transport, .. } = &link.info;
+        let PeerInfo { peer, connection, transport, via, .. } = &link.info;
+        let address = via.clone().unwrap_or(address);
         let up = LinkUp { link: id, opened, peer: peer.clone(), address, transport: *transport };
         let (end, reason) = match self.inputs.send(Input::LinkUp(up)).await {
             Ok(()) => tokio::select! {
@@ -228,6 +251,7 @@ impl Links {
         };
         let end = if link.close_reason.get().is_some() { LinkEnd::Closed } else { end };
         link.queue.finish();
+        link.relay.end();
         self.by_id.lock().remove(&id);
         let error = connection.error.get().map(ToString::to_string);
         let reason = link.close_reason.get().cloned().or(error).unwrap_or(reason);
@@ -262,6 +286,15 @@ impl Links {
                 break format!("{bytes} bytes, the maximum is {FRAME_BYTES_MAX}");
             }
             link.received.fetch_add(bytes as u64, Ordering::Relaxed);
+            if let Some(Body::Relay(relay)) = frame.body {
+                // Only the peer that asks for a connection pays for it, not the relay that passes it on.
+                if matches!(relay.step, Some(Step::Connect(_))) {
+                    tokio::time::sleep(costs.take_relay_request(Instant::now())).await;
+                }
+                self.forwarder.receive(&link.relay, relay, |peer| self.relay_to(peer));
+                continue;
+            }
+            link.relay.note_received(&frame);
             let Some(frame) = link.reports.receive(id, frame, &self.report_requests) else {
                 tokio::time::sleep(costs.take_report(Instant::now())).await;
                 continue;
@@ -294,7 +327,28 @@ fn is_decode_error(status: &Status) -> bool {
     ["message length too large", "decode", "invalid compression flag"].iter().any(|part| text.contains(part))
 }
 
-/// The frames to send, as the body of the request or answer.
+/// The frames to send, as the body of the request or answer. While both wait, the link's own frames and those of relayed connections
+/// get equal shares of its bytes.
 pub(super) fn outgoing_frames(link: Arc<Link>) -> impl Stream<Item = v1::Frame> + Send + 'static {
-    futures::stream::poll_fn(move |context| link.queue.poll_pop(context))
+    // Bytes of own frames that go before the next relayed one.
+    let mut own_turn: usize = 0;
+    futures::stream::poll_fn(move |context| {
+        let mut relayed = if own_turn == 0 { link.relay.pop(context.waker()) } else { None };
+        if relayed.is_none() {
+            if let Poll::Ready(own) = link.queue.poll_pop(context) {
+                if let Some(frame) = &own {
+                    link.relay.note_sent(frame);
+                    if own_turn > 0 {
+                        own_turn = own_turn.saturating_sub(frame.encoded_len());
+                    }
+                }
+                return Poll::Ready(own);
+            }
+            relayed = link.relay.pop(context.waker());
+        }
+        let Some(frame) = relayed else { return Poll::Pending };
+        own_turn = frame.encoded_len();
+        link.sent.fetch_add(own_turn as u64, Ordering::Relaxed);
+        Poll::Ready(Some(frame))
+    })
 }

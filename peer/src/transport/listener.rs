@@ -1,4 +1,4 @@
-//! Accepts connections on the peer port, TCP or tunnelled, and does their TLS handshakes within limits.
+//! Accepts connections on the peer port, TCP, tunnelled or relayed, and does their TLS handshakes within limits.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -29,6 +29,9 @@ const QUEUE_MAX: usize = 1024;
 const QUEUE_PER_SOURCE_MAX: usize = 128;
 /// Handshakes at a time: 200 a second at a round trip of 300 ms. More would only make each take longer.
 const HANDSHAKES_MAX: usize = 64;
+/// Relayed connections without a finished handshake. They have their own queue, so that they evict no direct ones. Guess.
+const RELAYED_QUEUE_MAX: usize = 128;
+const RELAYED_HANDSHAKES_MAX: usize = 16;
 /// A slower handshake continues without its permit. Guess: a round trip around the world and a lost segment.
 const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Connections of one peer (guess): a link, its replacement, a few REST calls.
@@ -58,9 +61,11 @@ pub(super) async fn accept(
     inner: Arc<Inner>,
     listener: TcpListener,
     mut tunnels: mpsc::Receiver<IncomingTunnel>,
+    mut relayed: mpsc::Receiver<IncomingTunnel>,
     accepted: mpsc::Sender<Accepted>,
 ) {
     let queue = Arc::new(HandshakeQueue::new(QUEUE_MAX, HANDSHAKES_MAX));
+    let relayed_queue = Arc::new(HandshakeQueue::new(RELAYED_QUEUE_MAX, RELAYED_HANDSHAKES_MAX));
     let per_source = KeyedSemaphore::new(QUEUE_PER_SOURCE_MAX);
     let useless = KeyedRateLimit::new(USELESS_INTERVAL, USELESS_BURST);
     let acceptor = Arc::new(Acceptor {
@@ -81,6 +86,12 @@ pub(super) async fn accept(
                 (Either::Left(tcp), SocketAddr::new(remote.ip().to_canonical(), remote.port()))
             }),
             Some((tunnel, remote)) = tunnels.recv() => Ok((Either::Right(tunnel), remote)),
+            Some((tunnel, relay)) = relayed.recv() => {
+                // The address is that of the relay, which is not charged for what the caller does.
+                let socket = Either::Right(tunnel);
+                tokio::spawn(Arc::clone(&acceptor).handle(socket, relay, relayed_queue.add(), None));
+                continue;
+            }
             () = inner.stopping.cancelled() => return,
         };
         let (socket, remote) = match connection {
@@ -134,7 +145,7 @@ impl Acceptor {
         let handshake = tokio::select! {
             handshake = timeout(within, self.handshake(socket, &queued)) => handshake,
             () = queued.evicted() => {
-                tracing::debug!(%remote, "refused a connection: {QUEUE_MAX} newer ones wait for a handshake");
+                tracing::debug!(%remote, "refused a connection: too many newer ones wait for a handshake");
                 return;
             }
         };

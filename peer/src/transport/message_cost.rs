@@ -34,6 +34,8 @@ const RANGE: usize = 5;
 const RECORDS: usize = 400;
 /// A request for reports, or its answer (guess: all peers are listed, as for a request for records).
 const REPORT: usize = RECORDS;
+/// A request to forward a connection, which costs a third peer a handshake: allows 100 a second.
+const RELAY_REQUEST: usize = 600;
 /// A transaction beyond [`REPEATS_MAX`]: allows 100 a second.
 const REPEATED: usize = 600;
 /// How often one transaction may arrive on one link. Twice is normal, after a missing certificate or a late answer. Guess: four times
@@ -85,6 +87,11 @@ impl MessageCostLimit {
     /// Returns how long to wait after a frame about reports.
     pub(super) fn take_report(&mut self, now: Instant) -> Duration {
         self.take_units(REPORT, now)
+    }
+
+    /// Returns how long to wait after a request to forward a connection.
+    pub(super) fn take_relay_request(&mut self, now: Instant) -> Duration {
+        self.take_units(RELAY_REQUEST, now)
     }
 
     fn take_transaction(&mut self, id: &TxId, now: Instant) -> Duration {

@@ -4,7 +4,7 @@
 //!
 //! One port serves gRPC (`PeerLink`) and REST; a peer is identified by its certificate. Each link has a connection of its own, and
 //! a queue for each class of urgency with a bound in bytes. Where long-lived streams do not pass, `tunnel` carries the connection
-//! in single calls; `selector` chooses the transport for each dial.
+//! in single calls; `selector` chooses the transport for each dial. `relay` carries it through a third peer.
 
 mod adaptive_timeout;
 mod bandwidth;
@@ -12,6 +12,7 @@ mod connect;
 mod connection_error;
 mod dial;
 mod dial_back;
+mod dial_through;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod handshake_queue;
@@ -23,6 +24,7 @@ mod listener;
 mod message_cost;
 mod peer_stream;
 mod probe;
+mod relay;
 mod replace;
 mod reports;
 mod resolver;
@@ -66,6 +68,7 @@ pub(crate) use limits::RateLimit;
 pub use link::Traffic;
 pub use peer_stream::PeerInfo;
 pub(crate) use probe::probe;
+pub use relay::RelayStats;
 pub use reports::ReportRequest;
 pub(crate) use resolver::Resolver;
 pub use settings::Timeouts;
@@ -76,6 +79,7 @@ use bandwidth::ByteRate;
 use dial::{Dial, Expected};
 use dial_back::DialBack;
 use link::Links;
+use relay::Forwarder;
 use selector::TransportSelector;
 
 /// Dials at a time; further ones wait.
@@ -163,9 +167,10 @@ impl Transport {
         };
         let listener = listen(address).map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
+        let (incoming, relayed) = mpsc::channel(server::CONNECTIONS_WAITING_MAX);
         let inner = Arc::new(Inner {
             tls,
-            links: Links::new(config.links_max, inputs.clone()),
+            links: Links::new(config.links_max, inputs.clone(), Forwarder::new(incoming)),
             inputs,
             links_max: config.links_max,
             timeouts: config.timeouts,
@@ -182,7 +187,7 @@ impl Transport {
             connections: CancellationToken::new(),
             server: Mutex::default(),
         });
-        let server = tokio::spawn(server::serve(Arc::clone(&inner), listener, rest));
+        let server = tokio::spawn(server::serve(Arc::clone(&inner), listener, relayed, rest));
         *inner.server.lock() = Some(server);
         Ok((Self { inner }, bound))
     }
@@ -206,6 +211,29 @@ impl Transport {
         });
     }
 
+    /// Opens a link to `peer` in the background, through the peer at the other end of the link `relay`. `LinkUp` or `DialFailed`
+    /// follows within the timeout of a handshake.
+    pub fn dial_through(&self, op: OpId, relay: LinkId, peer: PeerId) {
+        let inner = Arc::clone(&self.inner);
+        tokio::spawn(async move {
+            let dialled = tokio::select! {
+                biased;
+                () = inner.stopping.cancelled() => Err(DialError::Unreachable("the peer is shutting down".into())),
+                dialled = dial_through::open_link(&inner, op, relay, peer) => dialled,
+            };
+            match dialled {
+                Ok(link) => dial_through::run_link(&inner, link).await,
+                // Fails only after the driver has ended.
+                Err(error) => drop(inner.inputs.send(Input::DialFailed { op, error }).await),
+            }
+        });
+    }
+
+    /// What this peer forwards for others.
+    pub fn relay_stats(&self) -> RelayStats {
+        self.inner.links.forwarder.stats()
+    }
+
     /// Queues a frame and returns its encoded length. A link whose queue is full is closed as too slow. A frame for a closed link is
     /// dropped.
     pub fn send(&self, link: LinkId, class: SendPriority, frame: &Frame) -> Option<usize> {
@@ -213,6 +241,7 @@ impl Transport {
         let bytes = sorcha_peer_wire::frame_len(frame);
         let mut frame = sorcha_peer_wire::frame_to_proto(frame);
         reports::offer(&mut frame);
+        link.relay.offer(&mut frame);
         match link.queue.push(class, frame, bytes) {
             Ok(()) => {
                 link.sent.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -243,7 +272,7 @@ impl Transport {
         }
     }
 
-    /// The links that this side has dialled, each with the URI of the remote peer and the channel for further calls.
+    /// The direct links that this side has dialled, each with the URI of the remote peer and the channel for further calls.
     pub(crate) fn dialled_links(&self) -> Vec<(LinkId, String, tonic::transport::Channel)> {
         self.inner.links.dialled()
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use rustls_pki_types::CertificateDer;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::message::LinkPeer;
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::types::{Address, PeerId};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsStream;
@@ -38,6 +38,7 @@ pub(super) enum RemoteSide {
 
 #[derive(Debug, Clone)]
 pub(super) struct ConnectionInfo {
+    /// Of a relayed connection: the address of the relay, only for logs.
     pub(super) remote: SocketAddr,
     /// Closes the connection.
     pub(super) close: CancellationToken,
@@ -63,6 +64,8 @@ pub struct PeerInfo {
     pub(super) local: Option<IpAddr>,
     /// The transport of a link on this connection.
     pub(super) transport: TransportKind,
+    /// Of a relayed connection: `via <name of the relay>`, shown in place of an address.
+    pub(super) via: Option<Address>,
 }
 
 impl RemoteSide {
@@ -78,6 +81,10 @@ impl PeerInfo {
     /// The network's operator calls peers and has no links.
     pub(super) fn is_operator(&self) -> bool {
         self.peer.uri.ends_with("/operator")
+    }
+
+    pub(super) fn is_relayed(&self) -> bool {
+        self.transport == TransportKind::Relayed
     }
 }
 
@@ -125,6 +132,7 @@ impl PeerStream {
                     chain: chain.iter().map(|der| der.clone().into_owned()).collect(),
                     local: socket::local_address(socket),
                     transport,
+                    via: socket::via(socket),
                 })
             }
             _ if transport == TransportKind::Stream => RemoteSide::Anonymous(connection),
@@ -137,7 +145,10 @@ impl PeerStream {
 
     /// Limits the bytes a second, together with other connections. Unlimited without a rate.
     pub(super) fn set_rates(&mut self, upload: Option<Arc<ByteRate>>, download: Option<Arc<ByteRate>>) {
-        (self.upload.rate, self.download.rate) = (upload, download);
+        // The bytes of a relayed connection are counted on the link that carries them.
+        if !matches!(&self.remote, RemoteSide::Peer(info) if info.is_relayed()) {
+            (self.upload.rate, self.download.rate) = (upload, download);
+        }
     }
 
     pub(super) fn remote(&self) -> &RemoteSide {

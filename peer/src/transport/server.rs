@@ -25,21 +25,26 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::link::outgoing_frames;
 use super::listener::{CONNECTIONS_SPARE, accept};
 use super::peer_stream::{ConnectionInfo, PeerInfo, RemoteSide};
-use super::tunnel::{EXCHANGE_PATH, TunnelServer};
+use super::tunnel::{EXCHANGE_PATH, IncomingTunnel, TunnelServer};
 use super::{Inner, dial_back, settings};
 use crate::unread_body::discard_unread_body;
 
 /// Connections that are accepted and not yet served.
-const CONNECTIONS_WAITING_MAX: usize = 64;
+pub(super) const CONNECTIONS_WAITING_MAX: usize = 64;
 /// Bytes of a refused request that are read, so that its sender gets the refusal. Guess: ten times the largest call; more is an upload
 /// to the wrong port.
 const DISCARDED_BYTES_MAX: u64 = 10 * settings::CALL_BYTES_MAX as u64;
 
 /// Serves until the transport stops and all connections have ended.
-pub(super) async fn serve(inner: Arc<Inner>, listener: TcpListener, rest: Router) {
+pub(super) async fn serve(
+    inner: Arc<Inner>,
+    listener: TcpListener,
+    relayed: mpsc::Receiver<IncomingTunnel>,
+    rest: Router,
+) {
     let (accepted, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     let (incoming, tunnels) = mpsc::channel(CONNECTIONS_WAITING_MAX);
-    let accepting = tokio::spawn(accept(Arc::clone(&inner), listener, tunnels, accepted));
+    let accepting = tokio::spawn(accept(Arc::clone(&inner), listener, tunnels, relayed, accepted));
     let tunnels = Arc::new(TunnelServer::new(incoming, inner.links_max + CONNECTIONS_SPARE));
     let peer_link =
         PeerLinkServer::new(PeerLinkService { inner: Arc::clone(&inner), tunnels: Arc::clone(&tunnels) })
@@ -74,8 +79,8 @@ pub(super) async fn serve(inner: Arc<Inner>, listener: TcpListener, rest: Router
 /// Calls for members whose certificate has expired, and for new ones. They prove in the call who they are.
 const MEMBER_CALLS: [&str; 2] = ["/sorcha.peer.v1.Members/Update", "/sorcha.peer.v1.Members/Join"];
 
-/// Allows everything to peers on a TCP connection with an enabled transport; no calls of tunnels within a tunnel; and without a
-/// certificate only calls of tunnels and of members.
+/// Allows everything to peers on a TCP connection with an enabled transport; no calls of tunnels within a tunnel; only a link on a
+/// relayed connection; and without a certificate only calls of tunnels and of members.
 async fn authorize(
     State(inner): State<Arc<Inner>>,
     mut request: axum::extract::Request,
@@ -95,6 +100,9 @@ async fn authorize(
                 && transport.is_some_and(|it| !inner.selector.is_enabled(it)) =>
         {
             Status::permission_denied("links.rungs of this peer does not include this transport")
+        }
+        Some(RemoteSide::Peer(info)) if info.is_relayed() && transport != Some(TransportKind::Stream) => {
+            Status::permission_denied("a relayed connection carries only a link")
         }
         Some(RemoteSide::Peer(info)) if is_call && info.transport != TransportKind::Stream => {
             Status::permission_denied("a tunnel cannot carry another tunnel")
@@ -210,7 +218,9 @@ impl PeerLink for PeerLinkService {
         if self.inner.stopping.is_cancelled() {
             return Err(Status::unavailable("the peer is shutting down"));
         }
-        self.inner.dial_back.report_dialled_address(&info.peer, request.metadata());
+        if !info.is_relayed() {
+            self.inner.dial_back.report_dialled_address(&info.peer, request.metadata());
+        }
         if info.connection.has_link.swap(true, Ordering::AcqRel) {
             return Err(Status::already_exists(
                 "this connection has a link already: open another connection",

@@ -1,10 +1,11 @@
-//! The byte stream below the TLS of two peers: a TCP connection, or a tunnel through calls.
+//! The byte stream below the TLS of two peers: a TCP connection, or a tunnel through calls or through a relay.
 
 use std::io;
 use std::net::IpAddr;
 
 use futures::FutureExt as _;
 use sorcha_peer_core::event::TransportKind;
+use sorcha_peer_core::types::Address;
 use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
@@ -19,6 +20,12 @@ pub(super) fn transport(socket: &Socket) -> TransportKind {
         Either::Left(_) => TransportKind::Stream,
         Either::Right(tunnel) => tunnel.transport(),
     }
+}
+
+/// Names the relay of a relayed connection.
+pub(super) fn via(socket: &Socket) -> Option<Address> {
+    let Either::Right(tunnel) = socket else { return None };
+    tunnel.via().cloned()
 }
 
 /// The local address that a TCP connection is bound to. A tunnel outlives its connections and has none.

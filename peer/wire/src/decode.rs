@@ -281,7 +281,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         Body::RegisterList(list) => registers::read_list(&list)?,
         Body::RegisterDeclarations(said) => registers::read_declarations(&said)?,
         // The transport handles these without the core.
-        Body::ReportRequest(_) | Body::Reports(_) => Message::Unknown,
+        Body::ReportRequest(_) | Body::Reports(_) | Body::Relay(_) => Message::Unknown,
     })
 }
 

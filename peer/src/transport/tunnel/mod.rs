@@ -17,7 +17,7 @@ use std::time::Duration;
 pub(super) use calls::{Connector, GrpcCalls, HttpCalls};
 pub(super) use client::open_tunnel;
 pub(super) use server::{IncomingTunnel, TunnelServer};
-pub(super) use stream::TunnelStream;
+pub(super) use stream::{Segment, SegmentBuffer, TunnelStream, WINDOW_BYTES, relayed_end};
 
 /// The path of calls over HTTP/1.1.
 pub(super) const EXCHANGE_PATH: &str = "/v1/exchange";

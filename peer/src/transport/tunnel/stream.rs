@@ -11,25 +11,26 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Buf as _, Bytes, BytesMut};
 use parking_lot::Mutex;
 use sorcha_peer_core::event::TransportKind;
+use sorcha_peer_core::types::Address;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-/// Bytes of one direction that are unacknowledged or unread.
-pub(super) const WINDOW_BYTES: usize = 256 * 1024;
+/// Bytes of one direction that are unacknowledged or unread. For relayed connections it is part of the protocol (link.proto).
+pub(in crate::transport) const WINDOW_BYTES: usize = 256 * 1024;
 
 /// Consecutive bytes of one direction.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Segment {
+pub(in crate::transport) struct Segment {
     /// Number of the first byte.
-    pub(super) offset: u64,
-    pub(super) data: Bytes,
+    pub(in crate::transport) offset: u64,
+    pub(in crate::transport) data: Bytes,
     /// The direction ends after these bytes.
-    pub(super) ends: bool,
+    pub(in crate::transport) ends: bool,
 }
 
 /// The side of a tunnel's end that exchanges segments with the other end.
 #[derive(Debug, Clone)]
-pub(super) struct SegmentBuffer(Arc<Shared>);
+pub(in crate::transport) struct SegmentBuffer(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -56,6 +57,10 @@ struct State {
 }
 
 impl State {
+    fn bytes_read(&self) -> u64 {
+        self.received - self.incoming.len() as u64
+    }
+
     fn error(&self) -> Option<io::Error> {
         Some(io::Error::new(io::ErrorKind::ConnectionReset, self.error.clone()?))
     }
@@ -66,17 +71,26 @@ impl State {
 pub(in crate::transport) struct TunnelStream {
     buffer: SegmentBuffer,
     transport: TransportKind,
+    /// Of a relayed connection: names the relay.
+    via: Option<Address>,
 }
 
 /// A new end. `transport` is how its segments travel.
 pub(super) fn tunnel_end(transport: TransportKind) -> (TunnelStream, SegmentBuffer) {
     let buffer = SegmentBuffer(Arc::new(Shared { state: Mutex::default(), changes: watch::Sender::new(0) }));
-    (TunnelStream { buffer: buffer.clone(), transport }, buffer)
+    (TunnelStream { buffer: buffer.clone(), transport, via: None }, buffer)
+}
+
+/// A new end of a relayed connection. `via` names the relay.
+pub(in crate::transport) fn relayed_end(via: Address) -> (TunnelStream, SegmentBuffer) {
+    let (mut stream, buffer) = tunnel_end(TransportKind::Relayed);
+    stream.via = Some(via);
+    (stream, buffer)
 }
 
 impl SegmentBuffer {
     /// Up to `max` of the bytes from number `from` on that are written and not acknowledged.
-    pub(super) fn segment(&self, from: u64, max: usize) -> Segment {
+    pub(in crate::transport) fn segment(&self, from: u64, max: usize) -> Segment {
         let state = self.0.state.lock();
         let skipped = from.saturating_sub(state.acknowledged).min(state.outgoing.len() as u64) as usize;
         let rest = &state.outgoing[skipped..];
@@ -86,7 +100,7 @@ impl SegmentBuffer {
     }
 
     /// The other end has received all bytes below this number.
-    pub(super) fn acknowledge(&self, received: u64) {
+    pub(in crate::transport) fn acknowledge(&self, received: u64) {
         let mut state = self.0.state.lock();
         let new = received.saturating_sub(state.acknowledged).min(state.outgoing.len() as u64);
         if new > 0 {
@@ -100,7 +114,7 @@ impl SegmentBuffer {
     }
 
     /// Takes the new bytes of a segment as far as they fit; nothing after a gap. Returns how many bytes were received in all.
-    pub(super) fn receive(&self, segment: &Segment) -> u64 {
+    pub(in crate::transport) fn receive(&self, segment: &Segment) -> u64 {
         let mut state = self.0.state.lock();
         let known = state.received.saturating_sub(segment.offset);
         if segment.offset <= state.received && known <= segment.data.len() as u64 {
@@ -122,7 +136,7 @@ impl SegmentBuffer {
         received
     }
 
-    pub(super) fn received(&self) -> u64 {
+    pub(in crate::transport) fn received(&self) -> u64 {
         self.0.state.lock().received
     }
 
@@ -137,12 +151,12 @@ impl SegmentBuffer {
         state.is_closed && state.outgoing.is_empty()
     }
 
-    pub(super) fn has_failed(&self) -> bool {
+    pub(in crate::transport) fn has_failed(&self) -> bool {
         self.0.state.lock().error.is_some()
     }
 
     /// Ends both directions. The first error counts.
-    pub(super) fn fail(&self, error: String) {
+    pub(in crate::transport) fn fail(&self, error: String) {
         let mut state = self.0.state.lock();
         state.error.get_or_insert(error);
         state.outgoing.clear();
@@ -153,7 +167,7 @@ impl SegmentBuffer {
     }
 
     /// Waits until a byte of this number or a higher one is written, or the direction has ended.
-    pub(super) async fn wait_for_data(&self, from: u64) {
+    pub(in crate::transport) async fn wait_for_data(&self, from: u64) {
         self.wait_until(|state| {
             let written = state.acknowledged + state.outgoing.len() as u64;
             written > from || state.outgoing_ended || state.error.is_some()
@@ -167,6 +181,12 @@ impl SegmentBuffer {
             state.incoming.len() < WINDOW_BYTES || state.is_closed || state.error.is_some()
         })
         .await;
+    }
+
+    /// Waits until at least `count` bytes of a relayed connection were read in all, and returns how many.
+    pub(in crate::transport) async fn wait_for_read(&self, count: u64) -> u64 {
+        self.wait_until(|state| state.bytes_read() >= count).await;
+        self.0.state.lock().bytes_read()
     }
 
     async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
@@ -185,6 +205,10 @@ impl SegmentBuffer {
 impl TunnelStream {
     pub(in crate::transport) fn transport(&self) -> TransportKind {
         self.transport
+    }
+
+    pub(in crate::transport) fn via(&self) -> Option<&Address> {
+        self.via.as_ref()
     }
 }
 
@@ -210,7 +234,7 @@ impl AsyncRead for TunnelStream {
         buffer.put_slice(&state.incoming[..read]);
         state.incoming.advance(read);
         drop(state);
-        if was_full {
+        if was_full || self.transport == TransportKind::Relayed {
             self.buffer.notify();
         }
         Poll::Ready(Ok(()))

@@ -1,0 +1,52 @@
+//! Opens a link through a relay, and runs it.
+//!
+//! The transport never replaces such a link: when it ends, the core dials again, directly or through the relay of its choice.
+
+use std::sync::Arc;
+
+use sorcha_peer_core::event::{DialError, LinkOrigin};
+use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
+use tokio::time::timeout;
+use tokio_util::either::Either;
+
+use super::Inner;
+use super::dial::{Dial, DialledLink, Expected, unfinished};
+use super::relay::connect_through;
+
+/// Opens a link to `peer` through the remote peer of the link `relay`.
+pub(super) async fn open_link(
+    inner: &Arc<Inner>,
+    op: OpId,
+    relay: LinkId,
+    peer: PeerId,
+) -> Result<DialledLink, DialError> {
+    let _permit = inner.dials.acquire().await;
+    let Some(relay) = inner.links.get(relay) else {
+        return Err(DialError::Unreachable("connect through a relay: the link to it has ended".into()));
+    };
+    let address = Address::new(format!("the peer {}", relay.relay.via));
+    let dial =
+        Dial { inner, opened: LinkOrigin::Dialled(op), address: &address, expected: Expected::Peer(peer) };
+    dial.check_own_certificate()?;
+    let (stream, buffer) = connect_through(&relay.relay, peer)
+        .map_err(|reason| DialError::Unreachable(format!("connect to {address}: {reason}")))?;
+    let within = inner.timeouts.handshake;
+    let opened = timeout(within, dial.open_on(Either::Right(stream), relay.info.connection.remote)).await;
+    match opened.unwrap_or_else(|_| Err(unfinished(&address, format!("no answer within {within:?}")))) {
+        // Not a byte came from the peer.
+        Err(DialError::Unfinished(reason)) if buffer.received() == 0 => Err(DialError::Unreachable(reason)),
+        result => result,
+    }
+}
+
+/// Reads a relayed link until it ends. Closes it when one of its ends has a new certificate.
+pub(super) async fn run_link(inner: &Inner, dialled: DialledLink) {
+    let DialledLink { id, link, opened, address, incoming, .. } = dialled;
+    let watched = Arc::clone(&link);
+    let closing = tokio::spawn(async move {
+        watched.outdated.notified().await;
+        watched.close("a certificate of the relayed link was renewed".into());
+    });
+    inner.links.run(id, link, opened, address, incoming).await;
+    closing.abort();
+}

@@ -1,0 +1,317 @@
+//! The relayed connections on one link: what each has still to send, and where its received bytes go.
+//!
+//! The link takes frames from here when it has room. Until then a connection keeps its bytes in one buffer of at most a window, so
+//! neither many small frames nor a link that does not read can take more memory.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Waker;
+
+use bytes::{Bytes, BytesMut};
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use sorcha_peer_core::types::{Address, PeerId};
+use sorcha_proto::v1;
+use sorcha_proto::v1::frame::Body;
+use sorcha_proto::v1::relay::Step;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::transport::limits::KeyedPermit;
+use crate::transport::peer_stream::PeerInfo;
+use crate::transport::tunnel::{Segment, SegmentBuffer, WINDOW_BYTES};
+
+/// The number of `relay` in `Frame`.
+const EXTENSION: u32 = 38;
+/// Connections on one link that one side has opened; further ones are refused. Guess: a peer is in a few holder sets.
+const CONNECTIONS_PER_SIDE_MAX: usize = 64;
+/// Refusals that wait to be sent. Further ones are dropped, and their dials time out.
+const REFUSALS_MAX: usize = 64;
+/// Data of one frame, and so the longest wait of an urgent frame behind it: as for a chunk.
+const DATA_BYTES_MAX: usize = 16 * 1024;
+
+const LINK_ENDED: &str = "a link of the relay has ended";
+const BEYOND_CREDIT: &str = "more bytes were sent through the relay than their credit allows";
+
+/// Identifies a connection on one link. Each side numbers those that it opens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ConnectionId {
+    number: u64,
+    is_opened_here: bool,
+}
+
+impl ConnectionId {
+    fn frame(self, step: Step) -> v1::Frame {
+        let relay = v1::Relay { connection: self.number, from_opener: self.is_opened_here, step: Some(step) };
+        v1::Frame { body: Some(Body::Relay(relay)), ..v1::Frame::default() }
+    }
+}
+
+/// What a forwarded connection takes of the relay's limits: of all connections, and of those from one peer to another.
+pub(super) type ForwardPermits = (OwnedSemaphorePermit, KeyedPermit<(PeerId, PeerId)>);
+
+/// Where the received bytes of a connection go.
+#[derive(Debug, Clone)]
+pub(super) enum Destination {
+    /// The connection ends at this peer.
+    Local(SegmentBuffer),
+    /// It continues on another link. The permits are returned when both links are done with it.
+    Forwarded { leg: Leg, _permits: Arc<ForwardPermits> },
+}
+
+impl Destination {
+    /// Ends the connection after the bytes so far. `reason` is empty if its other end has closed it.
+    pub(super) fn close(&self, reason: &str) {
+        match self {
+            Self::Local(buffer) if reason.is_empty() => {
+                buffer.receive(&Segment { offset: buffer.received(), data: Bytes::new(), ends: true });
+                // No more credit comes, and a writer must not wait for it.
+                buffer.acknowledge(u64::MAX);
+            }
+            Self::Local(buffer) => buffer.fail(reason.to_owned()),
+            Self::Forwarded { leg, .. } => leg.close(reason),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Connection {
+    destination: Destination,
+    /// The fields from here on are still to be sent, in this order.
+    opening: Option<Step>,
+    credit: Option<u64>,
+    data: BytesMut,
+    close: Option<String>,
+}
+
+impl Connection {
+    fn next_step(&mut self) -> Option<Step> {
+        if let Some(step) = self.opening.take().or_else(|| self.credit.take().map(Step::Credit)) {
+            return Some(step);
+        }
+        match self.data.len() {
+            0 => self.close.take().map(Step::Close),
+            // Takes the allocation too, so that an idle connection holds no memory.
+            1..=DATA_BYTES_MAX => Some(Step::Data(std::mem::take(&mut self.data).freeze())),
+            _ => Some(Step::Data(self.data.split_to(DATA_BYTES_MAX).freeze())),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct State {
+    connections: BTreeMap<ConnectionId, Connection>,
+    /// Connections that may have something to send, each once. They take turns.
+    turns: VecDeque<ConnectionId>,
+    refusals: VecDeque<(ConnectionId, &'static str)>,
+    has_ended: bool,
+}
+
+/// The relayed connections that one link carries.
+#[derive(Debug)]
+pub(in crate::transport) struct LinkRelay {
+    /// The remote peer of the link.
+    pub(super) peer: PeerId,
+    pub(super) remote: SocketAddr,
+    /// `via <name of the remote peer>`.
+    pub(in crate::transport) via: Address,
+    /// A link that is itself relayed carries no connections.
+    is_direct: bool,
+    /// The Hello of the remote peer has named the frame.
+    is_offered: AtomicBool,
+    /// The core has accepted the link, and its Hello has gone first.
+    is_hello_sent: AtomicBool,
+    next_number: AtomicU64,
+    state: Mutex<State>,
+    sender: AtomicWaker,
+}
+
+impl LinkRelay {
+    pub(in crate::transport) fn new(info: &PeerInfo) -> Self {
+        let name = info.peer.uri.rsplit('/').next().unwrap_or_default();
+        Self {
+            peer: info.peer.id,
+            remote: info.connection.remote,
+            via: Address::new(format!("via {name}")),
+            is_direct: !info.is_relayed(),
+            is_offered: AtomicBool::new(false),
+            is_hello_sent: AtomicBool::new(false),
+            next_number: AtomicU64::new(1),
+            state: Mutex::default(),
+            sender: AtomicWaker::new(),
+        }
+    }
+
+    /// Names the frame in a Hello; leaves other frames as they are.
+    pub(in crate::transport) fn offer(&self, frame: &mut v1::Frame) {
+        if self.is_direct
+            && let Some(Body::Hello(hello)) = &mut frame.body
+        {
+            hello.extensions.push(EXTENSION);
+        }
+    }
+
+    /// Looks for the remote peer's Hello among the frames that the link receives.
+    pub(in crate::transport) fn note_received(&self, frame: &v1::Frame) {
+        if self.is_direct
+            && let Some(Body::Hello(hello)) = &frame.body
+            && hello.extensions.contains(&EXTENSION)
+        {
+            self.is_offered.store(true, Ordering::Release);
+        }
+    }
+
+    /// Looks for this peer's Hello among the frames that the link sends.
+    pub(in crate::transport) fn note_sent(&self, frame: &v1::Frame) {
+        if matches!(frame.body, Some(Body::Hello(_))) {
+            self.is_hello_sent.store(true, Ordering::Release);
+        }
+    }
+
+    pub(super) fn is_offered(&self) -> bool {
+        self.is_offered.load(Ordering::Acquire)
+    }
+
+    /// Whether both sides have offered the frame.
+    pub(in crate::transport) fn is_ready(&self) -> bool {
+        self.is_offered() && self.is_hello_sent.load(Ordering::Acquire)
+    }
+
+    /// The next frame to send. Without one, `waker` is woken when there may be one. Has one caller.
+    pub(in crate::transport) fn pop(&self, waker: &Waker) -> Option<v1::Frame> {
+        self.sender.register(waker);
+        if !self.is_ready() {
+            return None;
+        }
+        let mut state = self.state.lock();
+        if let Some((id, reason)) = state.refusals.pop_front() {
+            return Some(id.frame(Step::Close(reason.to_owned())));
+        }
+        while let Some(id) = state.turns.pop_front() {
+            let Some(step) = state.connections.get_mut(&id).and_then(Connection::next_step) else { continue };
+            if matches!(step, Step::Close(_)) {
+                state.connections.remove(&id);
+            } else {
+                state.turns.push_back(id);
+            }
+            return Some(id.frame(step));
+        }
+        None
+    }
+
+    /// The link has ended, and with it all its connections.
+    pub(in crate::transport) fn end(&self) {
+        let ended = std::mem::replace(&mut *self.state.lock(), State { has_ended: true, ..State::default() });
+        for connection in ended.connections.values() {
+            connection.destination.close(LINK_ENDED);
+        }
+    }
+}
+
+/// One connection on one link. A forwarded connection has two legs.
+#[derive(Debug, Clone)]
+pub(super) struct Leg {
+    link: Arc<LinkRelay>,
+    id: ConnectionId,
+}
+
+impl Leg {
+    /// Numbers a connection that this side is about to open.
+    pub(super) fn new(link: &Arc<LinkRelay>) -> Self {
+        let number = link.next_number.fetch_add(1, Ordering::Relaxed);
+        Self { link: Arc::clone(link), id: ConnectionId { number, is_opened_here: true } }
+    }
+
+    /// The connection that a received frame names. It may not exist.
+    pub(super) fn of_frame(link: &Arc<LinkRelay>, frame: &v1::Relay) -> Self {
+        let id = ConnectionId { number: frame.connection, is_opened_here: !frame.from_opener };
+        Self { link: Arc::clone(link), id }
+    }
+
+    /// Adds the connection to its link. `opening` is its first step, if this side opens it. The error says why it is refused.
+    pub(super) fn add(&self, opening: Option<Step>, destination: Destination) -> Result<(), &'static str> {
+        let mut state = self.link.state.lock();
+        if state.has_ended {
+            return Err(LINK_ENDED);
+        }
+        let of_side = state.connections.keys().filter(|id| id.is_opened_here == self.id.is_opened_here);
+        if of_side.count() >= CONNECTIONS_PER_SIDE_MAX {
+            return Err("the relay is full: one of its links carries the maximum number of connections");
+        }
+        let connection =
+            Connection { destination, opening, credit: None, data: BytesMut::new(), close: None };
+        state.connections.insert(self.id, connection);
+        state.turns.push_back(self.id);
+        drop(state);
+        self.link.sender.wake();
+        Ok(())
+    }
+
+    /// Tells the remote peer why a connection that it has opened was not added.
+    pub(super) fn refuse(&self, reason: &'static str) {
+        let mut state = self.link.state.lock();
+        if state.refusals.len() < REFUSALS_MAX {
+            state.refusals.push_back((self.id, reason));
+        }
+        drop(state);
+        self.link.sender.wake();
+    }
+
+    /// `None` if there is no such connection.
+    pub(super) fn destination(&self) -> Option<Destination> {
+        self.link.state.lock().connections.get(&self.id).map(|connection| connection.destination.clone())
+    }
+
+    /// Forgets a connection that the remote peer has closed.
+    pub(super) fn remove(&self) {
+        let mut state = self.link.state.lock();
+        state.connections.remove(&self.id);
+        state.turns.retain(|id| *id != self.id);
+    }
+
+    /// Queues bytes; `false` if the connection has ended. More than a window ends it.
+    pub(super) fn send_data(&self, data: &[u8]) -> bool {
+        let fits = self.update(|connection| {
+            let fits = connection.data.len() + data.len() <= WINDOW_BYTES;
+            if fits {
+                connection.data.extend_from_slice(data);
+            }
+            fits
+        });
+        if fits == Some(false) {
+            self.abort_beyond_credit();
+        }
+        fits == Some(true)
+    }
+
+    /// Queues a credit, in place of one that is not sent yet.
+    pub(super) fn send_credit(&self, bytes_read: u64) {
+        self.update(|connection| connection.credit = Some(bytes_read));
+    }
+
+    /// Ends the connection on this link after what is queued. The first reason counts.
+    pub(super) fn close(&self, reason: &str) {
+        self.update(|connection| connection.close = Some(reason.to_owned()));
+    }
+
+    /// Ends the connection on this link and at its destination, because one of its ends has ignored flow control.
+    pub(super) fn abort_beyond_credit(&self) {
+        if let Some(destination) = self.destination() {
+            destination.close(BEYOND_CREDIT);
+        }
+        self.close(BEYOND_CREDIT);
+    }
+
+    /// Changes what the connection has to send. `None` if it has ended.
+    fn update<T>(&self, change: impl FnOnce(&mut Connection) -> T) -> Option<T> {
+        let mut state = self.link.state.lock();
+        let result = change(state.connections.get_mut(&self.id).filter(|it| it.close.is_none())?);
+        if !state.turns.contains(&self.id) {
+            state.turns.push_back(self.id);
+        }
+        drop(state);
+        self.link.sender.wake();
+        Some(result)
+    }
+}

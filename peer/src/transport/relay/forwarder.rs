@@ -1,0 +1,146 @@
+//! Handles received relay frames: forwards connections between two links within limits, and passes those that end at this peer to
+//! the listener. It never waits, so no connection holds up a link.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use sorcha_peer_core::types::PeerId;
+use sorcha_proto::v1;
+use sorcha_proto::v1::relay::Step;
+use tokio::sync::{Semaphore, mpsc};
+
+use super::connections::{Destination, Leg, LinkRelay};
+use super::endpoint::open_endpoint;
+use crate::transport::connection_error::printable;
+use crate::transport::limits::KeyedSemaphore;
+use crate::transport::tunnel::{IncomingTunnel, Segment};
+
+/// Connections that this peer forwards at a time; further ones are refused. Enough for all pairs of the largest holder set that is
+/// linked fully. Each buffers at most a window in each direction.
+const FORWARDED_MAX: usize = 256;
+/// Those from one peer to another, so that one caller cannot take all connections of a link. Guess: a link, and some that are ending.
+const FORWARDED_PER_PAIR_MAX: usize = 4;
+
+/// What a peer forwards for others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RelayStats {
+    /// Connections that are open now.
+    pub connections: u64,
+    /// Bytes of all connections since the start, in both directions.
+    pub bytes: u64,
+}
+
+#[derive(Debug)]
+pub(in crate::transport) struct Forwarder {
+    connections: Arc<Semaphore>,
+    per_pair: KeyedSemaphore<(PeerId, PeerId)>,
+    bytes: AtomicU64,
+    incoming: mpsc::Sender<IncomingTunnel>,
+}
+
+impl Forwarder {
+    /// Connections that end at this peer are sent to `incoming`, each with the address of its relay.
+    pub(in crate::transport) fn new(incoming: mpsc::Sender<IncomingTunnel>) -> Self {
+        Self {
+            connections: Arc::new(Semaphore::new(FORWARDED_MAX)),
+            per_pair: KeyedSemaphore::new(FORWARDED_PER_PAIR_MAX),
+            bytes: AtomicU64::new(0),
+            incoming,
+        }
+    }
+
+    pub(in crate::transport) fn stats(&self) -> RelayStats {
+        RelayStats {
+            connections: (FORWARDED_MAX - self.connections.available_permits()) as u64,
+            bytes: self.bytes.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Handles a frame that came on `link`. `find_link` returns the link on which a connection to a peer continues.
+    pub(in crate::transport) fn receive(
+        &self,
+        link: &Arc<LinkRelay>,
+        frame: v1::Relay,
+        find_link: impl FnOnce(PeerId) -> Option<Arc<LinkRelay>>,
+    ) {
+        if !link.is_ready() {
+            return;
+        }
+        let leg = Leg::of_frame(link, &frame);
+        let Some(step) = frame.step else { return };
+        if let Some(destination) = leg.destination() {
+            return self.pass_on(&leg, step, &destination);
+        }
+        let opened = match step {
+            Step::Connect(peer) if frame.from_opener => PeerId::from_slice(&peer)
+                .filter(|peer| *peer != link.peer)
+                .and_then(find_link)
+                .ok_or("the relay has no direct link to that peer")
+                .and_then(|onward| self.forward(link, &leg, &onward)),
+            Step::Incoming(_) if frame.from_opener => self.accept(link, &leg),
+            // Frames may still be on their way when a connection ends.
+            _ => Ok(()),
+        };
+        if let Err(reason) = opened {
+            leg.refuse(reason);
+        }
+    }
+
+    /// Continues a connection that was opened on the link `from` on the link `to`.
+    fn forward(&self, from: &LinkRelay, inbound: &Leg, to: &Arc<LinkRelay>) -> Result<(), &'static str> {
+        let of_pair = self.per_pair.try_acquire(&(from.peer, to.peer));
+        let of_pair =
+            of_pair.ok_or("the relay is full: it forwards several connections to that peer already")?;
+        let of_all = Arc::clone(&self.connections).try_acquire_owned();
+        let of_all =
+            of_all.map_err(|_| "the relay is full: it forwards the maximum number of connections")?;
+        let (permits, onward) = (Arc::new((of_all, of_pair)), Leg::new(to));
+        let forwarded_to =
+            |leg: &Leg| Destination::Forwarded { leg: leg.clone(), _permits: Arc::clone(&permits) };
+        inbound.add(None, forwarded_to(&onward))?;
+        onward.add(Some(Step::Incoming(true)), forwarded_to(inbound)).inspect_err(|_| inbound.remove())
+    }
+
+    /// Passes a connection that ends at this peer to the listener.
+    fn accept(&self, link: &LinkRelay, leg: &Leg) -> Result<(), &'static str> {
+        let room = self.incoming.try_reserve().map_err(|error| match error {
+            mpsc::error::TrySendError::Full(()) => "that peer has too many connections without a handshake",
+            mpsc::error::TrySendError::Closed(()) => "that peer is shutting down",
+        })?;
+        let (stream, _) = open_endpoint(link, leg.clone(), None)?;
+        room.send((stream, link.remote));
+        Ok(())
+    }
+
+    /// Handles a step of an open connection.
+    fn pass_on(&self, leg: &Leg, step: Step, destination: &Destination) {
+        match (step, destination) {
+            (Step::Data(data), _) => self.pass_data_on(leg, data, destination),
+            (Step::Credit(bytes_read), Destination::Local(buffer)) => buffer.acknowledge(bytes_read),
+            (Step::Credit(bytes_read), Destination::Forwarded { leg, .. }) => leg.send_credit(bytes_read),
+            (Step::Close(reason), _) => {
+                leg.remove();
+                destination.close(&printable(&reason));
+            }
+            (Step::Connect(_) | Step::Incoming(_), _) => {}
+        }
+    }
+
+    fn pass_data_on(&self, leg: &Leg, data: Bytes, destination: &Destination) {
+        let bytes = data.len() as u64;
+        match destination {
+            Destination::Local(buffer) => {
+                let offset = buffer.received();
+                if buffer.receive(&Segment { offset, data, ends: false }) < offset + bytes {
+                    leg.abort_beyond_credit();
+                }
+            }
+            Destination::Forwarded { leg: onward, .. } => {
+                if onward.send_data(&data) {
+                    self.bytes.fetch_add(bytes, Ordering::Relaxed);
+                }
+            }
+        }
+    }
+}
