@@ -54,8 +54,11 @@ async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
     let CertificateUsers { readiness, transport, inputs, state_directory } = users;
     let mut loads = tls.loads();
     let mut certificate = tls.current().certificate_sha256;
+    // There may have been a load since the core was created.
+    drop(inputs.send(Input::TrustDomains { domains: tls.current().trust_domains() }));
     while loads.changed().await.is_ok() {
         let credentials = tls.current();
+        drop(inputs.send(Input::TrustDomains { domains: credentials.trust_domains() }));
         readiness.set_credentials(&credentials);
         let (transport, denied, state) =
             (transport.clone(), Arc::clone(&credentials), state_directory.clone());

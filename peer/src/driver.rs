@@ -17,6 +17,8 @@ use crate::clock::{Clock, wall_now};
 use crate::effects::Effects;
 use crate::history::{History, NodeEvent};
 use crate::node::{Command, PeerInfo};
+use crate::refusal_filter::RefusalFilter;
+use crate::transport::printable;
 
 /// Inputs that are taken from one channel before the others have their turn, so that a flood from the network does not delay local commands
 /// (guess; each takes microseconds).
@@ -54,11 +56,13 @@ pub struct Driver {
     clock: Clock,
     effects: Effects,
     history: History,
+    refusals: RefusalFilter,
     last_token: u64,
     /// Callers that wait for a reply of the core, by token. The core bounds their number.
     submissions: BTreeMap<u64, oneshot::Sender<Result<Accepted, SubmitRefused>>>,
     holders: BTreeMap<u64, oneshot::Sender<u32>>,
     pings: BTreeMap<u64, oneshot::Sender<Option<Duration>>>,
+    declarations: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
 }
 
 impl Driver {
@@ -69,10 +73,12 @@ impl Driver {
             clock,
             effects,
             history,
+            refusals: RefusalFilter::default(),
             last_token: 0,
             submissions: BTreeMap::new(),
             holders: BTreeMap::new(),
             pings: BTreeMap::new(),
+            declarations: BTreeMap::new(),
         }
     }
 
@@ -168,9 +174,9 @@ impl Driver {
         self.last_token += 1;
         let token = self.last_token;
         match command {
-            Command::Submit { register, body, idempotency_key, reply: sender } => {
+            Command::Submit { register, body, idempotency_key, holders_wanted, reply: sender } => {
                 self.submissions.insert(token, sender);
-                self.handle(Input::Submit(Submit { token, register, body, idempotency_key }));
+                self.handle(Input::Submit(Submit { token, register, body, idempotency_key, holders_wanted }));
             }
             Command::AwaitHolders { id, wanted, wait, reply: sender } => {
                 self.holders.insert(token, sender);
@@ -192,6 +198,12 @@ impl Driver {
             Command::Quarantine(sender) => reply(sender, self.core.quarantine()),
             Command::Status(sender) => reply(sender, self.core.status()),
             Command::Peers(sender) => reply(sender, self.peers()),
+            Command::Registers(sender) => reply(sender, self.core.registers()),
+            Command::Register(name, sender) => reply(sender, self.core.register(&name)),
+            Command::Declare(declaration, sender) => {
+                self.declarations.insert(token, sender);
+                self.handle(Input::Declare { token, declaration });
+            }
             Command::Bans(sender) => reply(sender, self.core.bans()),
             Command::Drain { leaving, leave, reply: sender } => {
                 self.handle(Input::Drain { leaving, leave });
@@ -236,13 +248,21 @@ impl Driver {
                 }
                 Output::HoldersReply { token, holders } => reply(self.holders.remove(&token), holders),
                 Output::PingReply { token, rtt } => reply(self.pings.remove(&token), rtt),
+                Output::DeclareReply { token, result } => reply(self.declarations.remove(&token), result),
                 effect => self.effects.start(effect),
             }
         }
     }
 
-    fn publish(&mut self, event: Event) {
+    fn publish(&mut self, mut event: Event) {
         self.effects.metrics.count_event(&event);
+        if let Event::DeclarationRefused { register, from, reason } = &mut event {
+            if !self.refusals.admit(register, *from, Instant::now()) {
+                return;
+            }
+            // It may quote the declaration or its certificate.
+            *reason = printable(reason);
+        }
         crate::log::log_event(&event);
         self.history.publish(NodeEvent { at: wall_now(), event });
     }

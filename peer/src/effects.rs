@@ -7,6 +7,7 @@ use bytes::Bytes;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::{LoadWhat, Loaded, StoreFault, Verifiable};
 use sorcha_peer_core::payload::Payload;
+use sorcha_peer_core::register::Presence;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{OpId, TxId};
 use sorcha_peer_core::{Input, Output};
@@ -63,6 +64,7 @@ impl Effects {
                 }
             }
             Output::Dial { op, address, expect } => self.transport.dial(op, address, expect),
+            Output::DialThrough { op, relay, peer } => self.transport.dial_through(op, relay, peer),
             Output::Close { link, reason } => self.transport.close(link, reason),
             Output::RenewLink { link, certificate } => self.transport.certificate_seen(link, &certificate),
             Output::Sign { op, header } => {
@@ -82,6 +84,7 @@ impl Effects {
                 self.store.persist(envelope, body, source, wall_now(), self.complete_write(op));
             }
             Output::Replace { op, envelope } => self.store.replace(envelope, self.complete_write(op)),
+            Output::SaveRegister { op, update } => self.store.save_register(update, self.complete_write(op)),
             Output::RemoveFromOutbox(keys) => self.store.remove_from_outbox(keys),
             Output::ListOutbox { op, limit } => {
                 self.store.list_outbox(
@@ -95,8 +98,9 @@ impl Effects {
                 self.read(move |store| Input::Loaded { op, found: load_chunk(store, id, index, compresses) });
             }
             Output::Lookup { op, ids } => self.batch.lookups.push((op, ids)),
-            Output::SummarizeRanges { op, queries } => self.read(move |store| {
-                let views = store.inspect_ranges(&queries).inspect_err(|error| log_failure(op, error));
+            Output::SummarizeRanges { op, queries, selection } => self.read(move |store| {
+                let views = store.inspect_ranges(&queries, selection.as_ref());
+                let views = views.inspect_err(|error| log_failure(op, error));
                 Input::RangesSummarized { op, views: views.unwrap_or_default() }
             }),
             Output::LookupIdempotencyKey { op, idempotency_key } => self.read(move |store| {
@@ -104,9 +108,9 @@ impl Effects {
                 let result = result.inspect_err(|error| log_failure(op, error));
                 Input::IdempotencyKeyLookedUp { op, result }
             }),
-            Output::Expire { op, limits } => {
+            Output::Expire { op, limits, private } => {
                 let reply = self.complete_or_log(op, move |result| Input::Expired { op, result });
-                self.store.apply_retention(limits, reply);
+                self.store.apply_retention(limits, private, reply);
             }
             Output::SaveRecord { record } => self.store.save_record(record),
             Output::DeleteRecord { peer } => self.store.delete_record(peer),
@@ -116,6 +120,7 @@ impl Effects {
             }
             Output::SubmitReply { .. }
             | Output::HoldersReply { .. }
+            | Output::DeclareReply { .. }
             | Output::PingReply { .. }
             | Output::Event(_) => {
                 unreachable!("the driver handles replies and events itself")
@@ -194,9 +199,9 @@ fn log_failure(op: OpId, error: &StoreFault) {
 fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &mpsc::UnboundedSender<Input>) {
     let ids: Vec<TxId> = lookups.iter().flat_map(|(_, ids)| ids).copied().collect();
     // Other peers are told that a store that cannot be read has no transactions.
-    let held = store.contains(&ids).unwrap_or_else(|error| {
+    let held = store.presence(&ids).unwrap_or_else(|error| {
         tracing::warn!("looking up {} transactions failed: {error}", ids.len());
-        vec![false; ids.len()]
+        vec![Presence::Absent; ids.len()]
     });
     let mut held = held.into_iter();
     for (op, ids) in lookups {
@@ -210,7 +215,7 @@ fn to_payload(bytes: Bytes, compresses: bool) -> Payload {
 
 fn load_chunk(store: &Store, id: TxId, index: u32, compresses: bool) -> Option<Loaded> {
     let found = store.chunk(&id, index).unwrap_or_else(|error| log_unreadable(id, &error));
-    found.map(|(data, proof)| Loaded::Chunk { data: to_payload(data, compresses), proof })
+    found.map(|(data, proof, private)| Loaded::Chunk { data: to_payload(data, compresses), proof, private })
 }
 
 /// Reads transactions with their small bodies, in the order of `ids`.

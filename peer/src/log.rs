@@ -200,6 +200,15 @@ pub fn log_event(event: &Event) {
         Event::Unbanned(Ban { name, by, .. }) => {
             tracing::info!(who = name, by = by.as_str(), "a ban has ended");
         }
+        Event::RegisterChanged { register, number, is_member: true } => {
+            tracing::info!(register, number, "admitted a declaration of a private register");
+        }
+        Event::RegisterChanged { register, number, is_member: false } => {
+            tracing::warn!(register, number, "this peer was removed from a private register");
+        }
+        Event::DeclarationRefused { register, from, reason } => {
+            tracing::warn!(register, %from, reason, "refused a declaration of a private register");
+        }
         Event::Evidence { peer, kind: EvidenceKind::UntrustedSigner | EvidenceKind::Unanswered, detail } => {
             tracing::debug!(%peer, "{detail}");
         }

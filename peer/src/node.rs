@@ -8,18 +8,22 @@ use bytes::Bytes;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::{Accepted, SubmitRefused};
+use sorcha_peer_core::register::SignedDeclaration;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{PeerId, TxId};
-use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, StatusView};
+use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, RegisterView, StatusView};
 use sorcha_proto::v1::MembersResponse;
+use sorcha_registers::trust_domain_of;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::history::{History, NodeEvent};
+use crate::name_locks::NameLocks;
 use crate::reach::ReachHandle;
 use crate::removed_while_away::RemovedWhileAway;
 use crate::store::{CursorLagCounter, Store};
+use crate::tls::TlsState;
 use crate::transport::Traffic;
 
 /// Bodies up to this size are hashed on the calling task, which takes about 0.25 ms (guess at what does not delay other tasks).
@@ -27,6 +31,9 @@ const HASH_INLINE_BYTES_MAX: usize = 256 * 1024;
 
 /// How often the status is read while a caller waits for it to change (guess: no user notices the delay).
 const STATUS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// In `registers.hold`: every open register.
+const ALL_REGISTERS: &str = "*";
 
 /// Another peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +55,8 @@ pub enum Command {
         body: Arc<Body>,
         /// Empty: none.
         idempotency_key: String,
+        /// Other peers that the caller will wait for.
+        holders_wanted: u32,
         /// Gets the result.
         reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
     },
@@ -81,6 +90,12 @@ pub enum Command {
     Handle(Input, oneshot::Sender<()>),
     /// Lists the quarantined transactions.
     Quarantine(oneshot::Sender<Vec<QuarantineView>>),
+    /// Lists the private registers that this peer is or was a member of.
+    Registers(oneshot::Sender<Vec<RegisterView>>),
+    /// Looks up a private register by its full name.
+    Register(String, oneshot::Sender<Option<RegisterView>>),
+    /// Hands over a declaration. The reply comes once it is admitted and durable, or says why it is not.
+    Declare(Arc<SignedDeclaration>, oneshot::Sender<Result<(), String>>),
     /// Lists the bans.
     Bans(oneshot::Sender<Vec<Ban>>),
     /// Lists all other peers.
@@ -136,6 +151,37 @@ impl SubmitSettings {
     }
 }
 
+/// Settings for registers.
+#[derive(Debug, Clone)]
+pub struct RegisterSettings {
+    /// `registers.hold`.
+    pub hold: Vec<String>,
+    /// `registers.open`.
+    pub open: Vec<String>,
+    /// `registers.declaredBy` is `operator`.
+    pub is_declared_by_operator: bool,
+    /// Signs declarations, and says which trust domains are trusted. Without it the peer cannot change registers.
+    pub tls: Option<Arc<TlsState>>,
+}
+
+impl Default for RegisterSettings {
+    fn default() -> Self {
+        Self {
+            hold: vec![ALL_REGISTERS.to_owned()],
+            open: Vec::new(),
+            is_declared_by_operator: false,
+            tls: None,
+        }
+    }
+}
+
+impl RegisterSettings {
+    /// Whether the peer holds only some of the open registers.
+    pub fn is_partial(&self) -> bool {
+        self.hold.iter().all(|label| label != ALL_REGISTERS)
+    }
+}
+
 /// The driver has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the peer is shutting down")]
@@ -153,6 +199,8 @@ pub struct NodeHandle {
     cursor_lag: Arc<CursorLagCounter>,
     removed_while_away: RemovedWhileAway,
     members: Arc<ArcSwap<MembersResponse>>,
+    register_settings: Arc<RegisterSettings>,
+    register_locks: Arc<NameLocks>,
 }
 
 impl NodeHandle {
@@ -175,7 +223,49 @@ impl NodeHandle {
             cursor_lag: Arc::default(),
             removed_while_away: RemovedWhileAway::default(),
             members: Arc::default(),
+            register_settings: Arc::default(),
+            register_locks: Arc::default(),
         }
+    }
+
+    /// Replaces the default settings for registers. Call it before the handle is cloned.
+    #[must_use]
+    pub fn with_registers(self, settings: RegisterSettings) -> Self {
+        Self { register_settings: Arc::new(settings), ..self }
+    }
+
+    /// Settings for registers.
+    pub fn register_settings(&self) -> &RegisterSettings {
+        &self.register_settings
+    }
+
+    /// The locks of the private registers that are being changed.
+    pub(crate) fn register_locks(&self) -> &Arc<NameLocks> {
+        &self.register_locks
+    }
+
+    /// The labels of the open registers that this peer holds; `["*"]`: all.
+    pub fn holds(&self) -> &[String] {
+        &self.register_settings.hold
+    }
+
+    /// Whether this peer holds only some of the open registers.
+    pub fn is_partial(&self) -> bool {
+        self.register_settings.is_partial()
+    }
+
+    /// Whether a label has the form `<trusted domain>/<name>` and is not in `registers.open`. As for submissions, case and blanks do not
+    /// matter.
+    pub fn is_private_name(&self, label: &str) -> bool {
+        let RegisterSettings { open, tls, .. } = &*self.register_settings;
+        if !label.contains('/') || open.iter().any(|open| open == label) {
+            return false;
+        }
+        let name = label.trim().to_ascii_lowercase();
+        let domain = trust_domain_of(&name).trim();
+        let is_trusted =
+            |tls: &Arc<TlsState>| tls.current().bundle.roots().any(|root| root.trust_domain() == domain);
+        domain == trust_domain_of(&self.identity.uri) || tls.as_ref().is_some_and(is_trusted)
     }
 
     /// The identity of this peer.
@@ -251,6 +341,18 @@ impl NodeHandle {
         body: Bytes,
         idempotency_key: String,
     ) -> Result<Accepted, SubmitRefused> {
+        self.submit_for(register, body, idempotency_key, 0).await
+    }
+
+    /// As [`Self::submit`], for a caller that will wait for `holders_wanted` other peers. A private register with fewer other members refuses
+    /// the submission.
+    pub async fn submit_for(
+        &self,
+        register: String,
+        body: Bytes,
+        idempotency_key: String,
+        holders_wanted: u32,
+    ) -> Result<Accepted, SubmitRefused> {
         let SubmitSettings { body_bytes_max: max, compresses, .. } = self.submit_settings;
         let bytes = body.len() as u64;
         if bytes > max {
@@ -265,13 +367,36 @@ impl NodeHandle {
             hashed.await.map_err(|_| SubmitRefused::Draining)?
         };
         let body = Arc::new(body);
-        let submitted = self.ask(|reply| Command::Submit { register, body, idempotency_key, reply }).await;
+        let submitted = self
+            .ask(|reply| Command::Submit { register, body, idempotency_key, holders_wanted, reply })
+            .await;
         submitted.unwrap_or(Err(SubmitRefused::Draining))
     }
 
     /// The status of the peer.
     pub async fn status(&self) -> Result<StatusView, Stopped> {
         self.ask(Command::Status).await
+    }
+
+    /// The private registers that this peer is or was a member of, by id.
+    pub async fn registers(&self) -> Result<Vec<RegisterView>, Stopped> {
+        self.ask(Command::Registers).await
+    }
+
+    /// The private register with this full name.
+    pub async fn register(&self, full_name: String) -> Result<Option<RegisterView>, Stopped> {
+        self.ask(|reply| Command::Register(full_name, reply)).await
+    }
+
+    /// Has a declaration verified and admitted, and waits until it is durable. The inner error says why it is not.
+    pub async fn declare(&self, signed: Arc<SignedDeclaration>) -> Result<Result<(), String>, Stopped> {
+        self.ask(|reply| Command::Declare(signed, reply)).await
+    }
+
+    /// Whether this peer is or was a member of any private register.
+    pub(crate) async fn has_private_registers(&self) -> Result<bool, Stopped> {
+        let counts = self.status().await?.registers;
+        Ok(counts.held + counts.removed > 0)
     }
 
     /// Waits until the peer has caught up with the network.

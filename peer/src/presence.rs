@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::{TransportKind, WallTime};
 use sorcha_peer_core::view::PeerView;
 
 /// How late the answer to a ping may be, beyond two round trips. Guess: longer than a busy machine stalls.
@@ -15,6 +15,8 @@ pub(crate) struct Presence {
     pub(crate) heartbeat: Duration,
     /// Whether the network is so small that peers keep every link that is possible.
     pub(crate) is_full_mesh: bool,
+    /// Whether this peer is or was a member of a private register.
+    pub(crate) has_private_registers: bool,
     /// The wall clock.
     pub(crate) now: WallTime,
 }
@@ -25,6 +27,13 @@ impl Presence {
         let (Some(link), Some(heard)) = (&peer.link, peer.last_seen) else { return false };
         let silence = Duration::from_millis(self.now.as_unix_ms().saturating_sub(heard.as_unix_ms()));
         silence <= self.heartbeat + PONG_DELAY_MAX + 2 * link.rtt.unwrap_or_default()
+    }
+
+    /// Whether other peers may learn of the link to this peer. A link that exists because both are members of a private register would
+    /// reveal that: a relayed one, and in a large network possibly any.
+    pub(crate) fn may_reveal_link(&self, peer: &PeerView) -> bool {
+        let is_direct = peer.link.as_ref().is_some_and(|link| link.transport != TransportKind::Relayed);
+        is_direct && (self.is_full_mesh || !self.has_private_registers)
     }
 
     /// Whether the peer answers, or has no link and nothing says that it is gone.

@@ -1,6 +1,6 @@
 //! Transactions that retention removed from all peers while this one was offline. Their sequence numbers will never arrive, so subscribers are
 //! told that they are gone. They are computed once in each run, when the peer has caught up, from the sequence numbers of the transactions
-//! that it had before and of those that have arrived since.
+//! that it had before and of those that have arrived since. Only open registers count: each private one has its own numbers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,8 +63,10 @@ fn find_removed(store: &Store, start: u64, own: PeerId) -> Result<BTreeMap<Origi
     let mut offline_since = 0;
     for stored in store.transactions_around(start, LOOK_BACK, 0)? {
         let header = stored.envelope.header();
-        let last = known.entry(header.origin).or_default();
-        *last = (*last).max((header.incarnation, header.sequence));
+        if header.private.is_none() {
+            let last = known.entry(header.origin).or_default();
+            *last = (*last).max((header.incarnation, header.sequence));
+        }
         offline_since = offline_since.max(stored.received.as_unix_ms());
     }
     let mut numbers: BTreeMap<Origin, (CursorState, u64)> = BTreeMap::new();
@@ -75,7 +77,7 @@ fn find_removed(store: &Store, start: u64, own: PeerId) -> Result<BTreeMap<Origi
         let Some(last) = page.last() else { break };
         after = last.position;
         for header in page.iter().map(|stored| stored.envelope.header()) {
-            if header.origin == own || header.sequence == 0 {
+            if header.origin == own || header.sequence == 0 || header.private.is_some() {
                 continue;
             }
             let last_known = match known.get(&header.origin) {

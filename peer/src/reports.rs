@@ -1,13 +1,15 @@
 //! Asks linked peers for their state and answers their requests, so that any peer can show the whole network.
+//!
+//! Any peer of the network may ask, so an answer holds nothing that changes with the transactions or members of private registers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::join_all;
 use prost::Message as _;
-use sorcha_peer_core::view::PeerView;
+use sorcha_peer_core::view::{PeerView, StatusView};
 use sorcha_proto::v1;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -64,9 +66,18 @@ impl Reports {
 
     /// The known peers, and the means to tell which of them are there.
     pub(crate) async fn peers(&self) -> Result<(Vec<PeerView>, Presence), Stopped> {
-        let is_full_mesh = self.node.status().await?.rows <= 1;
+        let status = self.node.status().await?;
         let peers = self.node.peers().await?.into_iter().map(|known| known.peer).collect();
-        Ok((peers, Presence { heartbeat: self.heartbeat, is_full_mesh, now: wall_now() }))
+        Ok((peers, self.presence(&status)))
+    }
+
+    fn presence(&self, status: &StatusView) -> Presence {
+        Presence {
+            heartbeat: self.heartbeat,
+            is_full_mesh: status.rows <= 1,
+            has_private_registers: status.registers.held + status.registers.removed > 0,
+            now: wall_now(),
+        }
     }
 
     /// Asks the linked peers. With `indirect`, those of a small network also report on peers to which this one has no link.
@@ -75,7 +86,7 @@ impl Reports {
         if let Some(round) = last.as_ref().filter(|round| round.ended.elapsed() < REUSE_TIME) {
             return Ok(Arc::clone(round));
         }
-        let own = self.own().await?;
+        let own = self.own(self.node.status().await?);
         let (peers, presence) = self.peers().await?;
         let of_linked_peers =
             indirect && presence.is_full_mesh && peers.iter().any(|peer| peer.link.is_none());
@@ -105,11 +116,11 @@ impl Reports {
         Some((peer.uri.clone(), timeout(wait, asking).await.ok()??))
     }
 
-    async fn own(&self) -> Result<v1::Report, Stopped> {
-        let (status, store) = (self.node.status().await?, self.node.store().stats());
+    fn own(&self, status: StatusView) -> v1::Report {
+        let store = self.node.store().stats();
         let problem = status.store_fault.or(status.duplicate).or(status.clock.fault);
-        Ok(v1::Report {
-            transactions: store.transactions,
+        v1::Report {
+            transactions: store.open_transactions,
             floor_unix_ms: store.floor.as_unix_ms(),
             outbox: status.outbox,
             certificate_not_after_unix_ms: self
@@ -118,7 +129,7 @@ impl Reports {
                 .map_or(0, |it| it.not_after.as_unix_ms()),
             problem: problem.or_else(|| self.readiness.certificate_fault(wall_now())).unwrap_or_default(),
             admin_address: self.admin_address.clone(),
-        })
+        }
     }
 
     /// Answers the requests of linked peers until it is dropped.
@@ -141,9 +152,20 @@ impl Reports {
         if !peers.iter().any(|known| known.peer.link.as_ref().is_some_and(|it| it.link == link)) {
             return Ok(());
         }
-        let mut answer = v1::Reports { own: Some(self.own().await?), ..v1::Reports::default() };
+        let mut status = self.node.status().await?;
+        let presence = self.presence(&status);
+        if presence.has_private_registers {
+            // The outbox counts private transactions too, and the store's error may name one.
+            status.outbox = 0;
+            status.store_fault = status.store_fault.map(|_| "its store refuses transactions".to_owned());
+        }
+        let mut answer = v1::Reports { own: Some(self.own(status)), ..v1::Reports::default() };
         if request.of_linked_peers {
-            for (uri, report) in &self.collect(false).await?.others {
+            let revealed =
+                peers.iter().map(|known| &known.peer).filter(|peer| presence.may_reveal_link(peer));
+            let revealed: BTreeSet<&String> = revealed.map(|peer| &peer.uri).collect();
+            let round = self.collect(false).await?;
+            for (uri, report) in round.others.iter().filter(|(uri, _)| revealed.contains(uri)) {
                 if answer.encoded_len() > ANSWER_BYTES_MAX {
                     break;
                 }

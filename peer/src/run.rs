@@ -12,6 +12,7 @@ use sorcha_peer_core::config as core_config;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::peer::Peer;
+use sorcha_peer_core::register::{OpenRegisters, RegisterId};
 use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_pki::SpiffeId;
 use sorcha_text::environment::read_variable;
@@ -32,7 +33,7 @@ use crate::effects::{Batch, Effects};
 use crate::enrolment::Enrolment;
 use crate::members::{self, MemberFiles, MembersError, RosterExchange};
 use crate::metrics::Metrics;
-use crate::node::{Identity, NodeHandle, SubmitSettings};
+use crate::node::{Identity, NodeHandle, RegisterSettings, SubmitSettings};
 use crate::reach::{self, ReachHandle};
 use crate::readiness::Readiness;
 use crate::reports::Reports;
@@ -205,7 +206,8 @@ pub(crate) async fn serve(
         compresses: config.compression == Compression::Lz4,
     };
     let node =
-        NodeHandle::new(commands_sender, events, identity, store.clone(), submit_settings, reach.clone());
+        NodeHandle::new(commands_sender, events, identity, store.clone(), submit_settings, reach.clone())
+            .with_registers(register_settings(&config, &tls));
     let operator = OperateService {
         node: node.clone(),
         tls: Arc::clone(&tls),
@@ -227,7 +229,7 @@ pub(crate) async fn serve(
     transport.set_bans(&bans);
     let clock = Clock::start();
     let core = Peer::new(
-        core_settings(&config, bound.port()),
+        core_settings(&config, bound.port(), node.register_settings()),
         core_config::Identity { uri: config.uri() },
         sorcha_peer_core::Start {
             incarnation,
@@ -237,6 +239,7 @@ pub(crate) async fn serve(
             outbox: recovered.outbox,
             floor: recovered.floor,
             bans,
+            registers: recovered.registers,
         },
         clock.now(),
     );
@@ -255,7 +258,7 @@ pub(crate) async fn serve(
         let store = store.clone();
         SignaturePool::start(Arc::clone(&tls), threads, Box::new(move || store.next_group()))?
     };
-    let metrics = Metrics::default();
+    let metrics = Metrics::default().with_transport(transport.clone());
     let bans_sender = watch::Sender::new(Vec::new());
     tracing::info!(
         uri,
@@ -296,6 +299,7 @@ pub(crate) async fn serve(
         };
         tokio::spawn(members::keep_up(members, upkeep))
     });
+    let registers_task = tokio::spawn(crate::registers::keep_up(node.clone(), Arc::clone(&tls)));
     let reach_task = tokio::spawn({
         let completions = completions_sender.clone();
         // The driver may have ended.
@@ -316,7 +320,8 @@ pub(crate) async fn serve(
         reach::detect(settings, reach, transport.clone(), peers, tell, stopping.clone())
     });
     let has_retention = config.retention_age.is_some() || config.retention_bytes.is_some();
-    let removed_task = has_retention.then(|| {
+    // A partial peer sees only a part of each origin's sequence numbers.
+    let removed_task = (has_retention && !node.is_partial()).then(|| {
         let (node, start) = (node.clone(), *store.head().borrow());
         tokio::spawn(async move {
             node.wait_until_caught_up().await;
@@ -355,6 +360,7 @@ pub(crate) async fn serve(
     stopping.cancel();
     certificates_task.abort();
     reports_task.abort();
+    registers_task.abort();
     members_task.inspect(tokio::task::JoinHandle::abort);
     removed_task.inspect(tokio::task::JoinHandle::abort);
     let rest = until.saturating_duration_since(Instant::now());
@@ -489,7 +495,16 @@ fn transport(transport: sorcha_config::Rung) -> TransportKind {
     }
 }
 
-fn core_settings(config: &Config, port: u16) -> core_config::Config {
+fn register_settings(config: &Config, tls: &Arc<TlsState>) -> RegisterSettings {
+    RegisterSettings {
+        hold: config.registers.hold.clone(),
+        open: config.registers.open.clone(),
+        is_declared_by_operator: config.registers.is_declared_by_operator,
+        tls: Some(Arc::clone(tls)),
+    }
+}
+
+fn core_settings(config: &Config, port: u16, registers: &RegisterSettings) -> core_config::Config {
     let specific = !config.listen_peer.ip().is_unspecified();
     let mut advertise = config.advertise.clone();
     if advertise.is_empty() && specific {
@@ -514,6 +529,14 @@ fn core_settings(config: &Config, port: u16) -> core_config::Config {
             Compression::Lz4 => Codings::ALL,
             Compression::None => Codings::NONE,
         },
+        holds: if registers.is_partial() {
+            OpenRegisters::chosen(registers.hold.iter().map(String::as_str).map(RegisterId::of_open))
+        } else {
+            OpenRegisters::All
+        },
+        trust_domains: registers.tls.iter().flat_map(|tls| tls.current().trust_domains()).collect(),
+        open_labels: registers.open.clone(),
+        is_declared_by_operator: registers.is_declared_by_operator,
         ..core_config::Config::default()
     }
 }

@@ -16,8 +16,10 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord, certificate_digest};
 use sorcha_peer_core::event::{Verdict, Verifiable};
+use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{Hash, PeerId, RECORD_DOMAIN, WallTime};
 use sorcha_pki::{PublicKey, VerifiedChain};
+use sorcha_registers::{DECLARATION_DOMAIN, Declaration, SignedDeclaration};
 
 pub use self::header_signer::NextGroup;
 use self::header_signer::{HeaderSigner, Unsigned};
@@ -162,6 +164,17 @@ fn sign_record(credentials: &Credentials, record: Record) -> SignResult<SignedRe
     Ok(Arc::new(SignedRecord { peer, record, signed, signature, certificate }))
 }
 
+/// Encodes and signs a declaration on the calling thread.
+pub(crate) fn sign_declaration(
+    credentials: &Credentials,
+    declaration: Declaration,
+) -> SignResult<SignedDeclaration> {
+    let signed = sorcha_proto::declaration::encode(&declaration);
+    let signature = sign_message(credentials, &[DECLARATION_DOMAIN, &signed].concat())?;
+    let certificate = Bytes::copy_from_slice(&credentials.certificate);
+    Ok(Arc::new(SignedDeclaration { declaration: Arc::new(declaration), signed, signature, certificate }))
+}
+
 /// Verifies the signature of a stored transaction with its own certificate, which was verified when the transaction arrived.
 pub(crate) fn check_signature(signatures: &SignatureCache, envelope: &Envelope) -> Result<(), String> {
     let verify = |message: &[u8], der: &[u8]| {
@@ -182,6 +195,7 @@ impl Verifier {
         match item {
             Verifiable::Envelope(envelope) => self.verify_envelope(envelope),
             Verifiable::Record(record) => self.verify_record(record),
+            Verifiable::Declaration(signed) => self.verify_declaration(signed),
         }
     }
 
@@ -189,8 +203,9 @@ impl Verifier {
         let header = envelope.header();
         let digest = envelope.certificate_digest();
         let published = envelope.key().published;
+        let (credentials, certificate) = (self.tls.current(), envelope.certificate());
         let chain =
-            self.find_signer(envelope.certificate(), digest, header.origin, &header.network, published)?;
+            find_signer(&credentials, certificate, digest, header.origin, &header.network, published)?;
         let verified = self.signatures.verify(envelope, |message, der| verify_message(&chain, message, der));
         verified.unwrap_or_else(|| {
             Err(Verdict::Forged(format!("the signature in the name of {} is malformed", chain.uri)))
@@ -200,44 +215,77 @@ impl Verifier {
     fn verify_record(&self, record: &SignedRecord) -> Result<(), Verdict> {
         let credentials = self.tls.current();
         let (digest, network) = (certificate_digest(&record.certificate), credentials.uri.network());
-        let chain = self.find_signer(&record.certificate, &digest, record.peer, network, wall_now())?;
-        // A retired root is only good for transactions.
-        if !credentials.chains.has_current_root(&chain) {
-            let detail = format!("the root of the certificate of {} is retired", chain.uri);
-            return Err(Verdict::Untrusted(detail));
-        }
+        let chain =
+            find_signer(&credentials, &record.certificate, &digest, record.peer, network, wall_now())?;
+        check_root_is_current(&credentials, &chain)?;
         verify_message(&chain, &[RECORD_DOMAIN, &record.signed].concat(), &record.signature)
     }
 
-    /// The verified certificate chain of a signer, which must be this peer in this network. `digest` is the SHA-256 of its certificate, and
-    /// `at` the time of the signature.
-    fn find_signer(
-        &self,
-        certificate: &[u8],
-        digest: &Hash,
-        peer: PeerId,
-        network: &str,
-        at: WallTime,
-    ) -> Result<Arc<VerifiedChain>, Verdict> {
-        let chains = Arc::clone(&self.tls.current().chains);
-        let chain = chains.check_signer(certificate, *digest.as_bytes(), to_timestamp(at));
-        let chain = chain.map_err(|error| {
-            let verdict = if error.depends_on_verifier() { Verdict::Untrusted } else { Verdict::Forged };
-            verdict(error.to_string())
-        })?;
-        let uri = &chain.uri;
-        if PeerId::of_uri(uri.as_str()) != peer {
-            return Err(Verdict::Forged(format!(
-                "it is signed by {uri}, which is not the peer that it names"
-            )));
+    fn verify_declaration(&self, signed: &SignedDeclaration) -> Result<(), Verdict> {
+        let chain = find_declaration_signer(&self.tls.current(), signed)?;
+        verify_message(&chain, &[DECLARATION_DOMAIN, &signed.signed].concat(), &signed.signature)?;
+        let ahead_ms = signed.declaration.issued_unix_ms.saturating_sub(wall_now().as_unix_ms());
+        if ahead_ms > PUBLISHED_AHEAD_MS_MAX {
+            let (uri, seconds) = (&chain.uri, ahead_ms / 1000);
+            let detail = format!("{uri} dated it {seconds} s ahead of this peer's clock: check both clocks");
+            return Err(Verdict::Untrusted(detail));
         }
-        if network != uri.network() {
-            return Err(Verdict::Forged(format!(
-                "it belongs to the network '{network}', but its signer {uri} does not"
-            )));
-        }
-        Ok(chain)
+        Ok(())
     }
+}
+
+/// The verified certificate chain of a declaration's signer, a peer or the operator, if that may still declare. The signature is not checked.
+pub(crate) fn find_declaration_signer(
+    credentials: &Credentials,
+    signed: &SignedDeclaration,
+) -> Result<Arc<VerifiedChain>, Verdict> {
+    let SignedDeclaration { declaration, certificate, .. } = signed;
+    let (signer, at) =
+        (PeerId::of_uri(&declaration.signer), WallTime::from_unix_ms(declaration.issued_unix_ms));
+    let digest = certificate_digest(certificate);
+    let chain = find_signer(credentials, certificate, &digest, signer, &declaration.network, at)?;
+    if declaration.network != credentials.uri.network() {
+        return Err(Verdict::Forged(format!("its signer {} is of another network", chain.uri)));
+    }
+    check_root_is_current(credentials, &chain)?;
+    credentials.chains.check_member(&chain).map_err(|error| Verdict::Untrusted(error.to_string()))?;
+    Ok(chain)
+}
+
+/// A retired root is only good for transactions.
+fn check_root_is_current(credentials: &Credentials, chain: &VerifiedChain) -> Result<(), Verdict> {
+    if credentials.chains.has_current_root(chain) {
+        Ok(())
+    } else {
+        Err(Verdict::Untrusted(format!("the root of the certificate of {} is retired", chain.uri)))
+    }
+}
+
+/// The verified certificate chain of a signer, which must be this peer in this network. `digest` is the SHA-256 of its certificate, and
+/// `at` the time of the signature.
+fn find_signer(
+    credentials: &Credentials,
+    certificate: &[u8],
+    digest: &Hash,
+    peer: PeerId,
+    network: &str,
+    at: WallTime,
+) -> Result<Arc<VerifiedChain>, Verdict> {
+    let chain = credentials.chains.check_signer(certificate, *digest.as_bytes(), to_timestamp(at));
+    let chain = chain.map_err(|error| {
+        let verdict = if error.depends_on_verifier() { Verdict::Untrusted } else { Verdict::Forged };
+        verdict(error.to_string())
+    })?;
+    let uri = &chain.uri;
+    if PeerId::of_uri(uri.as_str()) != peer {
+        return Err(Verdict::Forged(format!("it is signed by {uri}, which is not the peer that it names")));
+    }
+    if network != uri.network() {
+        return Err(Verdict::Forged(format!(
+            "it belongs to the network '{network}', but its signer {uri} does not"
+        )));
+    }
+    Ok(chain)
 }
 
 fn verify_message(chain: &VerifiedChain, message: &[u8], signature: &[u8]) -> Result<(), Verdict> {

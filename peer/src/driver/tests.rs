@@ -1,5 +1,7 @@
 //! The loop with everything around it: a real core, store, transport and signatures.
 
+mod registers;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use super::*;
 use crate::api::operate::OperateService;
 use crate::effects::Batch;
 use crate::metrics::Metrics;
-use crate::node::{Identity, NodeHandle, SubmitSettings};
+use crate::node::{Identity, NodeHandle, RegisterSettings, SubmitSettings};
 use crate::reach::ReachHandle;
 use crate::readiness::Readiness;
 use crate::store::{Store, StoreOptions};
@@ -115,7 +117,8 @@ impl World {
             store.clone(),
             SubmitSettings::with_body_limit(1 << 20),
             ReachHandle::new(true),
-        );
+        )
+        .with_registers(RegisterSettings { tls: Some(Arc::clone(&tls)), ..RegisterSettings::default() });
         let operator = OperateService {
             node: node.clone(),
             tls: Arc::clone(&tls),
@@ -141,6 +144,7 @@ impl World {
             held: recovered.transactions,
             outbox: recovered.outbox,
             floor: recovered.floor,
+            registers: recovered.registers,
             ..sorcha_peer_core::Start::default()
         };
         let core = Peer::new(settings, config::Identity { uri }, start, clock.now());
@@ -262,7 +266,7 @@ async fn what_has_grown_too_old_for_the_other_reaches_it_under_its_id() {
     tokio::time::sleep(Duration::from_millis(2)).await;
     let (done, expired) = oneshot::channel();
     let limits = RetentionLimits { before: wall_now(), ..RetentionLimits::default() };
-    alice.node.store().apply_retention(limits, Box::new(|result| drop(done.send(result))));
+    alice.node.store().apply_retention(limits, Vec::new(), Box::new(|result| drop(done.send(result))));
     let floor = timeout(SOON, expired).await.expect("an answer").expect("one").expect("durable").floor;
     drop(alice);
     let alice = world.peer("alice", &[bob.at], SOON).await;

@@ -267,7 +267,8 @@ async fn watch_presence(exchange: &RosterExchange, upkeep: &Upkeep) {
     let mut links_of_others = exchange.links_of_others.subscribe();
     loop {
         if let Ok((peers, presence)) = upkeep.reports.peers().await {
-            let answering = peers.iter().filter(|peer| presence.answers(peer));
+            let answering =
+                peers.iter().filter(|peer| presence.answers(peer) && presence.may_reveal_link(peer));
             let links: Vec<String> = answering.map(|peer| name_of(&peer.uri).to_owned()).collect();
             if *exchange.links.borrow() != links {
                 exchange.links.send_replace(links);

@@ -6,7 +6,7 @@ use prometheus::{Counter, Gauge, IntGaugeVec};
 use sorcha_metrics::MetricRegistry;
 use sorcha_peer_core::address::Reachability;
 use sorcha_peer_core::types::WallTime;
-use sorcha_peer_core::view::{State, StatusView};
+use sorcha_peer_core::view::{RegisterCounts, State, StatusView};
 use sorcha_proto::v1::MembersResponse;
 
 use crate::node::Identity;
@@ -145,6 +145,7 @@ pub(super) struct Gauges {
     info: IntGaugeVec,
     state: IntGaugeVec,
     links: IntGaugeVec,
+    registers: IntGaugeVec,
     reach: IntGaugeVec,
     cursor_behind: IntGaugeVec,
     cursor_gap: IntGaugeVec,
@@ -173,8 +174,14 @@ impl Gauges {
             ),
             links: registry.gauges(
                 "links",
-                "Links by transport: `stream`, `exchange` or `rest` (docs/operating/connectivity.md).",
+                "Links by transport: `stream`, `exchange`, `rest`, or `relayed` through another peer (docs/operating/connectivity.md).",
                 &["rung"],
+            ),
+            registers: registry.gauges(
+                "private_registers",
+                "Private registers by condition: this peer is a member (`held`), the only one (`single_holder`), linked to no other member \
+                 (`unlinked`), or was removed (`removed`); another register has the same name (`conflict`). A register may be in several.",
+                &["condition"],
             ),
             reach: registry.gauges(
                 "reach",
@@ -217,6 +224,16 @@ impl Gauges {
             }
             for (rung, links) in status.links {
                 self.links.with_label_values(&[rung.as_str()]).set(links as i64);
+            }
+            let RegisterCounts { held, single_holder, unlinked, removed, conflicts } = status.registers;
+            for (condition, count) in [
+                ("held", held),
+                ("single_holder", single_holder),
+                ("unlinked", unlinked),
+                ("removed", removed),
+                ("conflict", conflicts),
+            ] {
+                self.registers.with_label_values(&[condition]).set(count as i64);
             }
         }
         for reach in Reachability::ALL {

@@ -1,13 +1,13 @@
 //! Metrics for Prometheus, from events of the core and copies of the state of driver and store.
 //!
 //! Names follow Prometheus' conventions: base units, and `_total` for counters. Labels have few values: fixed ones, or the cursors of local
-//! applications, but never another peer or a transaction.
+//! applications, but never another peer, a register or a transaction.
 
 mod gauges;
 
 use std::sync::Arc;
 
-use prometheus::{Histogram, IntCounter, IntCounterVec};
+use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 use sorcha_peer_core::ban::BannedBy;
 use sorcha_peer_core::event::{Event, EvidenceKind, SendPriority, SubmitRefused};
@@ -16,6 +16,7 @@ use sorcha_peer_core::payload::Payload;
 use self::gauges::Gauges;
 pub use self::gauges::Snapshot;
 use crate::clock::wall_now;
+use crate::transport::Transport;
 
 /// Buckets in seconds. 90 % of the peers are to have a transaction within 0.1 to 1 s; the rest is for repair and days offline.
 const AGE_SECONDS: [f64; 14] =
@@ -73,12 +74,18 @@ const EVENT_COUNTERS: &[(&str, &str, CountEvent)] = &[
         |event| matches!(event, Event::Equivocation { .. }).into()),
     ("duplicate_identities_total", "Times that two processes were found with one identity, that of this peer or of another one.",
         |event| matches!(event, Event::DuplicateIdentity { .. }).into()),
+    ("declarations_admitted_total", "Declarations of private registers that were admitted.",
+        |event| matches!(event, Event::RegisterChanged { .. }).into()),
+    ("declarations_refused_total", "Declarations of private registers that other peers sent, and that were refused.",
+        |event| matches!(event, Event::DeclarationRefused { .. }).into()),
 ];
 
 /// All metrics of a peer. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Metrics {
     inner: Arc<Inner>,
+    /// Says what this peer forwards for other peers.
+    transport: Option<Transport>,
 }
 
 #[derive(Debug)]
@@ -97,6 +104,8 @@ struct Inner {
     frames_received_bytes: IntCounter,
     bodies_sent: IntCounterVec,
     bodies_received: IntCounterVec,
+    relay_connections: IntGauge,
+    relay_bytes: IntCounter,
     gauges: Gauges,
     process: ProcessMetrics,
 }
@@ -133,7 +142,9 @@ impl Default for Metrics {
             refused: registry.counters(
                 "transactions_refused_total",
                 "Submissions that were refused, by reason: too many operations in progress (`busy`), the store (`store`), no signature \
-                 (`unsigned`), the peer stops (`draining`), or an error in the submission (`invalid`).",
+                 (`unsigned`), the peer stops (`draining`), an error in the submission (`invalid`), a private register without a \
+                 declaration (`undeclared`), in which this peer may not publish (`not_a_writer`) or with too few members \
+                 (`too_few_holders`), or an open register that this peer does not hold (`not_held`).",
                 &["reason"],
             ),
             spans: registry.counters(
@@ -164,17 +175,28 @@ impl Default for Metrics {
                 "Bytes of bodies in received frames: uncompressed (`plain`), and as they were received (`carried`).",
                 &["form"],
             ),
+            relay_connections: registry.gauge(
+                "relay_connections",
+                "Connections that this peer forwards between members of private registers that cannot dial each other.",
+            ),
+            relay_bytes: registry.counter("relay_bytes_total", "Bytes that this peer has forwarded for other peers."),
             gauges: Gauges::new(&mut registry),
             process: ProcessMetrics::new(&mut registry, wall_now().as_unix_ms() as f64 / 1e3),
             registry,
         };
-        let metrics = Self { inner: Arc::new(inner) };
+        let metrics = Self { inner: Arc::new(inner), transport: None };
         metrics.create_series();
         metrics
     }
 }
 
 impl Metrics {
+    /// Reads the metrics of forwarded connections from this transport.
+    #[must_use]
+    pub fn with_transport(self, transport: Transport) -> Self {
+        Self { transport: Some(transport), ..self }
+    }
+
     /// The names, types and help texts of all metrics, by name.
     pub fn list(&self) -> Vec<MetricInfo> {
         self.inner.registry.list()
@@ -191,7 +213,8 @@ impl Metrics {
         for by in BannedBy::ALL {
             self.inner.bans.with_label_values(&[by.as_str()]).inc_by(0);
         }
-        for reason in ["busy", "store", "unsigned", "draining", "invalid"] {
+        let of_registers = ["undeclared", "not_a_writer", "too_few_holders", "not_held"];
+        for reason in ["busy", "store", "unsigned", "draining", "invalid"].into_iter().chain(of_registers) {
             self.inner.refused.with_label_values(&[reason]).inc_by(0);
         }
         for is_sent in [true, false] {
@@ -234,6 +257,10 @@ impl Metrics {
             SubmitRefused::BodyTooLarge { .. }
             | SubmitRefused::BadRegister { .. }
             | SubmitRefused::BadKey { .. } => "invalid",
+            SubmitRefused::Undeclared { .. } => "undeclared",
+            SubmitRefused::NotAWriter { .. } => "not_a_writer",
+            SubmitRefused::TooFewHolders { .. } => "too_few_holders",
+            SubmitRefused::NotHeld { .. } => "not_held",
         };
         self.inner.refused.with_label_values(&[reason]).inc();
     }
@@ -275,6 +302,10 @@ impl Metrics {
     /// All metrics in Prometheus' text format 0.0.4.
     pub fn render(&self, snapshot: &Snapshot<'_>) -> String {
         self.inner.gauges.update(snapshot);
+        if let Some(relayed) = self.transport.as_ref().map(Transport::relay_stats) {
+            self.inner.relay_connections.set(relayed.connections as i64);
+            self.inner.relay_bytes.inc_by(relayed.bytes.saturating_sub(self.inner.relay_bytes.get()));
+        }
         self.inner.process.update();
         self.inner.registry.encode()
     }

@@ -23,6 +23,9 @@ fn rendered() -> String {
     metrics.count_event(&Event::Evidence { peer, kind: EvidenceKind::BadBody, detail: String::new() });
     let busy = SubmitRefused::Busy { pending: 9, retry_after: std::time::Duration::ZERO };
     metrics.count_refusal(&busy);
+    let register = "example.org/orders".to_owned();
+    metrics.count_refusal(&SubmitRefused::NotAWriter { register: register.clone() });
+    metrics.count_event(&Event::DeclarationRefused { register, from: peer, reason: String::new() });
     metrics.count_sent_frame(SendPriority::Push, 3, 3_000);
     metrics.count_received_frame(64);
     let packed =
@@ -30,7 +33,8 @@ fn rendered() -> String {
     metrics.count_sent_body(Some(&packed));
     metrics.count_sent_body(Some(&packed.for_reader_of(sorcha_peer_core::payload::Codings::NONE)));
     metrics.count_sent_body(None);
-    let status = crate::api::testing::status_view();
+    let mut status = crate::api::testing::status_view();
+    status.registers.single_holder = 2;
     let snapshot = Snapshot {
         has_configured_address: false,
         now: WallTime::from_unix_ms(4_500),
@@ -121,6 +125,11 @@ fn events_are_counted_once() {
         "sorcha_peer_outbox_oldest_age_seconds 2.5",
         "sorcha_peer_transactions_refused_total{reason=\"busy\"} 1",
         "sorcha_peer_transactions_refused_total{reason=\"store\"} 0",
+        "sorcha_peer_transactions_refused_total{reason=\"not_a_writer\"} 1",
+        "sorcha_peer_transactions_refused_total{reason=\"undeclared\"} 0",
+        "sorcha_peer_declarations_refused_total 1",
+        "sorcha_peer_private_registers{condition=\"single_holder\"} 2",
+        "sorcha_peer_relay_bytes_total 0",
         "sorcha_peer_driver_up 1",
         "sorcha_peer_cursors 2",
         "sorcha_peer_cursor_behind_transactions{cursor=\"billing\"} 3",

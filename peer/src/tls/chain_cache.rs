@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use sorcha_peer_core::sha256::sha256;
-use sorcha_pki::{CheckError, TrustBundle, VerifiedChain};
+use sorcha_pki::{CheckError, SpiffeId, TrustBundle, VerifiedChain};
 
 use super::member_keys::MemberKeys;
 
@@ -44,8 +44,18 @@ impl ChainCache {
             Some(chain) if self.has_current_root(&chain) => chain,
             _ => self.insert(digest, self.current.check_chain(leaf, intermediates, now)?),
         };
-        self.members.as_ref().map_or(Ok(()), |members| members.check(&chain))?;
+        self.check_member(&chain)?;
         Ok(chain)
+    }
+
+    /// Refuses the certificate of a member that the roster lists as removed, or with another key.
+    pub fn check_member(&self, chain: &VerifiedChain) -> Result<(), CheckError> {
+        self.members.as_ref().map_or(Ok(()), |members| members.check(chain))
+    }
+
+    /// The members that the roster lists as removed.
+    pub(super) fn removed_members(&self) -> Vec<SpiffeId> {
+        self.members.iter().flat_map(MemberKeys::removed).collect()
     }
 
     /// Checks a certificate that signed something at that time, by all roots. `digest`: its SHA-256.

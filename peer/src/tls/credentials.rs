@@ -1,5 +1,6 @@
 //! The certificate, key and roots of a peer, checked, with the TLS configurations made of them.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,6 +9,8 @@ use jiff::Timestamp;
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
+use sorcha_peer_core::ban::Subject;
+use sorcha_peer_core::types::PeerId;
 use sorcha_pki::files::{FileError, IdentityContent, ROSTER_FILE, read_identity};
 use sorcha_pki::{
     Denied, PemError, SigningKey, SpiffeId, TrustBundle, TrustError, certificates_from_pem, describe,
@@ -82,6 +85,26 @@ impl Credentials {
             CertificateStatus::Refused(why) => Some(why.clone()),
             CertificateStatus::Trusted => None,
         }
+    }
+
+    /// The trust domains of the current roots.
+    pub(crate) fn trust_domains(&self) -> Vec<String> {
+        self.bundle.trust_domains().map(str::to_owned).collect()
+    }
+
+    /// The peers that the network has shut out: revoked for good, banned in the file `denied`, or removed from the roster. A peer whose
+    /// earlier certificates are revoked goes on with a new one, and is not among them.
+    pub(crate) fn excluded_peers(&self) -> BTreeSet<PeerId> {
+        let Denied { bans, revoked } = &self.deny_list.denied;
+        let revoked = revoked.iter().filter(|(_, issued_before)| issued_before.is_none());
+        let mut peers: BTreeSet<PeerId> = revoked.map(|(uri, _)| PeerId::of_uri(uri.as_str())).collect();
+        peers.extend(self.chains.removed_members().iter().map(|uri| PeerId::of_uri(uri.as_str())));
+        for (subject, _) in bans {
+            if let Subject::Peer(peer) = subject {
+                peers.insert(*peer);
+            }
+        }
+        peers
     }
 
     /// Logs errors in the file `denied`.

@@ -21,6 +21,11 @@ impl MemberKeys {
         Self { own, keys: keys.collect() }
     }
 
+    pub(super) fn removed(&self) -> impl Iterator<Item = SpiffeId> {
+        let names = self.keys.iter().filter(|(_, key)| key.is_none()).map(|(name, _)| name);
+        names.filter_map(|name| SpiffeId::new(self.own.trust_domain(), self.own.network(), name).ok())
+    }
+
     /// A peer that is not listed may be newer than this roster, so its certificate decides.
     pub(super) fn check(&self, chain: &VerifiedChain) -> Result<(), CheckError> {
         let uri = &chain.uri;

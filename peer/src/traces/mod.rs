@@ -3,6 +3,8 @@
 //!
 //! The ids of traces and spans follow from the transaction, so that the spans of different peers form one trace without any coordination. The
 //! peer never waits for the collector: spans that it does not accept in time are dropped and counted.
+//!
+//! Transactions of private registers are never traced: the collector is no member.
 
 mod export;
 mod span;
@@ -86,8 +88,10 @@ async fn export_spans(
                 batch.push(arrival);
             }
         }
-        let spans = batch.len() as u64;
-        let Some(body) = encode(node, std::mem::take(&mut batch)).await else { return };
+        let Some((spans, body)) = encode(node, std::mem::take(&mut batch)).await else { return };
+        if spans == 0 {
+            continue;
+        }
         let result = export(collector, &body, stop).await;
         let dropped = result.as_ref().map_or(spans, |rejected| rejected.spans.min(spans));
         metrics.count_spans(true, spans - dropped);
@@ -113,17 +117,20 @@ async fn export_spans(
     }
 }
 
-/// The request for a batch of spans, with headers from the store.
-async fn encode(node: &NodeHandle, batch: Vec<Arrival>) -> Option<Bytes> {
+/// The number of spans of open registers in a batch, and the request for them, with headers from the store.
+async fn encode(node: &NodeHandle, batch: Vec<Arrival>) -> Option<(u64, Bytes)> {
+    let has_only_open = node.has_private_registers().await == Ok(false);
     let node = node.clone();
     let encode = move || {
         let span = |arrival: &Arrival| {
             // The header is missing where retention has removed it, or the store is closed.
             let stored = node.store().transaction(&arrival.id).ok().flatten();
-            arrival.span(node.identity(), stored.map(|stored| stored.envelope.header().clone()))
+            let header = stored.map(|stored| stored.envelope.header().clone());
+            let is_open = header.as_ref().map_or(has_only_open, |header| header.private.is_none());
+            is_open.then(|| arrival.span(node.identity(), header))
         };
-        let spans: Vec<_> = batch.iter().map(span).collect();
-        Bytes::from(document(node.identity(), &spans).to_string())
+        let spans: Vec<_> = batch.iter().filter_map(span).collect();
+        (spans.len() as u64, Bytes::from(document(node.identity(), &spans).to_string()))
     };
     tokio::task::spawn_blocking(encode).await.ok()
 }

@@ -1,15 +1,17 @@
-//! The thread that signs headers, one signature for all that wait.
+//! The thread that signs headers, one signature for all that wait. Each private register gets a signature of its own, because a signature
+//! reveals how many headers it covers.
 //!
 //! A signed header is committed with the store's next group. Until shortly before that group starts, headers wait here for others, because a
 //! batch costs every peer only one verification. Where the store does not wait, neither do they.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use sorcha_peer_core::envelope::{Envelope, Header, signed_digest, signed_message};
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::WallTime;
 
 use super::signature_field::{BatchTree, HEADERS_MAX};
@@ -24,7 +26,7 @@ const LEAD_TIME: Duration = Duration::from_millis(4);
 pub type NextGroup = Box<dyn Fn() -> Instant + Send>;
 
 /// Takes the signed envelope on the signing thread.
-type Done = Box<dyn FnOnce(SignResult<Envelope>) + Send>;
+pub(super) type Done = Box<dyn FnOnce(SignResult<Envelope>) + Send>;
 
 /// A header to be signed.
 pub(super) struct Unsigned {
@@ -93,10 +95,7 @@ impl HeaderSigner {
                 if batch.is_empty() {
                     return;
                 }
-                let (headers, callers): (Vec<Unsigned>, Vec<Done>) = batch.into_iter().unzip();
-                for (done, signed) in callers.into_iter().zip(sign(&tls.current(), headers)) {
-                    done(signed);
-                }
+                sign_by_register(&tls.current(), batch);
             }
         })?;
         Ok(signer)
@@ -124,7 +123,22 @@ impl Drop for HeaderSigner {
     }
 }
 
-/// Signs a batch. Returns a result for each header, in order.
+/// Signs the headers of all open registers together, and those of each private one by themselves.
+pub(super) fn sign_by_register(credentials: &Credentials, batch: Vec<(Unsigned, Done)>) {
+    let mut groups: BTreeMap<Option<RegisterId>, (Vec<Unsigned>, Vec<Done>)> = BTreeMap::new();
+    for (unsigned, done) in batch {
+        let (headers, callers) = groups.entry(unsigned.header.private).or_default();
+        headers.push(unsigned);
+        callers.push(done);
+    }
+    for (headers, callers) in groups.into_values() {
+        for (done, signed) in callers.into_iter().zip(sign(credentials, headers)) {
+            done(signed);
+        }
+    }
+}
+
+/// Signs headers with one signature. Returns a result for each header, in order.
 fn sign(credentials: &Credentials, headers: Vec<Unsigned>) -> Vec<SignResult<Envelope>> {
     let signatures: Result<Vec<Bytes>, String> = if let [single] = headers.as_slice() {
         sign_message(credentials, &signed_message(&single.signed, single.again)).map(|der| vec![der])
@@ -156,6 +170,8 @@ mod tests {
             incarnation: 1,
             sequence: number,
             register: String::new(),
+            private: None,
+            register_sequence: 0,
             published: WallTime::default(),
             body_bytes: 0,
             body_root: sorcha_peer_core::tree::root(&[sorcha_peer_core::tree::leaf(&[])]),

@@ -8,7 +8,9 @@ use std::time::Duration;
 use sorcha_peer_core::envelope::signed_digest;
 use sorcha_peer_core::types::Hash;
 use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
+use sorcha_registers::{Edit, RegisterId, Roles, operator_uri};
 
+use super::header_signer::{Done, sign_by_register};
 use super::signature_field::{SignatureField, decode};
 use super::*;
 
@@ -43,6 +45,8 @@ fn header(uri: &str, network: &str, published: WallTime) -> Header {
         incarnation: 1,
         sequence: 1,
         register: "r".to_owned(),
+        private: None,
+        register_sequence: 0,
         published,
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),
@@ -58,6 +62,7 @@ fn record(uri: &str) -> Record {
         site: String::new(),
         leaving: false,
         software: String::new(),
+        is_partial: false,
     }
 }
 
@@ -262,4 +267,79 @@ fn a_retired_root_is_valid_for_transactions_but_not_for_records() {
     let record = wait(|done| alice.sign_record(record(ALICE), done)).expect("signed");
     let verdict = verdict_of(&pool(&bob), Verifiable::Record(record));
     assert!(matches!(&verdict, Verdict::Untrusted(why) if why.contains("is retired")), "{verdict:?}");
+}
+
+#[test]
+fn one_signature_never_covers_headers_of_a_private_register_and_others() {
+    let (directory, ca) = (tempfile::tempdir().expect("dir"), authority("one.test"));
+    let tls = state(directory.path(), &ca, ca.certificate_pem(), ALICE);
+    let registers = [None, Some(RegisterId([1; 16])), Some(RegisterId([2; 16]))];
+    let (answer, answered) = sync_channel(9);
+    let batch = (1..=9).zip(registers.into_iter().cycle()).map(|(sequence, private)| {
+        let header = Header { sequence, private, ..header(ALICE, "net", wall_now()) };
+        let answer = answer.clone();
+        let done: Done = Box::new(move |signed| answer.send(signed).expect("the test waits"));
+        (Unsigned { signed: sorcha_peer_wire::encode_header(&header), header, again: None }, done)
+    });
+    sign_by_register(&tls.current(), batch.collect());
+    let (mut signatures, mut pairs, checker) = (HashSet::new(), HashSet::new(), pool(&tls));
+    for signed in answered.try_iter() {
+        let envelope = signed.expect("signed");
+        let der = match decode(&signed_digest(envelope.signed(), None), envelope.signature()) {
+            Some(SignatureField::Single(der) | SignatureField::Batch { der, .. }) => der.to_vec(),
+            None => panic!("malformed"),
+        };
+        signatures.insert(der.clone());
+        pairs.insert((envelope.header().private, der));
+        assert_eq!(verdict_of(&checker, Verifiable::Envelope(envelope)), Verdict::Valid);
+    }
+    assert_eq!((signatures.len(), pairs.len()), (3, 3));
+}
+
+/// The first declaration of a register in the name of `founder`, signed with the key of `tls`.
+fn declaration(tls: &TlsState, founder: &str, unix_ms: u64) -> Arc<SignedDeclaration> {
+    let empty = Declaration::founded("net", "one.test/orders", founder, [1; 16]);
+    let (member, is_owner) = if empty.is_of_operator() { (ALICE, false) } else { (founder, true) };
+    let members = [(member.to_owned(), Roles { is_writer: true, is_owner })].into();
+    let first = empty.edited(&Edit { members, ..Edit::default() }, founder, unix_ms).expect("allowed");
+    sign_declaration(&tls.current(), first).expect("signed")
+}
+
+#[test]
+fn a_declaration_is_valid_only_with_the_certificate_that_its_signer_had_then() {
+    let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
+    let (ca, operator_uri) = (authority("one.test"), operator_uri("one.test", "net"));
+    let alice = state(one.path(), &ca, ca.certificate_pem(), ALICE);
+    let operator = state(two.path(), &ca, ca.certificate_pem(), &operator_uri);
+    let (checker, now) = (pool(&alice), wall_now().as_unix_ms());
+    let verdict = |signed| verdict_of(&checker, Verifiable::Declaration(signed));
+    assert_eq!(verdict(declaration(&alice, ALICE, now)), Verdict::Valid);
+    assert_eq!(verdict(declaration(&operator, &operator_uri, now)), Verdict::Valid);
+    assert!(matches!(verdict(declaration(&alice, &operator_uri, now)), Verdict::Forged(_)));
+    assert!(matches!(verdict(declaration(&alice, ALICE, 1)), Verdict::Untrusted(_)));
+    let ahead = verdict(declaration(&alice, ALICE, now + 2 * PUBLISHED_AHEAD_MS_MAX));
+    assert!(matches!(&ahead, Verdict::Untrusted(why) if why.contains("ahead")), "{ahead:?}");
+    let mut changed = Arc::unwrap_or_clone(declaration(&alice, ALICE, now));
+    changed.signed = declaration(&alice, ALICE, now + 1).signed.clone();
+    assert!(matches!(verdict(Arc::new(changed)), Verdict::Forged(_)));
+}
+
+#[test]
+fn a_declaration_under_a_retired_root_or_of_a_revoked_signer_is_untrusted() {
+    let [one, two] = [(); 2].map(|()| tempfile::tempdir().expect("dir"));
+    let (old, new) = (authority("one.test"), authority("one.test"));
+    let alice = state(one.path(), &old, old.certificate_pem(), ALICE);
+    let both = format!("{}{}", old.certificate_pem(), new.certificate_pem());
+    let bob = state(two.path(), &new, &both, "spiffe://one.test/net/bob");
+    let signed = declaration(&alice, ALICE, wall_now().as_unix_ms());
+    let verdict_with = |denied: &str| {
+        bob.push_denied(denied.into()).expect("taken");
+        bob.reload(Timestamp::now()).expect("loaded");
+        verdict_of(&pool(&bob), Verifiable::Declaration(Arc::clone(&signed)))
+    };
+    assert_eq!(verdict_with(""), Verdict::Valid);
+    assert!(matches!(verdict_with("revoke alice"), Verdict::Untrusted(why) if why.contains("revoked")));
+    std::fs::write(two.path().join("ca.crt"), new.certificate_pem()).expect("written");
+    std::fs::write(two.path().join(files::RETIRED_FILE), old.certificate_pem()).expect("written");
+    assert!(matches!(verdict_with(""), Verdict::Untrusted(why) if why.contains("is retired")));
 }

@@ -1,0 +1,183 @@
+//! Signs the next declaration of a register and hands it to the core, one change of each register at a time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::view::RegisterView;
+use sorcha_registers::{Declaration, Edit, Role, TransactionNumber, full_name, trust_domain_of};
+use tokio::time::{Instant, sleep};
+
+use super::change::{Candidates, RegisterChange, RegisterError};
+use crate::clock::wall_now;
+use crate::name_locks::NameGuard;
+use crate::node::NodeHandle;
+use crate::tls::Credentials;
+use crate::verify::sign_declaration;
+
+/// How long the removal of a writer waits until this peer has caught up (guess: a round of reconciliation, and a person still waits).
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+
+impl NodeHandle {
+    /// Changes a private register, and waits until that is durable here. `name` may lack the trust domain. A change that changes nothing
+    /// makes no declaration.
+    pub async fn change_register(
+        &self,
+        name: &str,
+        change: RegisterChange,
+    ) -> Result<RegisterView, RegisterError> {
+        let name = full_name(name, trust_domain_of(&self.identity().uri));
+        let name = name.map_err(|error| RegisterError::Invalid(error.to_string()))?;
+        let until = Instant::now() + CATCH_UP_TIMEOUT;
+        loop {
+            match Editor::open(self, &name).await?.apply(&change).await {
+                Err(RegisterError::NotReady(_)) if Instant::now() < until => sleep(CATCH_UP_INTERVAL).await,
+                Err(error) => return Err(error),
+                Ok(()) => return self.register(name.clone()).await?.ok_or_else(|| not_found(&name)),
+            }
+        }
+    }
+}
+
+/// A register that is locked for one change.
+pub(super) struct Editor<'a> {
+    node: &'a NodeHandle,
+    name: &'a str,
+    credentials: Arc<Credentials>,
+    /// `None`: this peer knows no register of that name.
+    view: Option<RegisterView>,
+    guard: NameGuard,
+}
+
+impl<'a> Editor<'a> {
+    /// Waits for other changes of the register with this full name, and reads it.
+    pub(super) async fn open(node: &'a NodeHandle, name: &'a str) -> Result<Self, RegisterError> {
+        let tls = node.register_settings().tls.as_ref();
+        let tls = tls.ok_or_else(|| {
+            RegisterError::Failed("this peer has no key to sign declarations with".to_owned())
+        })?;
+        let guard = node.register_locks().lock(name).await;
+        let view = node.register(name.to_owned()).await?;
+        Ok(Self { node, name, credentials: tls.current(), view, guard })
+    }
+
+    /// The register as it is.
+    pub(super) fn view(&self) -> Option<&RegisterView> {
+        self.view.as_ref()
+    }
+
+    async fn apply(self, change: &RegisterChange) -> Result<(), RegisterError> {
+        let now = match (change, &self.view) {
+            (RegisterChange::Create { .. }, _) => Arc::new(self.found()?),
+            (_, Some(view)) => Arc::clone(&view.declaration),
+            (_, None) => return Err(not_found(self.name)),
+        };
+        let own = self.node.identity().uri.as_str();
+        let peers = if change.needs_known_peers() { self.node.peers().await? } else { Vec::new() };
+        let known = peers.into_iter().map(|known| known.peer.uri).collect();
+        let edit =
+            change.to_edit(&now, &Candidates { own, known, excluded: self.credentials.excluded_peers() })?;
+        if !edit.changes(&now) {
+            // A peer that is no owner is refused all the same.
+            now.edited(&edit, own, now.issued_unix_ms)?;
+            return Ok(());
+        }
+        self.declare(&now, edit, matches!(change, RegisterChange::Remove { force: true, .. })).await
+    }
+
+    /// A new register without members.
+    fn found(&self) -> Result<Declaration, RegisterError> {
+        let (name, identity, settings) = (self.name, self.node.identity(), self.node.register_settings());
+        let domain = trust_domain_of(&identity.uri);
+        if let Some(view) = &self.view {
+            let founder = &view.declaration.founder;
+            Err(RegisterError::Exists(format!(
+                "register {name} exists already, founded by {founder}: change it, or choose another name"
+            )))
+        } else if trust_domain_of(name) != domain {
+            Err(RegisterError::Invalid(format!(
+                "register {name} is not of this peer's trust domain {domain}: create it at a peer of its own"
+            )))
+        } else if settings.is_declared_by_operator {
+            Err(RegisterError::NotAllowed(format!(
+                "only the operator declares registers of {domain} (registers.declaredBy): add it to spec.registers in the manifest"
+            )))
+        } else if settings.open.iter().any(|open| open == name) {
+            Err(RegisterError::Invalid(format!(
+                "{name} is an open register (registers.open), and cannot become private: choose another name"
+            )))
+        } else {
+            Ok(Declaration::founded(&identity.network, name, &identity.uri, crate::random::bytes()))
+        }
+    }
+
+    /// Signs the declaration that follows `now`, even if the edit changes nothing, and waits until it is durable. `force`: see
+    /// [`RegisterChange::Remove`].
+    pub(super) async fn declare(
+        self,
+        now: &Declaration,
+        mut edit: Edit,
+        force: bool,
+    ) -> Result<(), RegisterError> {
+        let (name, own) = (self.name, self.node.identity().uri.as_str());
+        let stays_writer = |peer: &str| edit.members.get(peer).is_some_and(|roles| roles.is_writer);
+        let removes_writer = !now.with_role(Role::Writer).all(stays_writer);
+        if removes_writer {
+            // A change that is refused anyway does not wait.
+            now.edited(&edit, own, now.issued_unix_ms)?;
+            let others_remain = edit.members.keys().any(|peer| peer != own);
+            let is_caught_up = self.view.as_ref().is_some_and(|view| view.is_caught_up);
+            if others_remain && !is_caught_up && !force {
+                return Err(RegisterError::NotReady(format!(
+                    "this peer has not caught up with another member of register {name}, so the removal could void transactions that \
+                     they hold: try again when one is linked, or force it"
+                )));
+            }
+            edit.last_numbers = last_numbers(self.node, now).await?;
+        }
+        let next = now.edited(&edit, own, wall_now().as_unix_ms())?;
+        if let Some(fault) = self.credentials.certificate_fault(Timestamp::now()) {
+            return Err(RegisterError::NotReady(format!(
+                "this peer cannot sign for register {name}: {fault}"
+            )));
+        }
+        let signed = sign_declaration(&self.credentials, next).map_err(|error| {
+            RegisterError::Failed(format!("the declaration of register {name} could not be signed: {error}"))
+        })?;
+        // A task of its own holds the lock until the core has answered, also if the caller goes away.
+        let (node, guard) = (self.node.clone(), self.guard);
+        let declared = tokio::spawn(async move {
+            let result = node.declare(signed).await;
+            drop(guard);
+            result
+        });
+        declared.await.map_err(|_| RegisterError::Stopped)??.map_err(RegisterError::Failed)
+    }
+}
+
+/// The last transaction of each writer in this peer's store, by URI.
+async fn last_numbers(
+    node: &NodeHandle,
+    now: &Declaration,
+) -> Result<BTreeMap<String, TransactionNumber>, RegisterError> {
+    let (store, id) = (node.store().clone(), now.id());
+    let read = tokio::task::spawn_blocking(move || store.last_numbers(id)).await;
+    let stored = read.map_err(|_| RegisterError::Stopped)?.map_err(|fault| {
+        RegisterError::Failed(format!(
+            "the last transactions of register {} cannot be read: {fault}",
+            now.name
+        ))
+    })?;
+    let stored: BTreeMap<PeerId, TransactionNumber> = stored.into_iter().collect();
+    let last_of = |uri: &str| Some((uri.to_owned(), *stored.get(&PeerId::of_uri(uri))?));
+    Ok(now.with_role(Role::Writer).filter_map(last_of).collect())
+}
+
+fn not_found(name: &str) -> RegisterError {
+    RegisterError::NotFound(format!(
+        "this peer knows no private register {name}: see `sorcha-peer register list`, or ask at one of its members"
+    ))
+}
