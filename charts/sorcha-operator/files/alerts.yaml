@@ -249,6 +249,42 @@ groups:
         Peer {{ $labels.name }} of network {{ $labels.network }} uses {{ $value | humanizePercentage }} of the files and
         connections that it may have open.
       runbook_url: docs/runbooks.md#sorchapeerfilesnearlyout
+  - alert: SorchaPrivateRegisterSingleHolder
+    expr: |
+      (sorcha_peer_private_registers{condition="single_holder"} > 0)
+        * on (job, instance) group_left (network, name) sorcha_peer_info
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: A private register has only one member.
+      description: >-
+        Private registers of which peer {{ $labels.name }} of network {{ $labels.network }} is the only member, so that its disk
+        holds the only copy: {{ $value }}.
+      runbook_url: docs/runbooks.md#sorchaprivateregistersingleholder
+  - alert: SorchaPrivateRegisterUnlinked
+    expr: |
+      (sorcha_peer_private_registers{condition="unlinked"} > 0)
+        * on (job, instance) group_left (network, name) sorcha_peer_info
+    for: 15m
+    labels: {severity: critical}
+    annotations:
+      summary: A peer reaches no other member of a private register.
+      description: >-
+        Private registers in which peer {{ $labels.name }} of network {{ $labels.network }} has had no link to another member
+        for 15 minutes: {{ $value }}.
+      runbook_url: docs/runbooks.md#sorchaprivateregisterunlinked
+  - alert: SorchaPrivateRegisterConflict
+    expr: |
+      (sorcha_peer_private_registers{condition="conflict"} > 0)
+        * on (job, instance) group_left (network, name) sorcha_peer_info
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: Two private registers have the same name.
+      description: >-
+        Private registers of peer {{ $labels.name }} of network {{ $labels.network }} whose name another register also has:
+        {{ $value }}.
+      runbook_url: docs/runbooks.md#sorchaprivateregisterconflict
   # Peers without any link have their own alert; that includes banned and revoked peers. Networks in different namespaces may have
   # the same name.
   - alert: SorchaNetworkPartitionSuspected
