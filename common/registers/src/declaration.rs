@@ -4,12 +4,17 @@
 //! list of changes counts (a causal-length set: Yu and Rostad, PaPoC 2020). So a removal wins over everything that did not know of it.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
 use crate::name::{RegisterId, full_name, operator_uri, trust_domain_of};
+
+/// Bytes of a network id, a DNS label.
+const NETWORK_BYTES_MAX: usize = 63;
+/// Bytes of a SPIFFE URI: more than the longest trust domain, network id and peer name take together.
+const URI_BYTES_MAX: usize = 640;
 
 /// What a peer may do with a register. Writers and owners must be members too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -248,20 +253,26 @@ impl Declaration {
         let owners = owners.map(|change| &change.peer).chain([&self.founder, &self.signer]);
         let is_foreign = |owner: &Arc<str>| trust_domain_of(owner) != domain;
         let uris = self.history.iter().flat_map(|change| [&change.peer, &change.by]);
-        let is_uri =
-            |uri: &Arc<str>| uri.starts_with("spiffe://") && uri.bytes().all(|byte| byte.is_ascii_graphic());
+        let uris = uris.chain([&self.founder, &self.signer]);
+        let is_graphic = |text: &str| text.bytes().all(|byte| byte.is_ascii_graphic());
+        let is_uri = |uri: &Arc<str>| uri.starts_with("spiffe://") && is_graphic(uri);
         let alternates = |changes: &[Change]| {
             changes.iter().enumerate().all(|(step, change)| change.is_grant == (step % 2 == 0))
                 && (changes[0].role != Role::Owner || changes.len() <= 2)
         };
-        let problem = if !uris.chain([&self.founder, &self.signer]).all(is_uri) {
+        // Thousands of changes may refer to one URI, so its length is checked first, and its text once.
+        let problem = if self.network.len() > NETWORK_BYTES_MAX || !is_graphic(&self.network) {
+            "its network is no network id"
+        } else if uris.clone().any(|uri| uri.len() > URI_BYTES_MAX)
+            || !uris.collect::<BTreeSet<_>>().into_iter().all(is_uri)
+        {
             "it names a peer by something else than a SPIFFE URI"
-        } else if owners.into_iter().any(is_foreign) {
-            "an owner is not of the register's trust domain"
         } else if !self.history.is_sorted_by_key(|change| (&change.peer, change.role)) {
             "its changes are not sorted by peer and role"
         } else if !self.entries().all(alternates) {
             "grants and removals of a role do not alternate"
+        } else if owners.into_iter().any(is_foreign) {
+            "an owner is not of the register's trust domain"
         } else if self.is_of_operator() && (self.signer != self.founder || self.nonce != [0; 16]) {
             "only the operator signs for a register of the operator"
         } else if !self.is_of_operator() && self.changes(&self.signer, Role::Owner).is_empty() {

@@ -7,11 +7,12 @@ use crate::declaration::{Change, Declaration, Retention, Role, TransactionNumber
 use crate::name::trust_domain_of;
 use crate::{DECLARATION_BYTES_MAX, RETENTION_AGE_MS_MIN};
 
-/// Upper bounds of the encoded size: the fixed fields, what a URI takes besides its text, a grant, a removal.
+/// Upper bounds of the encoded size: the fixed fields, what a URI takes besides its text, a grant, a removal. Times count
+/// with six bytes, which last until 2109.
 const FIXED_BYTES: usize = 1024;
 const URI_BYTES: usize = 3;
-const GRANT_BYTES: usize = 25;
-const REMOVAL_BYTES: usize = 42;
+const GRANT_BYTES: usize = 23;
+const REMOVAL_BYTES: usize = 47;
 
 /// What a member may do besides holding and reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

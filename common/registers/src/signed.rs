@@ -14,6 +14,8 @@ pub const DECLARATION_DOMAIN: &[u8] = b"sorcha-declaration-v1";
 
 /// Declarations kept that their signer has not replaced: about one for each owner. A further one is refused.
 const CURRENT_MAX: usize = 32;
+/// Of those, by one signer, which has several only after it lost its state. So one owner cannot take the room of the others.
+const CURRENT_PER_SIGNER_MAX: usize = 8;
 /// Replaced declarations that are kept because they removed a member, which may not know it yet. The oldest is dropped.
 const REMOVALS_MAX: usize = 32;
 
@@ -98,14 +100,18 @@ impl Declarations {
             return Admission::Known;
         }
         let is_missing_founder = *signer == merged.founder && self.founders().next().is_none();
-        // An owner that was removed may be the link to a later one. What it signed after its removal is of no use.
-        let removal = merged.changes(signer, Role::Owner).get(1);
-        let is_link = removal.is_some_and(|removal| signed.declaration.number <= removal.number)
-            && self.kept.iter().all(|one| one.declaration.signer != *signer);
-        if !merged.has(signer, Role::Owner) && !is_missing_founder && !is_link {
+        if !merged.has(signer, Role::Owner) && !is_missing_founder && !self.is_link(&signed) {
             return Admission::Refused(format!("its signer {signer} is no owner"));
         }
-        if self.current().len() >= CURRENT_MAX && !self.kept.iter().any(|one| replaces(&signed, one)) {
+        let mut staying = self.current();
+        staying.retain(|one| !replaces(&signed, one));
+        if staying.iter().filter(|one| one.declaration.signer == *signer).count() >= CURRENT_PER_SIGNER_MAX {
+            let reason = format!(
+                "{CURRENT_PER_SIGNER_MAX} declarations of {signer} are kept that it does not contain"
+            );
+            return Admission::Refused(reason);
+        }
+        if staying.len() >= CURRENT_MAX {
             return Admission::Refused(format!("{CURRENT_MAX} declarations of its owners are kept already"));
         }
         let place = if replaces(&signed, &self.kept[0]) { 0 } else { self.kept.len() };
@@ -113,6 +119,22 @@ impl Declarations {
         self.drop_replaced();
         self.merge();
         Admission::Kept
+    }
+
+    /// Whether a declaration is by a removed owner, and may be the link to a later one. It must say nothing new, because a removed
+    /// owner can sign with any number.
+    fn is_link(&self, signed: &Arc<SignedDeclaration>) -> bool {
+        let (merged, link) = (&self.merged, &signed.declaration);
+        let changes_nothing = || {
+            let mut with_link = self.clone();
+            with_link.kept.push(signed.clone());
+            with_link.merge();
+            with_link.merged == *merged
+        };
+        merged.is_removed_owner(&link.signer)
+            && self.kept.iter().all(|one| one.declaration.signer != link.signer)
+            && merged.merged(link) == **merged
+            && changes_nothing()
     }
 
     fn is_replaced(&self, signed: &SignedDeclaration) -> bool {

@@ -1,0 +1,200 @@
+//! Which declarations a member admits, and that members agree whatever the order of arrival.
+
+mod support;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use sorcha_registers::{
+    Admission, Declaration, Declarations, Role, Roles, SignedDeclaration, TransactionNumber,
+};
+use support::{OWNER, READER, WRITER, changed, edit, founded, names, uri};
+
+fn signed(declaration: &Declaration) -> Arc<SignedDeclaration> {
+    Arc::new(SignedDeclaration {
+        declaration: Arc::new(declaration.clone()),
+        signed: format!("{declaration:?}").into(),
+        signature: Bytes::new(),
+        certificate: Bytes::new(),
+    })
+}
+
+/// A member that has admitted these declarations in this order.
+fn member(declarations: &[&Declaration]) -> Declarations {
+    let mut member = Declarations::new(signed(declarations[0]));
+    for declaration in &declarations[1..] {
+        assert_eq!(member.admit(signed(declaration)), Admission::Kept);
+    }
+    member
+}
+
+fn assert_refused(member: &mut Declarations, declaration: &Declaration) {
+    let before = member.clone();
+    let admission = member.admit(signed(declaration));
+    assert!(matches!(admission, Admission::Refused(_)), "{admission:?}");
+    assert_eq!(*member, before);
+}
+
+/// A declaration in which the writer `will` has made itself an owner.
+fn forged() -> Declaration {
+    Declaration { signer: uri("will").into(), ..changed(&founded(), "alice", &[("will", Some(OWNER))]) }
+}
+
+#[test]
+fn a_replayed_declaration_brings_no_member_back() {
+    let mut member = member(&[&founded(), &changed(&founded(), "alice", &[("will", None)])]);
+    assert_eq!(member.admit(signed(&founded())), Admission::Known);
+    assert_eq!(names(member.merged(), Role::Member), ["alice", "bob"]);
+}
+
+#[test]
+fn a_member_cannot_make_itself_an_owner() {
+    assert_refused(&mut member(&[&founded()]), &forged());
+}
+
+#[test]
+fn the_founder_overrules_a_forgery_that_arrived_first() {
+    assert_eq!(**member(&[&forged(), &founded()]).merged(), founded());
+}
+
+#[test]
+fn ownership_passes_along_a_chain() {
+    let second = changed(&founded(), "bob", &[("carol", Some(OWNER))]);
+    let third = changed(&second, "carol", &[("alice", None), ("bob", None)]);
+    let mut old = member(&[&founded()]);
+    assert_refused(&mut old, &third);
+    assert_eq!(**member(&[&founded(), &second, &third]).merged(), third);
+    // A new member begins with the latest one.
+    assert_eq!(**member(&[&third, &second, &founded()]).merged(), third);
+    assert_eq!(**member(&[&third, &founded(), &second]).merged(), third);
+}
+
+#[test]
+fn an_owner_hands_over_and_leaves_in_one_step() {
+    let left = changed(&founded(), "alice", &[("alice", None), ("bob", None), ("carol", Some(OWNER))]);
+    let mut member = member(&[&founded(), &left]);
+    assert_eq!(names(member.merged(), Role::Owner), ["carol"]);
+    assert_refused(&mut member, &changed(&founded(), "alice", &[("mallory", Some(READER))]));
+}
+
+#[test]
+fn a_removed_owner_changes_nothing_with_an_old_number() {
+    let mut member = member(&[&founded(), &changed(&founded(), "alice", &[("bob", None)])]);
+    assert_refused(&mut member, &changed(&founded(), "bob", &[("mallory", Some(OWNER))]));
+    assert_refused(&mut member, &changed(&founded(), "bob", &[("alice", None), ("mallory", Some(OWNER))]));
+}
+
+#[test]
+fn a_removed_owner_cannot_void_the_declaration_that_removed_it() {
+    let stale = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let by_carol = changed(&stale, "carol", &[]);
+    let left = changed(&by_carol, "alice", &[("alice", None), ("bob", None)]);
+    let copy = Declaration { signer: uri("bob").into(), issued_unix_ms: 1, ..left.clone() };
+    assert_refused(&mut member(&[&stale, &by_carol, &left]), &copy);
+}
+
+#[test]
+fn a_grant_that_raced_with_the_removal_of_its_signer_is_void() {
+    let removal = changed(&founded(), "alice", &[("bob", None)]);
+    let grant = changed(&founded(), "bob", &[("mallory", Some(READER))]);
+    assert_eq!(**member(&[&founded(), &grant, &removal]).merged(), removal);
+}
+
+#[test]
+fn a_removed_member_is_told_of_its_removal_and_nothing_later() {
+    let removal = changed(&founded(), "alice", &[("will", None)]);
+    let later = changed(&removal, "alice", &[("rita", Some(READER))]);
+    let member = member(&[&founded(), &removal, &later]);
+    assert_eq!(member.removal_of(&uri("will")), Some(&signed(&removal)));
+    assert_eq!(member.removal_of(&uri("rita")), None);
+    assert_eq!(member.current(), [signed(&later)]);
+}
+
+#[test]
+fn a_long_history_keeps_few_declarations() {
+    let mut member = member(&[&founded()]);
+    for step in 0..100 {
+        let next = changed(member.merged(), "alice", &[("will", (step % 2 == 1).then_some(READER))]);
+        assert_eq!(member.admit(signed(&next)), Admission::Kept);
+    }
+    assert_eq!((member.current().len(), member.kept().len()), (1, 33));
+}
+
+#[test]
+fn an_owner_that_signs_many_forks_fills_no_memory_and_can_be_removed() {
+    let removal = changed(&founded(), "bob", &[("will", None), ("carol", Some(OWNER))]);
+    let mut member = member(&[&founded(), &removal]);
+    for fork in 0..50 {
+        member.admit(signed(&changed(&removal, "bob", &[(&format!("peer-{fork}"), Some(READER))])));
+    }
+    assert_eq!(member.current().len(), 9);
+    assert_eq!(member.admit(signed(&changed(member.merged(), "carol", &[("bob", None)]))), Admission::Kept);
+}
+
+/// One of three owners may first hear from another, and then gives one of four peers new roles.
+type Step = (usize, Option<usize>, u8, Option<Roles>, u64);
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let roles = proptest::sample::select(vec![None, Some(READER), Some(WRITER)]);
+    proptest::collection::vec((0..3_usize, proptest::option::of(0..3_usize), 0..4_u8, roles, 1..4_u64), 2..12)
+}
+
+/// All declarations that the owners sign, the founder's first. Their clocks disagree.
+fn history(steps: &[Step]) -> Vec<Declaration> {
+    let first = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let mut owners = [(); 3].map(|()| member(&[&first]));
+    let mut all = vec![first];
+    for &(owner, heard, peer, roles, number) in steps {
+        for declaration in heard.map(|other| owners[other].current()).unwrap_or_default() {
+            owners[owner].admit(declaration);
+        }
+        let (view, peer) = (owners[owner].merged(), format!("peer-{peer}"));
+        let mut edit = edit(view, &[(&peer, roles)]);
+        edit.last_numbers.insert(uri(&peer), TransactionNumber { incarnation: 1, sequence: number });
+        edit.retention_age_ms = (number > 1).then_some(number * 60_000);
+        let next = view.edited(&edit, &uri(["alice", "bob", "carol"][owner]), number).unwrap();
+        assert_eq!(owners[owner].admit(signed(&next)), Admission::Kept);
+        assert_eq!(**owners[owner].merged(), next, "an owner's own change applies");
+        all.push(next);
+    }
+    all
+}
+
+fn shuffled_history() -> impl Strategy<Value = Vec<Declaration>> {
+    steps().prop_map(|steps| history(&steps)).prop_shuffle()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(37), ..ProptestConfig::default() })]
+
+    #[test]
+    fn merging_is_commutative_associative_and_idempotent(all in shuffled_history()) {
+        let (one, two, three) = (&all[0], &all[1], &all[2]);
+        prop_assert_eq!(one.merged(two), two.merged(one));
+        prop_assert_eq!(one.merged(two).merged(three), one.merged(&two.merged(three)));
+        prop_assert_eq!(&one.merged(one), one);
+        prop_assert_eq!(one.merged(two).check(), Ok(()));
+        prop_assert_eq!(one.digest() == two.digest(), one == two);
+    }
+
+    #[test]
+    fn members_agree_in_any_order_and_after_a_restart(all in shuffled_history()) {
+        let mut member = member(&[&all[0]]);
+        for declaration in &all {
+            prop_assert!(!matches!(member.admit(signed(declaration)), Admission::Refused(_)));
+            prop_assert_eq!(Declarations::restore(member.kept().to_vec()), Some(member.clone()));
+        }
+        let expected = all.iter().rev().fold(all[0].clone(), |merged, one| merged.merged(one));
+        prop_assert_eq!(&**member.merged(), &expected);
+        prop_assert!(member.current().len() <= 3);
+    }
+
+    #[test]
+    fn a_removal_wins_over_all_that_did_not_know_of_it(all in shuffled_history()) {
+        let removal = changed(&all[0], "alice", &[("will", None)]);
+        let merged = all.iter().fold(removal, |merged, one| merged.merged(one));
+        prop_assert!(!merged.has(&uri("will"), Role::Member));
+    }
+}
