@@ -500,7 +500,55 @@ def odd():
         same(does, odd["reader"], what)
 
 
-for part in [transactions, trees, grids, announcements, reconciliation, signatures, packed, frames, odd]:
+def declared(data):
+    """Id and digest of a declaration."""
+    said = message(data)
+    uris = [value for field, value in fields(data) if field == 3]
+    history = [message(value) for field, value in fields(data) if field == 11]
+    register = sha256(b"sorcha-private-register-v1", said[5], said[2], b"\n", uris[said.get(4, 0)])[:16]
+    numbers = [said[6], said[8], said.get(10, 0), said.get(9, 2**64 - 1)]
+    numbers += [change.get(field, 0) for change in history for field in (2, 6, 7, 8)]
+    peers = [uris[change.get(1, 0)] for change in history]
+    digest = sha256(register, uris[said.get(7, 0)], *peers, *(number.to_bytes(8, "big") for number in numbers))
+    return register, digest[:8]
+
+
+def registers():
+    file = load("registers")
+    chosen = sha256(b"sorcha-open-register-v1", file["open"]["label"].encode())[:16]
+    same(chosen.hex(), file["open"]["id"], "id of an open register")
+    private = file["private"]
+    register = sha256(b"sorcha-private-register-v1", bytes.fromhex(private["nonce"]),
+                      f"{private['name']}\n{private['founder']}".encode())[:16]
+    same(register.hex(), private["id"], "id of a private register")
+    for one in file["declarations"]:
+        same(declared(bytes.fromhex(one["declaration"])), (register, bytes.fromhex(one["digest"])), one["what"])
+    for name, wanted in [("private_header", [b"\0", None, register, private["name"].encode()]),
+                         ("numbered_header", [file["open"]["label"].encode(), 7, None, None])]:
+        header = bytes.fromhex(file[name]["header"])
+        same([message(header).get(field) for field in (5, 9, 10, 11)], wanted, f"fields of {name}")
+        same(sha256(b"sorcha-tx-v1", header).hex(), file[name]["id"], f"id of {name}")
+    frames = {frame["name"]: message(bytes.fromhex(frame["frame"])) for frame in file["frames"]}
+    latest = file["declarations"][-1]
+    digest = bytes.fromhex(latest["digest"])
+    hello, partial = message(frames["hello"][16]), message(frames["hello_chosen"][16])
+    same([{35, 36, 37} <= set(hello[12]), 13 in hello], [True, False], "hello")
+    same([message(partial[13]), partial[9]], [{1: chosen}, 1], "hello_chosen")
+    sums = [bytes(8), bytes(8)]
+    sums[register[0] * 2 // 256] = digest[::-1]
+    same(message(frames["register_digest"][35]), {1: b"".join(sums)}, "register_digest")
+    same(message(frames["register_list"][36]), {1: bytes(16), 2: b"\xff" * 16, 3: register + digest}, "register_list")
+    sent = message(message(frames["register_declarations"][37])[1])
+    same(sent[1].hex(), latest["declaration"], "register_declarations")
+    same(message(frames["register_wanted"][37]), {2: register}, "register_wanted")
+    same(message(frames["register_refused"][37]), {3: register}, "register_refused")
+    for name, scope, lower in [("sync_chosen", 1, chosen), ("sync_private", 2, register)]:
+        sync = message(frames[name][29])
+        bounds = [message(message(sync[2])[field]).get(3) for field in (1, 2)]
+        same([sync[8], bounds], [scope, [lower, None]], name)
+
+
+for part in [transactions, trees, grids, announcements, reconciliation, signatures, packed, frames, odd, registers]:
     before = checked
     part()
     print(f"{part.__name__}: {checked - before} values agree")

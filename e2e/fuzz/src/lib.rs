@@ -7,6 +7,7 @@
 mod api;
 mod attackers;
 mod corpora;
+mod declarations;
 mod disk;
 mod mutations;
 mod script;
@@ -44,6 +45,7 @@ pub const TARGETS: &[Target] = &[
     // A list entry takes two bytes in a frame and up to 200 in memory, before the list is rejected as too long.
     of("frames", wire::frames, 400),
     of("signed", wire::signed, 400),
+    of("declarations", declarations::declarations, 400),
     of("packed", wire::packed, 16),
     of("trees", wire::trees, 16),
     of("certificates", trust::certificates, 100),

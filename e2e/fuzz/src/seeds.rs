@@ -3,13 +3,14 @@
 
 use crate::attackers::step;
 use crate::script::Writer;
-use crate::vectors::{FRAMES, ODD, PACKED, RECORD, SIGNATURES, TRANSACTION, bytes, list};
+use crate::vectors::{FRAMES, ODD, PACKED, RECORD, REGISTERS, SIGNATURES, TRANSACTION, bytes, list};
 
 /// The seeds of a target; none if short inputs are enough for it.
 pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
     match target {
         "frames" => frames(),
         "signed" => signed(),
+        "declarations" => declarations(),
         "packed" => packed(),
         "trees" => trees(),
         "certificates" => certificates(),
@@ -35,14 +36,34 @@ pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
 }
 
 fn frames() -> Vec<Vec<u8>> {
-    list(&FRAMES["frames"]).chain(list(&ODD["frames"])).map(|of| bytes(&of["frame"])).collect()
+    [&*FRAMES, &*ODD, &*REGISTERS]
+        .into_iter()
+        .flat_map(|file| list(&file["frames"]))
+        .map(|of| bytes(&of["frame"]))
+        .collect()
 }
 
 fn signed() -> Vec<Vec<u8>> {
     let kind = |kind: u8, bytes: &[u8]| Writer::default().raw(&[kind]).raw(bytes).done();
-    let mut found = vec![kind(0, &bytes(&TRANSACTION["header"]))];
+    let mut found = vec![
+        kind(0, &bytes(&TRANSACTION["header"])),
+        kind(0, &bytes(&REGISTERS["private_header"]["header"])),
+    ];
     // In a frame, a few header bytes precede the record or envelope. The fuzzer removes them.
     found.extend(frames().iter().flat_map(|frame| [kind(1, &frame[10.min(frame.len())..]), kind(2, frame)]));
+    found
+}
+
+/// The declarations of one register: each alone, and all from the oldest and from the newest.
+fn declarations() -> Vec<Vec<u8>> {
+    let mut all: Vec<Vec<u8>> =
+        list(&REGISTERS["declarations"]).map(|of| bytes(&of["declaration"])).collect();
+    let script =
+        |parts: &[Vec<u8>]| parts.iter().fold(Writer::default(), |script, part| script.part(part)).done();
+    let mut found: Vec<Vec<u8>> = all.chunks(1).map(script).collect();
+    found.push(script(&all));
+    all.reverse();
+    found.push(script(&all));
     found
 }
 
@@ -105,7 +126,8 @@ fn signatures() -> Vec<Vec<u8>> {
     list(&several["ids"]).zip(list(&several["fields"])).map(of).chain([alone]).collect()
 }
 
-/// Sessions that start with a greeting: one with all frames of the vectors, one for each frame, and one with several attackers.
+/// Sessions that start with a greeting: one with all frames of the vectors, one for each frame, one with several attackers, and one
+/// about registers.
 fn sessions() -> Vec<Vec<u8>> {
     let frames = frames();
     let say = |script: Writer, who: u8, frame: &[u8]| script.raw(&[who << 6 | step::FRAME]).part(frame);
@@ -117,7 +139,9 @@ fn sessions() -> Vec<Vec<u8>> {
     let end = |script| wait(script, 500).raw(&[step::BREAK]).done();
     let mut found: Vec<Vec<u8>> =
         frames[1..].iter().map(|frame| wait(say(greeted(), 0, frame), 100).done()).collect();
-    found.extend([end(all), end(two)]);
+    let of_registers = list(&REGISTERS["frames"]).map(|of| bytes(&of["frame"]));
+    let member = of_registers.fold(Writer::default(), |script, frame| say(script, 0, &frame));
+    found.extend([end(all), end(two), end(member)]);
     found
 }
 

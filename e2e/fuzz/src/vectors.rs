@@ -17,6 +17,7 @@ vector!(FRAMES, "frames.json");
 vector!(ODD, "odd.json");
 vector!(PACKED, "packed.json");
 vector!(RECORD, "record.json");
+vector!(REGISTERS, "registers.json");
 vector!(SIGNATURES, "signatures.json");
 vector!(TRANSACTION, "transaction.json");
 

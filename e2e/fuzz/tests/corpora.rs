@@ -10,7 +10,7 @@ use sorcha_fuzz::{TARGETS, begin, inputs, mutations};
 
 /// One input, in a debug build on a busy machine.
 const TAKES_MAX: Duration = Duration::from_secs(10);
-/// Changed inputs of each target: 20 targets make half a minute.
+/// Changed inputs of each target: 21 targets make half a minute.
 const CHANGED_FOR: Duration = Duration::from_millis(1_500);
 
 /// One target after the other: memory is counted for the whole process.

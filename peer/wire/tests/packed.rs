@@ -29,6 +29,8 @@ fn envelope(body_bytes: u64) -> Arc<Envelope> {
         incarnation: 1,
         sequence: 1,
         register: String::new(),
+        private: None,
+        register_sequence: 0,
         published: WallTime::from_unix_ms(1),
         body_bytes,
         body_root: Hash::from_bytes([0; 32]),
@@ -148,6 +150,7 @@ fn codings_of_later_versions_are_passed_over_and_an_older_peer_names_none() {
         keeps_nothing: false,
         codings: Codings::ALL,
         references: false,
+        holds: None,
     });
     let codings = |named: Vec<i32>| {
         let read = read(hello.clone(), |body| {

@@ -21,6 +21,8 @@ fn envelope() -> Arc<Envelope> {
         incarnation: 1_700_000_000_000,
         sequence: 42,
         register: "ledger/main".into(),
+        private: None,
+        register_sequence: 0,
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: BODY_BYTES as u64,
         body_root: Hash::from_bytes([9; 32]),

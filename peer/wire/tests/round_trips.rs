@@ -11,6 +11,7 @@ use sorcha_peer_core::message::{
     SyncRange,
 };
 use sorcha_peer_core::payload::{Codings, Payload};
+use sorcha_peer_core::register::{OpenRegisters, RegisterId, Scope};
 use sorcha_peer_core::types::{Address, Hash, PeerId, TxId, WallTime, bounds};
 use sorcha_peer_wire::{
     decode_frame, decode_header, decode_record_bytes, encode_frame, encode_header, encode_record,
@@ -19,6 +20,21 @@ use sorcha_peer_wire::{
 
 fn id() -> impl Strategy<Value = TxId> {
     any::<[u8; 32]>().prop_map(TxId::from_bytes)
+}
+
+fn register_id() -> impl Strategy<Value = RegisterId> {
+    any::<[u8; 16]>().prop_map(RegisterId)
+}
+
+fn register_ids() -> impl Strategy<Value = Vec<RegisterId>> {
+    proptest::collection::vec(register_id(), 0..5)
+}
+
+fn holds() -> impl Strategy<Value = Option<OpenRegisters>> {
+    proptest::option::of(prop_oneof![
+        Just(OpenRegisters::All),
+        register_ids().prop_map(OpenRegisters::chosen)
+    ])
 }
 
 fn marks() -> impl Strategy<Value = Marks> {
@@ -44,18 +60,21 @@ fn header() -> impl Strategy<Value = Header> {
         any::<[u8; 32]>(),
         any::<u64>(),
         1..u64::MAX,
-        "[a-zé/]{0,40}",
+        ("[a-zé/]{0,40}", proptest::option::of(register_id()), any::<u64>()),
         any::<u64>(),
         0..1000_u64,
         any::<[u8; 32]>(),
     )
         .prop_map(|(network, origin, incarnation, sequence, register, published, body_bytes, root)| {
+            let (register, private, register_sequence) = register;
             Header {
                 network,
                 origin: PeerId::from_bytes(origin),
                 incarnation,
                 sequence,
                 register,
+                private,
+                register_sequence,
                 published: WallTime::from_unix_ms(published),
                 body_bytes,
                 body_root: Hash::from_bytes(root),
@@ -108,7 +127,9 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
         .prop_map(|(uri, incarnation, sequence, addresses, site, leaving, signature, certificate)| {
             let addresses = addresses.into_iter().map(Address::new).collect();
             let software = "sorcha-peer/0.1".to_owned();
-            let record = Record { uri, incarnation, sequence, addresses, site, leaving, software };
+            let is_partial = sequence.is_multiple_of(2);
+            let record =
+                Record { uri, incarnation, sequence, addresses, site, leaving, software, is_partial };
             let signed = encode_record(&record);
             Arc::new(SignedRecord { peer: record.peer(), record, signed, signature, certificate })
         })
@@ -116,10 +137,13 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
 
 fn range() -> impl Strategy<Value = SyncRange> {
     let bound = || {
-        (any::<u64>(), any::<[u8; 32]>(), 0..=32_usize).prop_map(|(published, mut id, used)| {
-            id[used..].fill(0);
-            SyncBound { published: WallTime::from_unix_ms(published), id }
-        })
+        let register = prop_oneof![Just(RegisterId::MIN), Just(RegisterId::MAX), register_id()];
+        (register, any::<u64>(), any::<[u8; 32]>(), 0..=32_usize).prop_map(
+            |(register, published, mut id, used)| {
+                id[used..].fill(0);
+                SyncBound { register, published: WallTime::from_unix_ms(published), id }
+            },
+        )
     };
     let content = prop_oneof![
         (any::<u64>(), any::<[u8; 32]>())
@@ -155,10 +179,11 @@ fn message() -> impl Strategy<Value = Message> {
             any::<[u8; 16]>(),
             any::<u64>(),
             rows(),
-            proptest::option::of(record())
+            proptest::option::of(record()),
+            holds()
         )
             .prop_map(
-                |(version, version_min, network, incarnation, session, number, rows, record)| {
+                |(version, version_min, network, incarnation, session, number, rows, record, holds)| {
                     Message::Hello(Hello {
                         version,
                         version_min,
@@ -170,6 +195,7 @@ fn message() -> impl Strategy<Value = Message> {
                         keeps_nothing: incarnation.is_multiple_of(2),
                         codings: if number.is_multiple_of(2) { Codings::ALL } else { Codings::NONE },
                         references: number.is_multiple_of(3),
+                        holds,
                     })
                 }
             ),
@@ -225,6 +251,7 @@ fn message() -> impl Strategy<Value = Message> {
                 Message::Sync(Sync {
                     round,
                     ranges,
+                    scope: [Scope::Open, Scope::Chosen, Scope::Private][(round % 3) as usize],
                     floor,
                     want,
                     opening,
@@ -232,6 +259,15 @@ fn message() -> impl Strategy<Value = Message> {
                     lists: round as u32,
                 })
             }),
+        (0..=8_u32, any::<u64>())
+            .prop_map(|(bits, sum)| Message::RegisterDigest { sums: vec![sum; 1 << bits] }),
+        (register_id(), register_id(), proptest::collection::vec((register_id(), any::<u64>()), 0..5))
+            .prop_map(|(first, last, entries)| Message::RegisterList { ids: first..=last, entries }),
+        (register_ids(), register_ids()).prop_map(|(wanted, refused)| Message::RegisterDeclarations {
+            declarations: Vec::new(),
+            wanted,
+            refused
+        }),
         Just(Message::Unknown),
     ]
 }
@@ -340,6 +376,7 @@ fn what_breaks_a_bound_is_named() {
         keeps_nothing: false,
         codings: Codings::NONE,
         references: false,
+        holds: None,
     });
     check(
         |body| {
@@ -361,6 +398,7 @@ fn record_at(address: &str) -> SignedRecord {
         site: String::new(),
         leaving: false,
         software: String::new(),
+        is_partial: false,
     };
     let (signed, nothing) = (encode_record(&record), Bytes::new());
     SignedRecord { peer: record.peer(), record, signed, signature: nothing.clone(), certificate: nothing }
@@ -398,6 +436,7 @@ fn a_range_of_a_later_kind_counts_as_different() {
     let sync = Sync {
         round: 1,
         ranges: vec![range.clone(), range.clone()],
+        scope: Scope::Open,
         floor: WallTime::default(),
         want: Vec::new(),
         opening: true,
@@ -426,9 +465,12 @@ fn a_round_of_reconciliation_fits_into_a_frame_at_its_bounds() {
     let ids = |count: usize| -> Vec<TxId> {
         (0..count).map(|number| TxId::of_header(&number.to_le_bytes())).collect()
     };
-    let bound = |ms| SyncBound { published: WallTime::from_unix_ms(ms), id: [0xff; 32] };
-    let range =
-        |at: u64, content| SyncRange { lower: bound(u64::MAX - 99 + at), upper: SyncBound::MAX, content };
+    let bound = |ms| SyncBound { published: WallTime::from_unix_ms(ms), ..SyncBound::MAX };
+    let range = |at: u64, content| SyncRange {
+        lower: bound(u64::MAX - 99 + at),
+        upper: bound(u64::MAX - 1),
+        content,
+    };
     let fingerprint = Fingerprint { count: u64::MAX, sum: [0xff; 32] };
     let mut ranges = vec![range(0, SyncContent::Ids(ids(bounds::SYNC_IDS_MAX)))];
     ranges.extend(
@@ -439,6 +481,7 @@ fn a_round_of_reconciliation_fits_into_a_frame_at_its_bounds() {
     let sync = |ranges| {
         let sync = Sync {
             round: u64::MAX,
+            scope: Scope::Private,
             ranges,
             floor,
             want: want.clone(),
@@ -472,6 +515,8 @@ fn fields_of_a_later_version_survive_relaying() {
         incarnation: 1,
         sequence: 1,
         register: String::new(),
+        private: None,
+        register_sequence: 0,
         published: WallTime::from_unix_ms(1),
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

@@ -4,6 +4,9 @@
 #[path = "../../../proto/vectors/support.rs"]
 mod support;
 
+#[path = "vectors/registers.rs"]
+mod registers;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +18,7 @@ use sorcha_peer_core::message::{
     SyncRange, short_id,
 };
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
+use sorcha_peer_core::register::Scope;
 use sorcha_peer_core::tree::{self, Body};
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 use sorcha_peer_core::types::{Address, PeerId, TxId, WallTime};
@@ -42,6 +46,8 @@ fn header_of(body: &Bytes, sequence: u64) -> Header {
         incarnation: 3,
         sequence,
         register: "ledger/main".into(),
+        private: None,
+        register_sequence: 0,
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: body.len() as u64,
         body_root: Body::new(body.clone()).root(),
@@ -84,6 +90,7 @@ fn record_as_signed() -> Record {
         site: "eu-west".into(),
         leaving: false,
         software: "sorcha-peer/0.1.0".into(),
+        is_partial: false,
     }
 }
 
@@ -114,14 +121,15 @@ fn hello(codings: Codings, references: bool) -> Hello {
         keeps_nothing: false,
         codings,
         references,
+        holds: None,
     }
 }
 
 fn sync_frame(id: TxId) -> Sync {
-    let upper = SyncBound { published: WallTime::from_unix_ms(1_700_000_000_124), id: [0; 32] };
+    let upper = SyncBound::open(WallTime::from_unix_ms(1_700_000_000_124), [0; 32]);
     let mut prefix = [0; 32];
     prefix[..3].copy_from_slice(&[0xab, 0, 0xcd]);
-    let middle = SyncBound { published: WallTime::from_unix_ms(1_700_000_000_123), id: prefix };
+    let middle = SyncBound::open(WallTime::from_unix_ms(1_700_000_000_123), prefix);
     let mut fingerprint = Fingerprint::default();
     fingerprint.add(&id);
     let ranges = vec![
@@ -129,7 +137,16 @@ fn sync_frame(id: TxId) -> Sync {
         SyncRange { lower: middle, upper, content: SyncContent::Ids(vec![id]) },
     ];
     let floor = WallTime::from_unix_ms(1_600_000_000_000);
-    Sync { round: 9, ranges, floor, want: vec![id], opening: true, partial: false, lists: 0 }
+    Sync {
+        round: 9,
+        ranges,
+        scope: Scope::Open,
+        floor,
+        want: vec![id],
+        opening: true,
+        partial: false,
+        lists: 0,
+    }
 }
 
 /// Frames with their contents, under the field names of the .proto files.
