@@ -46,10 +46,23 @@ pub(super) fn show_stats(directory: &Path, format: Format, console: &mut Console
         0 => String::new(),
         outbox => format!("{outbox}, which no other peer is known to hold"),
     };
+    let private = match (report.registers, report.private_transactions) {
+        (0, 0) => String::new(),
+        (registers, held) => format!(
+            "{registers} registers with {held} transactions, which take {}",
+            text::bytes(report.private_bytes)
+        ),
+    };
+    let set_aside = match report.set_aside_transactions {
+        0 => String::new(),
+        count => format!("{count}, whose origins may not write to their registers"),
+    };
     let lines = [
         ("file", format!("{}, layout {layout}", report.file.display())),
         ("on disk", text::bytes(report.bytes)),
         ("transactions", format!("{transactions}, which take {}", text::bytes(report.live_bytes))),
+        ("private", private),
+        ("set aside", set_aside),
         ("outbox", outbox),
         ("published", span),
         ("removed", floor),

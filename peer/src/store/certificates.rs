@@ -1,5 +1,5 @@
 //! The archive of signers' certificates. Each is stored once for all its transactions, with a copy that replaces it where the disk has
-//! damaged it.
+//! damaged it. It stays while open transactions need it, which the floor tells, or private ones, which are counted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -10,8 +10,8 @@ use sorcha_peer_core::envelope::{Envelope, certificate_digest};
 
 use super::error::DbError;
 use super::schema::{
-    CERTIFICATE_COPIES, CERTIFICATE_SLACK_MS, CERTIFICATE_SWEEP_MAX, CERTIFICATE_TIMES, CERTIFICATES,
-    open_if_exists,
+    CERTIFICATE_COPIES, CERTIFICATE_SLACK_MS, CERTIFICATE_SWEEP_MAX, CERTIFICATE_TIMES, CERTIFICATE_USES,
+    CERTIFICATES, open_if_exists,
 };
 
 /// The archive in a write transaction.
@@ -19,6 +19,7 @@ pub(super) struct CertificateArchive<'txn> {
     certificates: Table<'txn, &'static [u8; 32], &'static [u8]>,
     copies: Table<'txn, &'static [u8; 32], &'static [u8]>,
     times: Table<'txn, &'static [u8; 32], u64>,
+    uses: Table<'txn, &'static [u8; 32], u64>,
 }
 
 impl<'txn> CertificateArchive<'txn> {
@@ -27,15 +28,21 @@ impl<'txn> CertificateArchive<'txn> {
             certificates: txn.open_table(CERTIFICATES)?,
             copies: txn.open_table(CERTIFICATE_COPIES)?,
             times: txn.open_table(CERTIFICATE_TIMES)?,
+            uses: txn.open_table(CERTIFICATE_USES)?,
         })
     }
 
-    /// Adds the certificate of a transaction, and notes when it was last used.
+    /// Adds the certificate of a transaction, and notes its use.
     pub(super) fn insert(&mut self, envelope: &Envelope) -> Result<(), StorageError> {
         let digest = envelope.certificate_digest().as_bytes();
         if self.certificates.get(digest)?.is_none() {
             self.certificates.insert(digest, envelope.certificate().as_ref())?;
             self.copies.insert(digest, envelope.certificate().as_ref())?;
+        }
+        if envelope.header().private.is_some() {
+            let uses = self.uses.get(digest)?.map_or(0, |uses| uses.value());
+            self.uses.insert(digest, uses + 1)?;
+            return Ok(());
         }
         let published = envelope.key().published.as_unix_ms();
         let last = self.times.get(digest)?.map(|last| last.value());
@@ -45,8 +52,28 @@ impl<'txn> CertificateArchive<'txn> {
         Ok(())
     }
 
-    /// Removes certificates whose transactions are all older than `floor`, ms. Looks at a bounded number of them from `begin` on, and
-    /// continues at the first after the last. Returns where the next sweep begins.
+    /// Notes that a private transaction no longer needs the certificate with this digest.
+    pub(super) fn release(&mut self, digest: &[u8]) -> Result<(), StorageError> {
+        let Ok(digest) = <&[u8; 32]>::try_from(digest) else { return Ok(()) };
+        let Some(uses) = self.uses.get(digest)?.map(|uses| uses.value()) else { return Ok(()) };
+        if uses > 1 {
+            self.uses.insert(digest, uses - 1)?;
+            return Ok(());
+        }
+        self.uses.remove(digest)?;
+        self.remove_if_unused(digest)
+    }
+
+    fn remove_if_unused(&mut self, digest: &[u8; 32]) -> Result<(), StorageError> {
+        if self.times.get(digest)?.is_none() && self.uses.get(digest)?.is_none() {
+            self.certificates.remove(digest)?;
+            self.copies.remove(digest)?;
+        }
+        Ok(())
+    }
+
+    /// Removes certificates whose transactions are all open and older than `floor`, ms. Looks at a bounded number of them from `begin` on,
+    /// and continues at the first after the last. Returns where the next sweep begins.
     pub(super) fn sweep(&mut self, floor: u64, begin: u64) -> Result<u64, StorageError> {
         let mut first = [0; 32];
         first[..8].copy_from_slice(&begin.to_be_bytes());
@@ -61,8 +88,7 @@ impl<'txn> CertificateArchive<'txn> {
         }
         for digest in &unused {
             self.times.remove(digest)?;
-            self.certificates.remove(digest)?;
-            self.copies.remove(digest)?;
+            self.remove_if_unused(digest)?;
         }
         let (next, _) = last_seen.split_first_chunk().expect("a digest has 32 bytes");
         Ok(u64::from_be_bytes(*next))

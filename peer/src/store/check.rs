@@ -1,9 +1,14 @@
 //! `sorcha-peer store check`: verifies every row of a store and compares all tables with one another.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata};
+use redb::{
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+};
 use sha2::{Digest, Sha256};
+use sorcha_peer_core::message::Fingerprint;
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
 
@@ -12,14 +17,17 @@ use super::files::LockedDatabase;
 use super::log_entry::LogEntry;
 use super::log_state::LogState;
 use super::open::{apply_journal_read_only, open_read_only, read_layout};
-use super::peer_records;
+use super::private_index::NumberKey;
 use super::range_index::{self, LEVELS, Node};
 use super::report::{CheckReport, Fault, FaultKind};
 use super::schema::{
-    BY_TIME, CERTIFICATE_TIMES, CERTIFICATES, CURSORS, IDEMPOTENCY_KEY_TIMES, IDEMPOTENCY_KEYS, IDS, LOG,
-    META, OUTBOX, PEER_RECORDS, RANGE_NODES, SCHEMA, SEGMENT_BYTES, SEGMENTS, TREES, open_if_exists,
+    BY_TIME, CERTIFICATE_TIMES, CERTIFICATE_USES, CERTIFICATES, CURSORS, IDEMPOTENCY_KEY_TIMES,
+    IDEMPOTENCY_KEYS, IDS, JOURNAL_SCHEMA, LOG, META, NUMBERS, OPEN_ORDER, OUTBOX, OrderTables, PEER_RECORDS,
+    PRIVATE_ORDER, RANGE_NODES, REGISTERS, REGISTERS_SCHEMA, REMOVED_NUMBERS, SCHEMA, SEGMENT_BYTES,
+    SEGMENTS, SET_ASIDE_IDS, SET_ASIDE_LOG, SET_ASIDE_ORDER, TREES, open_if_exists,
 };
 use super::transaction_reader::{TransactionReader, find_position};
+use super::{declarations, peer_records, register_order, set_aside};
 
 /// Faults in the report; further ones are only counted.
 const FAULTS_MAX: usize = 1000;
@@ -31,7 +39,7 @@ pub fn check(directory: &Path) -> Result<CheckReport, OpenError> {
     match catch_panic(|| open_read_only(file)).map_err(|error| error.to_open_error(file)) {
         Ok(database) => {
             check.report.layout = read_layout(&database, file)?;
-            if check.report.layout == SCHEMA
+            if check.report.layout >= JOURNAL_SCHEMA
                 && let Err(error) = catch_panic(|| apply_journal_read_only(&database, file))
             {
                 check.fault(FaultKind::Journal, error.to_string());
@@ -86,10 +94,12 @@ impl Check {
             }),
             Err(error) => return self.fault(FaultKind::Database, error.to_string()),
         }
-        let steps: [(FaultKind, Step); 7] = [
+        let steps: [(FaultKind, Step); 9] = [
             (FaultKind::Database, Self::read_log_state),
             (FaultKind::Envelope, Self::check_transactions),
             (FaultKind::Index, Self::check_indices),
+            (FaultKind::Index, Self::check_register_indices),
+            (FaultKind::Register, Self::check_declarations),
             (FaultKind::Certificate, Self::check_certificates),
             (FaultKind::Summary, Self::check_range_index),
             (FaultKind::Key, Self::check_idempotency_keys),
@@ -103,7 +113,7 @@ impl Check {
     }
 
     fn read_log_state(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
-        if self.report.layout == SCHEMA {
+        if self.report.layout >= JOURNAL_SCHEMA {
             let state = LogState::read(&snapshot.open_table(META)?)?;
             self.report.floor_unix_ms = state.floor;
             self.state = Some(state);
@@ -116,12 +126,17 @@ impl Check {
         let certificates = snapshot.open_table(CERTIFICATES)?;
         let rows = TransactionReader::new(snapshot)?;
         let (mut segments, mut tree_rows, mut are_bodies_intact) = (0, 0, true);
-        for row in snapshot.open_table(LOG)?.iter()? {
+        let (log, aside) = (snapshot.open_table(LOG)?, open_if_exists(snapshot, SET_ASIDE_LOG)?);
+        let aside_rows = aside.as_ref().map(ReadableTable::iter).transpose()?.into_iter().flatten();
+        let mut private_bytes = 0;
+        for (row, is_held) in log.iter()?.map(|row| (row, true)).chain(aside_rows.map(|row| (row, false))) {
             let (position, row) = row?;
             let position = position.value();
-            self.head = position;
-            self.report.transactions += 1;
-            self.report.live_bytes += rows.bytes(position, row.value().len())?;
+            self.head = self.head.max(position);
+            self.report.transactions += u64::from(is_held);
+            self.report.set_aside_transactions += u64::from(!is_held);
+            let bytes = rows.bytes(position, row.value().len())?;
+            self.report.live_bytes += bytes;
             let entry = LogEntry::read_row(position, row.value());
             let (header, entry) = match entry.and_then(|entry| Ok((entry.header()?, entry))) {
                 Ok(read) => read,
@@ -131,12 +146,22 @@ impl Check {
                 }
             };
             let id = TxId::of_header(&entry.signed);
-            self.require(find_position(&ids, &id)? == Some(position), FaultKind::Index, || {
+            if header.private.is_some() {
+                private_bytes += bytes;
+                self.report.private_transactions += u64::from(is_held);
+            }
+            self.require(!is_held || find_position(&ids, &id)? == Some(position), FaultKind::Index, || {
                 format!("transaction {id} at position {position} is missing in the index of ids")
             });
-            self.require(by_time.get(&entry.time_key(&header))?.is_some(), FaultKind::Index, || {
-                format!("transaction {id} at position {position} is missing in the order of time")
-            });
+            let is_open = header.private.is_none();
+            self.require(
+                by_time.get(&entry.time_key(&header))?.is_some() == is_open,
+                FaultKind::Index,
+                || {
+                    let fault = if is_open { "is missing in" } else { "is private, but in" };
+                    format!("transaction {id} at position {position} {fault} the order of time")
+                },
+            );
             let digest: Option<&[u8; 32]> = entry.certificate.as_ref().try_into().ok();
             let certificate = digest.map(|digest| certificates.get(digest)).transpose()?.flatten();
             self.require(certificate.is_some(), FaultKind::Certificate, || {
@@ -176,6 +201,12 @@ impl Check {
         self.require(!are_bodies_intact || state.bytes == bytes, FaultKind::Index, || {
             format!("the transactions take {bytes} bytes, the store says {}", state.bytes)
         });
+        self.require(!are_bodies_intact || state.private_bytes == private_bytes, FaultKind::Index, || {
+            format!(
+                "the private transactions take {private_bytes} bytes, the store says {}",
+                state.private_bytes
+            )
+        });
         self.require(state.head >= head, FaultKind::Index, || {
             format!("the last position is {head}, the store says {}", state.head)
         });
@@ -196,13 +227,28 @@ impl Check {
         }
         self.report.ids_digest = hex::encode(digest.finalize());
         let by_time = snapshot.open_table(BY_TIME)?;
+        let aside = open_if_exists(snapshot, SET_ASIDE_IDS)?;
         if let Some(outbox) = open_if_exists(snapshot, OUTBOX)? {
             for row in outbox.iter()? {
                 let key = *row?.0.value();
-                self.require(by_time.get(&key)?.is_some(), FaultKind::Index, || {
-                    let id = range_index::id_of(&key);
-                    format!("the outbox has transaction {id}, which the order of time has not")
-                });
+                if by_time.get(&key)?.is_some() {
+                    continue;
+                }
+                let id = range_index::id_of(&key);
+                let private = match (find_position(&ids, &id)?, &aside) {
+                    (Some(position), _) => {
+                        let found =
+                            log.get(position)?.and_then(|row| LogEntry::read_header(position, row.value()));
+                        found.and_then(|(header, key)| NumberKey::of(&header, &key))
+                    }
+                    (None, Some(aside)) => set_aside::find(aside, &id)?.map(|(_, number)| number),
+                    (None, None) => None,
+                };
+                self.require(
+                    private.is_some_and(|number| number.time_key() == key),
+                    FaultKind::Index,
+                    || format!("the outbox has transaction {id}, which the order of time has not"),
+                );
             }
         }
         for row in by_time.iter()? {
@@ -214,9 +260,101 @@ impl Check {
         Ok(())
     }
 
+    /// Compares the log with the indices of registers, and the transactions that are set aside with theirs.
+    fn check_register_indices(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
+        let Some(state) = self.state.filter(|_| self.report.layout >= REGISTERS_SCHEMA) else {
+            return Ok(());
+        };
+        let (numbers, uses) = (snapshot.open_table(NUMBERS)?, snapshot.open_table(CERTIFICATE_USES)?);
+        let (private, open) =
+            (snapshot.open_table(PRIVATE_ORDER.keys)?, snapshot.open_table(OPEN_ORDER.keys)?);
+        let (aside_ids, aside_order) =
+            (snapshot.open_table(SET_ASIDE_IDS)?, snapshot.open_table(SET_ASIDE_ORDER)?);
+        let (mut open_count, mut signed) = (0, BTreeMap::<[u8; 32], u64>::new());
+        let has_registers = state.private_bytes > 0 || state.open_unindexed.is_some();
+        for (table, is_held) in [(LOG, true), (SET_ASIDE_LOG, false)].into_iter().filter(|_| has_registers) {
+            for row in snapshot.open_table(table)?.iter()? {
+                let (position, row) = row?;
+                let position = position.value();
+                // A damaged entry is reported already.
+                let Ok(entry) = LogEntry::read_row(position, row.value()) else { continue };
+                let Ok(header) = entry.header() else { continue };
+                let key = entry.time_key(&header);
+                let (id, in_register) =
+                    (range_index::id_of(&key), register_order::key_in(header.register_id(), &key));
+                let is_indexed = match NumberKey::of(&header, &key) {
+                    Some(number) if is_held => {
+                        numbers.get(&number.0)?.is_some() && private.get(&in_register)?.is_some()
+                    }
+                    Some(number) => {
+                        set_aside::find(&aside_ids, &id)? == Some((position, number))
+                            && aside_order.get(&in_register)?.is_some()
+                    }
+                    None => {
+                        let is_indexed = open.get(&in_register)?.is_some();
+                        open_count += u64::from(is_indexed);
+                        is_indexed || state.open_unindexed.is_none_or(|unindexed| position <= unindexed)
+                    }
+                };
+                self.require(is_indexed, FaultKind::Index, || {
+                    format!(
+                        "transaction {id} at position {position} is missing in the indices of its register"
+                    )
+                });
+                if header.private.is_some()
+                    && let Ok(digest) = <[u8; 32]>::try_from(&entry.certificate[..])
+                {
+                    *signed.entry(digest).or_default() += 1;
+                }
+            }
+        }
+        for (digest, count) in signed {
+            self.require(
+                uses.get(&digest)?.is_some_and(|uses| uses.value() >= count),
+                FaultKind::Certificate,
+                || {
+                    format!(
+                        "certificate {} would be removed before its private transactions",
+                        hex::encode(digest)
+                    )
+                },
+            );
+        }
+        let (held, aside) = (self.report.private_transactions, self.report.set_aside_transactions);
+        for (name, found, expected) in [
+            ("the index of numbers", numbers.len()?, held),
+            ("the order of private registers", private.len()?, held),
+            ("the order of open registers", open.len()?, open_count),
+            ("the index of what is set aside", aside_ids.len()?, aside),
+            ("the order of what is set aside", aside_order.len()?, aside),
+        ] {
+            self.require(found == expected, FaultKind::Index, || {
+                format!("{name} has {found} transactions, but there are {expected}")
+            });
+        }
+        Ok(())
+    }
+
+    fn check_declarations(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
+        let Some(rows) = open_if_exists(snapshot, REGISTERS)? else { return Ok(()) };
+        for row in rows.iter()? {
+            let (key, row) = row?;
+            let register = RegisterId(*key.value());
+            match declarations::read_update(&register.0, row.value()) {
+                Some(update) => self.report.registers += u64::from(!update.declarations.is_empty()),
+                None => self.fault(
+                    FaultKind::Register,
+                    format!("the declarations of register {register} are not as they were written"),
+                ),
+            }
+        }
+        Ok(())
+    }
+
     fn check_certificates(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
-        let has_times = self.report.layout == SCHEMA;
+        let has_times = self.report.layout >= JOURNAL_SCHEMA;
         let times = has_times.then(|| snapshot.open_table(CERTIFICATE_TIMES)).transpose()?;
+        let uses = open_if_exists(snapshot, CERTIFICATE_USES)?;
         for row in snapshot.open_table(CERTIFICATES)?.iter()? {
             let (digest, der) = row?;
             let digest = digest.value();
@@ -225,7 +363,8 @@ impl Check {
                 Some(times) => times.get(digest)?.is_some(),
                 None => true,
             };
-            self.require(is_swept, FaultKind::Certificate, || {
+            let is_counted = uses.as_ref().map(|uses| uses.get(digest)).transpose()?.flatten().is_some();
+            self.require(is_swept || is_counted, FaultKind::Certificate, || {
                 format!("certificate {} would never be removed from the archive", hex::encode(digest))
             });
             let is_intact = Sha256::digest(der.value()).as_slice() == digest;
@@ -236,12 +375,54 @@ impl Check {
         Ok(())
     }
 
-    /// Compares each node of the range index with its children, which lie between its lower bound and that of the next node.
     fn check_range_index(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
-        let (by_time, nodes) = (snapshot.open_table(BY_TIME)?, snapshot.open_table(RANGE_NODES)?);
+        self.check_nodes(
+            &snapshot.open_table(BY_TIME)?,
+            &snapshot.open_table(RANGE_NODES)?,
+            "the order of time",
+        )?;
+        if self.report.layout >= REGISTERS_SCHEMA {
+            self.check_register_order(snapshot, PRIVATE_ORDER, "the order of private registers")?;
+            self.check_register_order(snapshot, OPEN_ORDER, "the order of open registers")?;
+        }
+        Ok(())
+    }
+
+    /// Compares the range index and the totals of an order with its keys.
+    fn check_register_order(
+        &mut self,
+        snapshot: &ReadTransaction,
+        tables: OrderTables,
+        order: &str,
+    ) -> Result<(), DbError> {
+        let (keys, totals) = (snapshot.open_table(tables.keys)?, snapshot.open_table(tables.totals)?);
+        self.check_nodes(&keys, &snapshot.open_table(tables.nodes)?, order)?;
+        let mut expected = BTreeMap::<RegisterId, Fingerprint>::new();
+        for row in totals.iter()? {
+            expected.insert(RegisterId(*row?.0.value()), Fingerprint::default());
+        }
+        for row in keys.iter()? {
+            let key = *row?.0.value();
+            expected.entry(register_order::register_of(&key)).or_default().add(&range_index::id_of(&key));
+        }
+        for (register, total) in expected {
+            self.require(register_order::read_total(&totals, register)? == total, FaultKind::Summary, || {
+                format!("the total of register {register} does not match {order}")
+            });
+        }
+        Ok(())
+    }
+
+    /// Compares each node of a range index with its children, which lie between its lower bound and that of the next node.
+    fn check_nodes<const N: usize, const M: usize>(
+        &mut self,
+        keys: &ReadOnlyTable<&'static [u8; N], ()>,
+        nodes: &ReadOnlyTable<&'static [u8; M], &'static [u8; 44]>,
+        order: &str,
+    ) -> Result<(), DbError> {
         for level in 0..LEVELS {
-            let mut children = range_index::children_from(&by_time, &nodes, level, [0; 40])?.peekable();
-            let mut nodes = range_index::nodes_from(&nodes, level, [0; 40])?.peekable();
+            let mut children = range_index::children_from(keys, nodes, level, [0; N])?.peekable();
+            let mut nodes = range_index::nodes_from(nodes, level, [0; N])?.peekable();
             while let Some(node) = nodes.next() {
                 let (lower, node) = node?;
                 let upper = nodes.peek().and_then(|next| next.as_ref().ok()).map(|(upper, _)| *upper);
@@ -254,14 +435,14 @@ impl Check {
                 }
                 self.require(node == expected, FaultKind::Summary, || {
                     let (found, expected) = (node.fingerprint.count, expected.fingerprint.count);
-                    let lower = hex::encode(&lower[..12]);
+                    let lower = hex::encode(&lower[..N - 28]);
                     format!(
-                        "the range index does not match the order of time: the node of level {level} from {lower} has {found} ids, there are {expected}"
+                        "the range index does not match {order}: the node of level {level} from {lower} has {found} ids, there are {expected}"
                     )
                 });
             }
             if let Some(child) = children.next() {
-                let lower = hex::encode(&child?.0[..12]);
+                let lower = hex::encode(&child?.0[..N - 28]);
                 let message = format!("the range index has no node of level {level} for {lower}");
                 self.fault(FaultKind::Summary, message);
             }
@@ -271,8 +452,11 @@ impl Check {
 
     fn check_idempotency_keys(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
         let (ids, times) = (snapshot.open_table(IDS)?, snapshot.open_table(IDEMPOTENCY_KEY_TIMES)?);
-        // A key stays when retention removes its transaction.
-        let is_complete = self.state.is_none_or(|state| state.floor == 0);
+        // A key stays when its transaction is set aside, or removed by retention.
+        let has_all_private =
+            open_if_exists(snapshot, REMOVED_NUMBERS)?.map_or(Ok(true), |removed| removed.is_empty())?;
+        let is_complete =
+            has_all_private && self.state.is_none_or(|state| state.floor == 0 && state.vacated == 0);
         for row in snapshot.open_table(IDEMPOTENCY_KEYS)?.iter()? {
             let (key, row) = row?;
             let (accepted, id) = row.value();

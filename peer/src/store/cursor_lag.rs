@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::PeerId;
 
+use super::labels::mark_private;
 use super::{CursorFilter, CursorState, Store, TransactionLabels};
 
 /// Transactions with cached labels, 16 bytes each beside the labels themselves. Guess: minutes at the highest rates, days at usual
@@ -40,6 +41,8 @@ struct Window {
     from: u64,
     /// ... up to this one.
     to: u64,
+    /// How often a transaction had been set aside when the labels were read.
+    vacated: u64,
     labels: Vec<(PeerId, String)>,
     indices: HashMap<(PeerId, String), usize>,
 }
@@ -69,7 +72,11 @@ impl CursorLagCounter {
             let has_lost = state.position < earliest && store.count_unacknowledged(&state)? > unacknowledged;
             let (behind, has_gap) = match wants_of(&name) {
                 Some(wants) => (
-                    window.behind(store, &left, wants)?,
+                    window.behind(
+                        store,
+                        &left,
+                        &store.shared.read(|snapshot| mark_private(snapshot, wants))?,
+                    )?,
                     has_lost && store.may_have_removed(state.position + 1, wants)?,
                 ),
                 None => (unacknowledged, has_lost),
@@ -84,8 +91,9 @@ impl Window {
     /// Reads the labels of new transactions, and of earlier ones back to `lowest` as far as they fit.
     fn read(&mut self, store: &Store, lowest: u64) -> Result<(), StoreFault> {
         let head = *store.head().borrow();
-        if self.to == 0 || self.labels.len() > 2 * CACHED_MAX {
-            *self = Self { from: head, to: head, ..Self::default() };
+        let vacated = store.shared.log_state()?.vacated;
+        if self.to == 0 || self.vacated != vacated || self.labels.len() > 2 * CACHED_MAX {
+            *self = Self { from: head, to: head, vacated, ..Self::default() };
         }
         let (fresh, read_from) = latest(store, (self.to, head), CACHED_MAX)?;
         if read_from > self.to {
@@ -112,11 +120,9 @@ impl Window {
         Ok(())
     }
 
-    fn intern(
-        &mut self,
-        TransactionLabels { position, origin, register }: TransactionLabels,
-    ) -> (u64, usize) {
-        let index = *self.indices.entry((origin, register)).or_insert_with_key(|labels| {
+    fn intern(&mut self, labelled: TransactionLabels) -> (u64, usize) {
+        let position = labelled.position;
+        let index = *self.indices.entry(labelled.into_marked()).or_insert_with_key(|labels| {
             self.labels.push(labels.clone());
             self.labels.len() - 1
         });

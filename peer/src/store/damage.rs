@@ -14,8 +14,9 @@ use sorcha_peer_core::types::TxId;
 
 use super::error::{DamagedTransaction, DbError, catch_panic};
 use super::log_entry::LogEntry;
+use super::private_index;
 use super::range_index::{self, TimeKey};
-use super::schema::{BY_TIME, IDS, LOG, OUTBOX, open_if_exists};
+use super::schema::{BY_TIME, IDS, LOG, NUMBERS, OUTBOX, open_if_exists};
 use super::transaction_reader::{TransactionReader, find_position};
 
 /// How long readers wait for a transaction that is fetched again (guess: other peers answer within some round trips).
@@ -194,6 +195,9 @@ impl DamagedRows {
                     break;
                 }
             }
+        }
+        if let (None, Some(id)) = (&key, &id) {
+            key = private_index::search(&snapshot.open_table(NUMBERS)?, id)?.map(|number| number.time_key());
         }
         let is_in_outbox = match (&key, open_if_exists(snapshot, OUTBOX)?) {
             (Some(key), Some(outbox)) => outbox.get(key)?.is_some(),

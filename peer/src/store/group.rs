@@ -5,7 +5,7 @@ use std::ops::Bound;
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::Envelope;
-use sorcha_peer_core::event::{OutboxList, StoreFault};
+use sorcha_peer_core::event::{OutboxItem, OutboxList, StoreFault};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::WallTime;
 
@@ -19,7 +19,7 @@ use super::operation::{Operation, Outcome};
 use super::schema::PEER_RECORDS;
 use super::transaction_tables::TransactionTables;
 use super::types::Source;
-use super::{peer_records, range_index, retention};
+use super::{declarations, peer_records, range_index, retention, validity};
 
 /// The result of a group.
 #[derive(Default)]
@@ -31,10 +31,14 @@ pub(super) struct AppliedGroup {
     pub(super) head_before: u64,
     /// Transactions in the store.
     pub(super) transactions: u64,
-    /// Publication time of the oldest of them.
+    /// Those of open registers.
+    pub(super) open_transactions: u64,
+    /// Publication time of the oldest open one.
     pub(super) oldest: Option<WallTime>,
     /// Retention ran, and has nothing more to remove for now.
     pub(super) retention_is_done: bool,
+    /// The group has run a step of indexing the open transactions by register.
+    pub(super) has_indexed: bool,
     /// Whether anything was written.
     pub(super) is_changed: bool,
     /// The result does not follow from the operations and the database alone, so the journal cannot hold the group.
@@ -51,6 +55,7 @@ pub(super) fn apply(
     let transactions = TransactionTables::open(txn)?;
     let (head_before, key_age) = (transactions.state.head, transactions.state.key_age);
     let mut group = Group {
+        txn,
         transactions,
         cursors: CursorTables::open(txn)?,
         keys: IdempotencyKeys::open(txn, key_age)?,
@@ -70,13 +75,28 @@ pub(super) fn apply(
     }
     applied.state = transactions.state;
     applied.transactions = transactions.len()?;
+    applied.open_transactions = transactions.open_len()?;
     let oldest = transactions.next_by_time(Bound::Unbounded)?;
     applied.oldest = oldest.map(|key| range_index::to_sync_key(&key).published);
     Ok(applied)
 }
 
+/// The oldest `limit` transactions of the outbox.
+fn list_outbox(tables: &TransactionTables<'_>, limit: usize) -> Result<OutboxList, DbError> {
+    let mut oldest = Vec::new();
+    for row in tables.outbox.iter()?.take(limit) {
+        let key = range_index::to_sync_key(row?.0.value());
+        let returned = tables.aside.key_of(&key.id)?;
+        let number = if returned.is_some() { returned } else { tables.find_private(&key.id)? };
+        let private = number.map(|number| number.register());
+        oldest.push(OutboxItem { key, private, is_returned: returned.is_some() });
+    }
+    Ok(OutboxList { oldest, len: tables.outbox.len()? })
+}
+
 /// A group that is being applied.
 struct Group<'txn, 'a> {
+    txn: &'txn WriteTransaction,
     transactions: TransactionTables<'txn>,
     cursors: CursorTables<'txn>,
     keys: IdempotencyKeys<'txn>,
@@ -97,25 +117,41 @@ impl Group<'_, '_> {
             Operation::Acknowledge { name, state, filter } => {
                 return self.acknowledge(name, state, filter.as_ref());
             }
-            Operation::ListOutbox(limit) => {
-                let outbox = &self.transactions.outbox;
-                let keys = outbox.iter()?.take(*limit);
-                let oldest = keys.map(|row| row.map(|(key, _)| range_index::to_sync_key(key.value())));
-                outcome.outbox = OutboxList { oldest: oldest.collect::<Result<_, _>>()?, len: outbox.len()? };
-            }
+            Operation::ListOutbox(limit) => outcome.outbox = list_outbox(&self.transactions, *limit)?,
             Operation::RemoveFromOutbox(keys) => {
                 for key in keys {
                     let key = range_index::key_of(*key);
-                    applied.is_changed |= retention::remove_from_outbox(&mut self.transactions, &key)?;
+                    if retention::remove_from_outbox(&mut self.transactions, &key)? {
+                        applied.is_changed = true;
+                        // If a crash undid the deletion, a later group of the journal could restore it and shift all positions.
+                        applied.is_unrepeatable |=
+                            self.transactions.delete_set_aside(&range_index::id_of(&key))?.is_some();
+                    }
                 }
             }
-            Operation::ApplyRetention(limits) => {
+            Operation::SaveRegister { update, own } => {
+                declarations::save(self.txn, update, self.now.as_unix_ms())?;
+                validity::restore_valid(&mut self.transactions, update)?;
+                validity::set_aside_invalid(&mut self.transactions, update, Some(*own))?;
+                applied.is_changed = true;
+                outcome.position = self.transactions.state.head;
+            }
+            Operation::IndexOpenRegisters => {
+                // One step in a group, however many queries have asked for it.
+                if !applied.has_indexed && self.transactions.state.open_unindexed != Some(0) {
+                    self.transactions.index_open_registers()?;
+                    (applied.has_indexed, applied.is_changed, applied.is_unrepeatable) = (true, true, true);
+                }
+            }
+            Operation::ApplyRetention { limits, private } => {
                 let before = self.transactions.state;
-                let step = retention::remove_expired(&mut self.transactions, limits)?;
+                let mut step = retention::remove_expired(&mut self.transactions, limits)?;
                 let after = self.transactions.state;
                 // A floor that only time has raised needs no write of its own: it would rise again.
                 applied.is_changed |=
                     step.removed > 0 || after.floor < before.floor || after.cleared != before.cleared;
+                applied.is_changed |=
+                    retention::remove_expired_private(self.txn, &mut self.transactions, private, &mut step)?;
                 applied.retention_is_done = !step.more;
                 outcome.retention = step;
             }
@@ -156,6 +192,12 @@ impl Group<'_, '_> {
             }
             position
         } else {
+            if envelope.header().private.is_some() && self.transactions.aside.key_of(&id)?.is_some() {
+                let reason = format!(
+                    "transaction {id} is set aside, because its origin may not write to its register"
+                );
+                return Ok(Err(StoreFault::Refused(reason)));
+            }
             if let Err(detail) = check_readable(envelope, body) {
                 return Ok(Err(StoreFault::Failed(detail)));
             }

@@ -23,6 +23,7 @@ use twox_hash::XxHash3_128;
 
 use super::cursors::CursorFilter;
 use super::damage::DamageTracker;
+use super::declarations::RegisterRecord;
 use super::error::DbError;
 use super::log_entry::{decode_header, published_again};
 use super::operation::Operation;
@@ -111,7 +112,7 @@ impl Journal {
         let frame = (FRAME_HEADER_BYTES + bytes).next_multiple_of(PAGE_BYTES) as u64;
         bytes <= JOURNAL_GROUP_BYTES_MAX
             && self.end + frame <= JOURNAL_BYTES
-            && !operations.iter().any(|operation| matches!(operation, Operation::ApplyRetention(_)))
+            && !operations.iter().any(|operation| matches!(operation, Operation::ApplyRetention { .. }))
     }
 
     /// Writes and syncs the frame of a group. After an error the journal must be reopened. `head` is the last position assigned before the
@@ -278,7 +279,7 @@ struct GroupRecord {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct OperationRecord {
-    #[prost(oneof = "OperationKind", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "OperationKind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     kind: Option<OperationKind>,
 }
 
@@ -302,6 +303,17 @@ enum OperationKind {
     Replace(PersistRecord),
     #[prost(message, tag = "7")]
     RemoveFromOutbox(RemoveFromOutboxRecord),
+    #[prost(message, tag = "8")]
+    SaveRegister(SaveRegisterRecord),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct SaveRegisterRecord {
+    #[prost(message, optional, tag = "1")]
+    register: Option<RegisterRecord>,
+    /// Id of the store's peer.
+    #[prost(bytes = "bytes", tag = "2")]
+    own: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -399,7 +411,14 @@ impl OperationRecord {
             Operation::DeleteRecord(peer) => {
                 OperationKind::DeleteRecord(Bytes::copy_from_slice(peer.as_bytes()))
             }
-            Operation::ApplyRetention(_) | Operation::RemoveDamaged { .. } | Operation::ListOutbox(_) => {
+            Operation::SaveRegister { update, own } => OperationKind::SaveRegister(SaveRegisterRecord {
+                register: Some(RegisterRecord::new(update)),
+                own: Bytes::copy_from_slice(own.as_bytes()),
+            }),
+            Operation::ApplyRetention { .. }
+            | Operation::IndexOpenRegisters
+            | Operation::RemoveDamaged { .. }
+            | Operation::ListOutbox(_) => {
                 return None;
             }
         };
@@ -424,6 +443,11 @@ impl OperationRecord {
             OperationKind::Acknowledge(AcknowledgeRecord { name, position, ahead, filter }) => {
                 let ahead = ahead.as_chunks().0.iter().map(|[from, to]| (*from, *to)).collect();
                 Operation::Acknowledge { name, state: CursorState { position, ahead }, filter }
+            }
+            OperationKind::SaveRegister(SaveRegisterRecord { register, own }) => {
+                let wrong = || DbError::Damaged("the journal has a register that cannot be read".to_owned());
+                let update = Arc::new(register.and_then(|register| register.to_update()).ok_or_else(wrong)?);
+                Operation::SaveRegister { update, own: PeerId::from_slice(&own).ok_or_else(wrong)? }
             }
             OperationKind::DeleteCursor(name) => Operation::DeleteCursor(name),
             OperationKind::SaveRecord(record) => {

@@ -3,16 +3,23 @@
 //! Of the transactions that retention removed, only the last position for each pair of labels is kept: enough to tell whether a reader
 //! beyond it has missed any. Pairs that are not known, because there were too many or an earlier version removed them, are counted
 //! together, and match every subscriber.
+//!
+//! A peer of an earlier version may publish an open transaction under the name of a private register. The two are told apart: a filter
+//! means the private register where the store has its declaration, and otherwise the open one.
 
-use redb::{ReadableTable, ReadableTableMetadata, StorageError, Table, WriteTransaction};
+use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError, Table, WriteTransaction};
 use sorcha_peer_core::types::PeerId;
 
+use super::cursors::CursorFilter;
 use super::error::DbError;
 use super::log_entry::LogEntry;
-use super::schema::{META, META_LABELLED, REMOVED_LABELS, REMOVED_LABELS_MAX};
+use super::positions::Positions;
+use super::schema::{META, META_LABELLED, REGISTER_NAMES, REMOVED_LABELS, REMOVED_LABELS_MAX};
 
 /// The row for all pairs that are not listed. No peer has this id, which is a digest.
-pub(super) const ANY_ORIGIN: &[u8; 32] = &[0; 32];
+const ANY_ORIGIN: &[u8; 32] = &[0; 32];
+/// Precedes the names of private registers where they are compared with labels, which have no control characters.
+const PRIVATE_MARK: char = '\0';
 
 /// The labels of one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +30,54 @@ pub struct TransactionLabels {
     pub origin: PeerId,
     /// Its register.
     pub register: String,
+    /// Whether that is a private register.
+    pub is_private: bool,
+}
+
+impl TransactionLabels {
+    /// The origin, and the register as a filter from [`mark_private`] names it.
+    pub(super) fn into_marked(mut self) -> (PeerId, String) {
+        if self.is_private {
+            self.register.insert(0, PRIVATE_MARK);
+        }
+        (self.origin, self.register)
+    }
+}
+
+/// The filter with the names of private registers marked.
+pub(super) fn mark_private(
+    snapshot: &ReadTransaction,
+    filter: &CursorFilter,
+) -> Result<CursorFilter, DbError> {
+    let (names, mut marked) = (snapshot.open_table(REGISTER_NAMES)?, filter.clone());
+    for register in &mut marked.registers {
+        let is_private = names.get(register.as_str())?.is_some();
+        if is_private {
+            register.insert(0, PRIVATE_MARK);
+        }
+    }
+    Ok(marked)
+}
+
+/// Whether a subscriber with this filter may have missed a transaction at or after `from`.
+pub(super) fn may_have_removed(
+    snapshot: &ReadTransaction,
+    from: u64,
+    filter: &CursorFilter,
+) -> Result<bool, DbError> {
+    if Positions::new(snapshot)?.is_foreign(from)? {
+        return Ok(true);
+    }
+    let filter = mark_private(snapshot, filter)?;
+    for row in snapshot.open_table(REMOVED_LABELS)?.iter()? {
+        let (labels, last) = row?;
+        let (origin, register) = labels.value();
+        let matches = || origin == ANY_ORIGIN || filter.matches(&PeerId::from_bytes(*origin), register);
+        if last.value() >= from && matches() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Reads the labels from a row of the log.
@@ -31,7 +86,8 @@ pub(super) fn read_labels(position: u64, row: &[u8]) -> Result<TransactionLabels
         DbError::Damaged(format!("the entry at position {position} cannot be read: {error}"))
     })?;
     let header = entry.header()?;
-    Ok(TransactionLabels { position, origin: header.origin, register: header.register })
+    let is_private = header.private.is_some();
+    Ok(TransactionLabels { position, origin: header.origin, register: header.register, is_private })
 }
 
 /// The last removed position for each pair of labels.
@@ -44,8 +100,8 @@ impl<'txn> RemovedLabels<'txn> {
 
     /// Notes that the transaction in this row of the log is removed.
     pub(super) fn add(&mut self, position: u64, row: &[u8]) -> Result<(), StorageError> {
-        match read_labels(position, row) {
-            Ok(labels) => self.raise(labels.origin.as_bytes(), &labels.register, position)?,
+        match read_labels(position, row).map(TransactionLabels::into_marked) {
+            Ok((origin, register)) => self.raise(origin.as_bytes(), &register, position)?,
             Err(_) => self.raise(ANY_ORIGIN, "", position)?,
         }
         if self.0.len()? > REMOVED_LABELS_MAX { self.merge_older_half() } else { Ok(()) }

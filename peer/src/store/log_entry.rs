@@ -53,9 +53,22 @@ impl LogEntry {
             again_unix_ms: envelope.again().map_or(0, WallTime::as_unix_ms),
             checksum: None,
         };
-        let mut row = entry.encode_to_vec();
+        entry.into_row(position)
+    }
+
+    /// The row for this entry at `position`.
+    pub(super) fn into_row(self, position: u64) -> Vec<u8> {
+        let mut row = Self { checksum: None, ..self }.encode_to_vec();
         checksum::append(&mut row, position);
         row
+    }
+
+    /// The header and key in the row at `position`; `None`: the row is damaged.
+    pub(super) fn read_header(position: u64, row: &[u8]) -> Option<(Header, TimeKey)> {
+        let entry = Self::read_row(position, row).ok()?;
+        let header = entry.header().ok()?;
+        let key = entry.time_key(&header);
+        Some((header, key))
     }
 
     /// Decodes a row without verifying its checksum.

@@ -5,12 +5,17 @@ use std::time::Instant;
 
 use redb::{Database, ReadableDatabase, ReadableTable};
 
+use super::declarations;
 use super::error::DbError;
 use super::log_state::LogState;
-use super::schema::{CERTIFICATE_TIMES, CERTIFICATES, LOG, META, META_SCHEMA, META_STORE, SCHEMA};
+use super::schema::{
+    CERTIFICATE_TIMES, CERTIFICATES, JOURNAL_SCHEMA, LOG, META, META_SCHEMA, META_STORE, SCHEMA,
+};
 use super::transaction_reader::TransactionReader;
+use super::transaction_tables::TransactionTables;
 
-/// Migrates from `layout` to the current one. From layout 1 this reads all transactions.
+/// Migrates from `layout` to the current one. From layout 1 this reads all transactions. Earlier layouts have only open ones, so the
+/// tables of private registers begin empty.
 pub(super) fn migrate(database: &Database, layout: u64, file: &Path) -> Result<(), DbError> {
     let started = Instant::now();
     let state = (layout < 2).then(|| compute_log_state(database)).transpose()?;
@@ -26,9 +31,14 @@ pub(super) fn migrate(database: &Database, layout: u64, file: &Path) -> Result<(
     }
     {
         let mut meta = txn.open_table(META)?;
-        meta.insert(META_STORE, crate::random::number())?;
+        // A store with a journal keeps its number: the groups that a crash has left there are found by it.
+        if layout < JOURNAL_SCHEMA {
+            meta.insert(META_STORE, crate::random::number())?;
+        }
         meta.insert(META_SCHEMA, SCHEMA)?;
     }
+    TransactionTables::open(&txn)?;
+    declarations::create_tables(&txn)?;
     txn.commit()?;
     let (file, seconds) = (file.display(), started.elapsed().as_secs_f64());
     tracing::info!("{file} was migrated from layout {layout} to layout {SCHEMA} in {seconds:.1} s");

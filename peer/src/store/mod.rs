@@ -6,6 +6,8 @@
 //! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal` and database.
 //! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
 //!   `peer_records` and `positions` read and write them.
+//! - Private registers: `declarations`; `private_index` and `register_order` find their transactions; `validity` moves those that are not
+//!   valid to `set_aside`.
 //! - Opening: `files`, `open`, `migrate`; offline commands: `check`, `stats`, `repair`.
 
 mod certificates;
@@ -15,6 +17,7 @@ mod cursor_lag;
 mod cursors;
 mod damage;
 mod database_slot;
+mod declarations;
 mod error;
 #[cfg(test)]
 mod faulty_disk;
@@ -27,6 +30,7 @@ mod idempotency_keys;
 mod journal;
 mod labels;
 mod log_entry;
+mod log_items;
 mod log_state;
 mod migrate;
 mod open;
@@ -35,17 +39,21 @@ mod outbox;
 mod overlay;
 mod peer_records;
 mod positions;
+mod private_index;
 mod queue;
 mod range_index;
+mod register_order;
 mod repair;
 mod report;
 mod retention;
 mod schema;
+mod set_aside;
 mod shared;
 mod stats;
 mod transaction_reader;
 mod transaction_tables;
 mod types;
+mod validity;
 mod writer;
 
 use std::path::Path;
@@ -60,8 +68,9 @@ use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
+use sorcha_peer_core::register::{Presence, RegisterId, RegisterUpdate, Selection, TransactionNumber};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{Hash, PeerId, TxId, WallTime};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use tokio::sync::{oneshot, watch};
 
 use self::error::{DbError, catch_panic};
@@ -69,7 +78,7 @@ use self::files::{DirectoryFiles, StoreFiles};
 use self::log_state::LogState;
 use self::operation::{Operation, Outcome};
 use self::positions::Positions;
-use self::schema::{BY_TIME, CURSOR_FILTERS, IDEMPOTENCY_KEYS, IDS, LOG, META, RANGE_NODES, REMOVED_LABELS};
+use self::schema::{BY_TIME, CURSOR_FILTERS, IDEMPOTENCY_KEYS, IDS, LOG, META, PRIVATE_ORDER, RANGE_NODES};
 use self::shared::Shared;
 use self::transaction_reader::{TransactionReader, find_position};
 
@@ -85,7 +94,9 @@ pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
 pub use self::stats::read_stats;
-pub use self::types::{LogItem, RecoveredState, Source, StoreOptions, StoreStats, StoredTransaction};
+pub use self::types::{
+    LogItem, RecoveredState, Source, StoreOptions, StoreStats, StoredChunk, StoredTransaction,
+};
 
 /// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the last handle is dropped.
 #[derive(Debug, Clone)]
@@ -156,6 +167,7 @@ impl Store {
         journal.restart();
         let stats = StoreStats { bytes: files.bytes(), ..stats };
         let shared = Arc::new(Shared {
+            own: options.own,
             file: file.to_owned(),
             files,
             cache_bytes_max: options.cache_bytes_max,
@@ -181,6 +193,9 @@ impl Store {
             OpenError::failed(file, &format_args!("its thread could not be started: {error}"))
         })?;
         *shared.writer.lock() = Some(writer);
+        if shared.log_state().is_ok_and(|state| state.is_indexing()) {
+            shared.request_index_step();
+        }
         Ok((Self { shared }, recovered))
     }
 
@@ -203,7 +218,8 @@ impl Store {
 /// Writes. The [`Reply`] comes once the operation is durable, or at once where the queue is full or the store closed. After an error of the
 /// disk an operation may be durable although it was refused.
 impl Store {
-    /// Stores a transaction with the next group. The reply is its position; a known transaction keeps its first one.
+    /// Stores a transaction with the next group. The reply is its position; a known transaction keeps its first one, and one
+    /// that is set aside is refused.
     pub fn persist(
         &self,
         envelope: Arc<Envelope>,
@@ -227,14 +243,29 @@ impl Store {
         self.push(Operation::ListOutbox(limit), reply, |outcome| outcome.outbox);
     }
 
-    /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in it again.
+    /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in it again. Those that
+    /// are set aside are deleted.
     pub fn remove_from_outbox(&self, keys: Vec<SyncKey>) {
         self.shared.queue.push(Operation::RemoveFromOutbox(keys), None);
     }
 
-    /// Runs one step of retention.
-    pub fn apply_retention(&self, limits: RetentionLimits, reply: Reply<RetentionStep>) {
-        self.push(Operation::ApplyRetention(limits), reply, |outcome| outcome.retention);
+    /// Runs one step of retention. `limits` concern the open registers; `private` lists private ones, each with the time before which its
+    /// transactions are removed.
+    pub fn apply_retention(
+        &self,
+        limits: RetentionLimits,
+        private: Vec<(RegisterId, WallTime)>,
+        reply: Reply<RetentionStep>,
+    ) {
+        self.push(Operation::ApplyRetention { limits, private }, reply, |outcome| outcome.retention);
+    }
+
+    /// Stores the declarations of a private register, and sets aside or restores its transactions in the same step. The reply is the last
+    /// assigned position.
+    pub fn save_register(&self, update: Arc<RegisterUpdate>, reply: Reply<u64>) {
+        self.push(Operation::SaveRegister { update, own: self.shared.own }, reply, |outcome| {
+            outcome.position
+        });
     }
 
     /// Stores the record of another peer. After a crash it may be missing, and is received again.
@@ -338,11 +369,13 @@ impl Store {
         })
     }
 
-    /// One chunk of a body with its proof, for another peer.
-    pub fn chunk(&self, id: &TxId, index: u32) -> Result<Option<(Bytes, Vec<Hash>)>, StoreFault> {
+    /// One chunk of a body with its proof, for another peer, and the transaction's register if that is private.
+    pub fn chunk(&self, id: &TxId, index: u32) -> Result<Option<StoredChunk>, StoreFault> {
         self.shared.read(|snapshot| {
             let reader = TransactionReader::new(snapshot)?;
-            reader.get(id, None)?.map_or(Ok(None), |stored| reader.chunk(&stored, index))
+            let Some(stored) = reader.get(id, None)? else { return Ok(None) };
+            let private = stored.envelope.header().private;
+            Ok(reader.chunk(&stored, index)?.map(|(data, proof)| (data, proof, private)))
         })
     }
 
@@ -352,6 +385,29 @@ impl Store {
             let known = snapshot.open_table(IDS)?;
             ids.iter().map(|id| Ok(find_position(&known, id)?.is_some())).collect()
         })
+    }
+
+    /// Which of the transactions are in the store, and in which private register.
+    pub fn presence(&self, ids: &[TxId]) -> Result<Vec<Presence>, StoreFault> {
+        self.shared.read(|snapshot| transaction_reader::read_presence(snapshot, ids))
+    }
+
+    /// The highest valid number of each origin in a private register, also where retention has removed that transaction.
+    pub fn last_numbers(&self, register: RegisterId) -> Result<Vec<(PeerId, TransactionNumber)>, StoreFault> {
+        self.shared.read(|snapshot| declarations::read_last_numbers(snapshot, register))
+    }
+
+    /// The number of transactions in each of these private registers.
+    pub fn count_private(&self, registers: &[RegisterId]) -> Result<Vec<u64>, StoreFault> {
+        self.shared.read(|snapshot| {
+            let totals = snapshot.open_table(PRIVATE_ORDER.totals)?;
+            registers.iter().map(|id| Ok(register_order::read_total(&totals, *id)?.count)).collect()
+        })
+    }
+
+    /// A transaction of this peer that is set aside, with its whole body. No other read finds it.
+    pub fn returned_transaction(&self, id: &TxId) -> Result<Option<(Arc<Envelope>, Bytes)>, StoreFault> {
+        self.shared.read(|snapshot| set_aside::read_returned(snapshot, id))
     }
 
     /// The first two ids that begin with `prefix`: two mean that it is ambiguous.
@@ -379,10 +435,21 @@ impl Store {
         })
     }
 
-    /// Fingerprints, ids or parts of ranges in the order of (publication time, id). With a million transactions a query reads some hundred
-    /// rows.
-    pub fn inspect_ranges(&self, queries: &[RangeQuery]) -> Result<Vec<RangeView>, StoreFault> {
+    /// Fingerprints, ids or parts of ranges: of the open transactions by (publication time, id), or of a selection by (register, publication
+    /// time, id). The first selection of open registers has the store index them, and fails with [`StoreFault::Busy`] until that is done.
+    pub fn inspect_ranges(
+        &self,
+        queries: &[RangeQuery],
+        selection: Option<&Selection>,
+    ) -> Result<Vec<RangeView>, StoreFault> {
+        if selection.is_some_and(|selection| selection.is_open) {
+            self.shared.require_open_order()?;
+        }
         self.shared.read(|snapshot| {
+            if let Some(selection) = selection {
+                let reader = register_order::SelectionReader::new(snapshot, selection)?;
+                return queries.iter().map(|query| Ok(reader.inspect(query)?)).collect();
+            }
             let (keys, nodes) = (snapshot.open_table(BY_TIME)?, snapshot.open_table(RANGE_NODES)?);
             let index = range_index::RangeIndexReader::new(keys, nodes);
             let views = queries.iter().map(|query| Ok(index.inspect(query)?)).collect();
@@ -417,27 +484,7 @@ impl Store {
 
     /// The log after `position`: at most `limit` transactions, and the gaps before, between and after them. Empty at the end of the log.
     pub fn log_after(&self, position: u64, limit: usize) -> Result<Vec<LogItem>, StoreFault> {
-        self.shared.read(|snapshot| {
-            let transactions = TransactionReader::new(snapshot)?.after(position, limit)?;
-            let is_end = transactions.len() < limit;
-            let positions = Positions::new(snapshot)?;
-            let (mut items, mut next) = (Vec::with_capacity(transactions.len()), position.saturating_add(1));
-            let describe_gap = |run, items: &mut Vec<LogItem>| {
-                self.shared.damage.check_gap(run)?;
-                Ok::<_, DbError>(positions.describe_gap(run, items)?)
-            };
-            for stored in transactions {
-                if stored.position > next {
-                    describe_gap((next, stored.position - 1), &mut items)?;
-                }
-                next = stored.position + 1;
-                items.push(LogItem::Transaction(stored));
-            }
-            if is_end && next <= positions.head {
-                describe_gap((next, positions.head), &mut items)?;
-            }
-            Ok(items)
-        })
+        self.shared.read(|snapshot| log_items::read_after(snapshot, &self.shared.damage, position, limit))
     }
 
     /// Labels of the last transactions within a run of positions, at most `limit`, the last one first.
@@ -460,21 +507,7 @@ impl Store {
     /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because retention has removed it, or because
     /// another store has assigned that position. Never `false` where it has.
     pub fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> Result<bool, StoreFault> {
-        self.shared.read(|snapshot| {
-            if Positions::new(snapshot)?.is_foreign(from)? {
-                return Ok(true);
-            }
-            for row in snapshot.open_table(REMOVED_LABELS)?.iter()? {
-                let (labels, last) = row?;
-                let (origin, register) = labels.value();
-                let matches =
-                    || origin == labels::ANY_ORIGIN || filter.matches(&PeerId::from_bytes(*origin), register);
-                if last.value() >= from && matches() {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
-        })
+        self.shared.read(|snapshot| labels::may_have_removed(snapshot, from, filter))
     }
 
     /// The position before the first transaction in the log: a reader that starts there gets everything.

@@ -27,7 +27,7 @@ use super::schema::{
 };
 use super::transaction_tables::TransactionTables;
 use super::types::{RecoveredState, StoreStats};
-use super::{labels, migrate, outbox, peer_records, positions, range_index};
+use super::{declarations, labels, migrate, outbox, peer_records, positions, range_index};
 use crate::clock::{is_steady, wall_now};
 use crate::random;
 
@@ -85,7 +85,7 @@ pub(super) fn open_read_only(file: &Path) -> Result<Database, DbError> {
     Ok(builder.create_with_backend(overlay)?)
 }
 
-/// Applies the journal to a database opened by [`open_read_only`], which has the current layout.
+/// Applies the journal to a database opened by [`open_read_only`], whose layout has one.
 pub(super) fn apply_journal_read_only(database: &Database, file: &Path) -> Result<(), DbError> {
     match File::open(file.with_file_name(JOURNAL_FILE)) {
         Ok(journal) => Journal::recover(database, Box::new(OverlayFile::new(journal)?)).map(|_| ()),
@@ -145,6 +145,7 @@ fn create_tables(database: &Database) -> Result<(), DbError> {
     IdempotencyKeys::open(&txn, 0)?;
     CursorTables::open(&txn)?;
     txn.open_table(PEER_RECORDS)?;
+    declarations::create_tables(&txn)?;
     txn.commit()?;
     Ok(())
 }
@@ -168,7 +169,7 @@ pub(super) fn begin_run(
     labels::begin_run(&txn, last, incarnation, head)?;
     positions::begin_run(&txn, wall)?;
     outbox::rebuild_if_lost(&txn, own)?;
-    // Creates the tables that the first stores of this layout lack.
+    // Creates the tables that migrated stores lack.
     CursorTables::open(&txn)?;
     TransactionTables::open(&txn)?.certificates.restore_copies()?;
     txn.commit()?;
@@ -177,6 +178,7 @@ pub(super) fn begin_run(
     let oldest = snapshot.open_table(BY_TIME)?.first()?.map(|(key, _)| range_index::to_sync_key(key.value()));
     let stats = StoreStats {
         transactions: snapshot.open_table(IDS)?.len()?,
+        open_transactions: snapshot.open_table(BY_TIME)?.len()?,
         live_bytes: state.bytes,
         floor: WallTime::from_unix_ms(state.floor),
         oldest: oldest.map(|key| key.published),
@@ -185,6 +187,7 @@ pub(super) fn begin_run(
     let recovered = RecoveredState {
         incarnation,
         records: peer_records::read_all(&snapshot.open_table(PEER_RECORDS)?)?,
+        registers: declarations::read_all(&snapshot)?,
         transactions: stats.transactions,
         outbox: snapshot.open_table(OUTBOX)?.len()?,
         floor: stats.floor,

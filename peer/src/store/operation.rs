@@ -5,6 +5,7 @@ use std::sync::Arc;
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{OutboxList, RetentionLimits, RetentionStep, StoreFault};
+use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
@@ -25,8 +26,12 @@ pub(super) enum Operation {
     ListOutbox(usize),
     /// Takes transactions out of the outbox.
     RemoveFromOutbox(Vec<SyncKey>),
-    /// Runs one step of retention.
-    ApplyRetention(RetentionLimits),
+    /// Runs one step of retention. `private`: registers, each with the time before which its transactions are removed.
+    ApplyRetention { limits: RetentionLimits, private: Vec<(RegisterId, WallTime)> },
+    /// Stores the declarations of a private register, and sets aside or restores its transactions. `own` is the peer of the store.
+    SaveRegister { update: Arc<RegisterUpdate>, own: PeerId },
+    /// Runs one step of indexing the open transactions by register.
+    IndexOpenRegisters,
     /// Removes a damaged transaction that was found in this generation of the `DamageTracker`.
     RemoveDamaged { damaged: DamagedRows, generation: u64 },
     /// Acknowledges positions of a cursor. `filter` is set where a subscription starts.
@@ -60,8 +65,14 @@ impl Operation {
             Self::DeleteCursor(name) => name.len() + 64,
             Self::SaveRecord(record) => record.signed.len() + record.certificate.len() + 256,
             Self::RemoveFromOutbox(keys) => 48 * keys.len() + 64,
+            Self::ApplyRetention { private, .. } => 24 * private.len() + 64,
+            Self::SaveRegister { update, .. } => {
+                let declarations =
+                    update.declarations.iter().map(|one| one.signed.len() + one.certificate.len() + 256);
+                declarations.sum::<usize>() + 64 * update.last_valid.len() + 256
+            }
             Self::ListOutbox(_)
-            | Self::ApplyRetention(_)
+            | Self::IndexOpenRegisters
             | Self::RemoveDamaged { .. }
             | Self::DeleteRecord(_) => 64,
         }
@@ -71,7 +82,7 @@ impl Operation {
 /// What an operation did, durable once its group is. An operation sets only the fields that concern it.
 #[derive(Default)]
 pub(super) struct Outcome {
-    /// Position of the transaction, possibly since an earlier operation.
+    /// Position of the transaction, possibly since an earlier operation; for a register, the last assigned position.
     pub(super) position: u64,
     /// Whether there was a cursor or a damaged transaction to delete.
     pub(super) existed: bool,

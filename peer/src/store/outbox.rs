@@ -6,8 +6,9 @@ use sorcha_peer_core::types::PeerId;
 
 use super::error::DbError;
 use super::log_entry::LogEntry;
-use super::range_index;
-use super::schema::{BY_TIME, IDS, LOG, META, META_OUTBOX_LOST, OUTBOX};
+use super::private_index::NumberKey;
+use super::range_index::{self, TimeKey};
+use super::schema::{BY_TIME, IDS, LOG, META, META_OUTBOX_LOST, NUMBERS, OUTBOX, SET_ASIDE_IDS};
 use super::transaction_reader::find_position;
 
 /// Age of the transactions, relative to the newest one, ms. Older ones have reached other peers, unless this peer was alone for a day. Where
@@ -35,9 +36,36 @@ pub(super) fn rebuild_if_lost(txn: &WriteTransaction, own: PeerId) -> Result<(),
             count += 1;
         }
     }
+    for key in find_own_private(txn, own)? {
+        outbox.insert(&key, ())?;
+        count += 1;
+    }
     tracing::info!(
         count,
         "the outbox was lost with the damaged store: recent transactions of this peer are sent again"
     );
     Ok(())
+}
+
+/// The recent private transactions of this peer, and all of its own that are set aside.
+fn find_own_private(txn: &WriteTransaction, own: PeerId) -> Result<Vec<TimeKey>, DbError> {
+    let (numbers, set_aside) = (txn.open_table(NUMBERS)?, txn.open_table(SET_ASIDE_IDS)?);
+    let mut newest = 0_u64;
+    for row in numbers.iter()? {
+        newest = range_index::published_ms(&NumberKey(*row?.0.value()).time_key()).max(newest);
+    }
+    let (since, mut found) = (newest.saturating_sub(PUBLISHED_WITHIN_MS), Vec::new());
+    for row in numbers.iter()? {
+        let key = NumberKey(*row?.0.value());
+        if key.origin() == own && range_index::published_ms(&key.time_key()) >= since {
+            found.push(key.time_key());
+        }
+    }
+    for row in set_aside.iter()? {
+        let key = NumberKey(*row?.1.value().1);
+        if key.origin() == own {
+            found.push(key.time_key());
+        }
+    }
+    Ok(found)
 }

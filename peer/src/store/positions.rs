@@ -2,14 +2,15 @@
 //! even by a store that was restored from a copy. This module knows which positions were never assigned, and which were but are empty now.
 
 use redb::{
-    ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError, WriteTransaction,
+    ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError, Table,
+    WriteTransaction,
 };
 use sorcha_peer_core::delivery::{CursorState, Run, position_before_start};
 use sorcha_peer_core::types::WallTime;
 
 use super::error::DbError;
 use super::log_state::LogState;
-use super::schema::{LOG, META, STARTS, STARTS_MAX, open_if_exists};
+use super::schema::{LOG, META, STARTS, STARTS_MAX, VACATED, VACATED_MAX, open_if_exists};
 use super::types::LogItem;
 
 /// Moves the head of the log above all positions that were assigned before, by the time `wall`; 0: the run continues where the last one
@@ -33,9 +34,27 @@ pub(super) fn begin_run(txn: &WriteTransaction, wall: WallTime) -> Result<(), Db
     Ok(())
 }
 
+/// Adds the position of a transaction that is set aside to the runs of [`VACATED`].
+pub(super) fn vacate(runs: &mut Table<'_, u64, u64>, position: u64) -> Result<(), StorageError> {
+    let before =
+        runs.range(..=position)?.next_back().transpose()?.map(|(first, last)| (first.value(), last.value()));
+    let first = match before {
+        Some((_, last)) if last >= position => return Ok(()),
+        Some((first, last)) if last + 1 == position => first,
+        _ => position,
+    };
+    let last = runs.remove(position + 1)?.map_or(position, |last| last.value());
+    runs.insert(first, last)?;
+    if runs.len()? > VACATED_MAX {
+        runs.pop_first()?;
+    }
+    Ok(())
+}
+
 /// The positions of a store on a snapshot.
 pub(super) struct Positions {
     pub(super) starts: Option<ReadOnlyTable<u64, u64>>,
+    pub(super) vacated: Option<ReadOnlyTable<u64, u64>>,
     /// The last assigned position.
     pub(super) head: u64,
 }
@@ -43,7 +62,42 @@ pub(super) struct Positions {
 impl Positions {
     pub(super) fn new(snapshot: &ReadTransaction) -> Result<Self, DbError> {
         let head = LogState::read(&snapshot.open_table(META)?)?.head;
-        Ok(Self { starts: open_if_exists(snapshot, STARTS)?, head })
+        Ok(Self {
+            starts: open_if_exists(snapshot, STARTS)?,
+            vacated: open_if_exists(snapshot, VACATED)?,
+            head,
+        })
+    }
+
+    /// The parts of `from..=to` whose transactions were set aside.
+    fn vacated_within(&self, (from, to): Run) -> Result<Vec<Run>, StorageError> {
+        let Some(vacated) = &self.vacated else { return Ok(Vec::new()) };
+        let before = vacated.range(..=from)?.next_back().transpose()?;
+        let (mut runs, mut next) = (Vec::new(), from);
+        for row in vacated.range(before.map_or(from, |(first, _)| first.value())..=to)? {
+            let (first, last) = row.map(|(first, last)| (first.value().max(next), last.value().min(to)))?;
+            if first <= last {
+                runs.push((first, last));
+                next = last.saturating_add(1);
+            }
+        }
+        Ok(runs)
+    }
+
+    /// Describes empty positions that were assigned: their transactions were removed, unless they were set aside.
+    fn describe_assigned(&self, (from, to): Run, items: &mut Vec<LogItem>) -> Result<(), StorageError> {
+        let mut next = from;
+        for (first, last) in self.vacated_within((from, to))? {
+            if first > next {
+                items.push(LogItem::Removed { from: next, to: first - 1 });
+            }
+            items.push(LogItem::Unassigned { from: first, to: last });
+            next = last.saturating_add(1);
+        }
+        if next <= to {
+            items.push(LogItem::Removed { from: next, to });
+        }
+        Ok(())
     }
 
     /// The runs within `from..=to` that were never assigned. The first one may begin before `from`, the last one end after `to`.
@@ -77,13 +131,13 @@ impl Positions {
                 continue;
             }
             if first > next {
-                items.push(LogItem::Removed { from: next, to: first - 1 });
+                self.describe_assigned((next, first - 1), items)?;
             }
             items.push(LogItem::Unassigned { from: first, to: last.min(to) });
             next = last.saturating_add(1);
         }
         if next <= to {
-            items.push(LogItem::Removed { from: next, to });
+            self.describe_assigned((next, to), items)?;
         }
         Ok(())
     }
@@ -95,9 +149,15 @@ impl Positions {
         Ok(state.lacks(run))
     }
 
-    /// How many assigned positions this state has not acknowledged.
+    /// How many assigned positions this state has not acknowledged, without those whose transactions were set aside.
     pub(super) fn count_unacknowledged(&self, state: &CursorState) -> Result<u64, StorageError> {
         let runs = self.unacknowledged(state, (state.position.saturating_add(1), self.head))?;
-        Ok(runs.iter().map(|(from, to)| to - from + 1).sum())
+        let mut count = 0;
+        for (from, to) in runs {
+            let vacated: u64 =
+                self.vacated_within((from, to))?.iter().map(|(first, last)| last - first + 1).sum();
+            count += to - from + 1 - vacated;
+        }
+        Ok(count)
     }
 }

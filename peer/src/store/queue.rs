@@ -173,13 +173,11 @@ fn closed() -> StoreFault {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::event::RetentionLimits;
-
     use super::*;
 
     /// Adds an awaited operation that is not by a client.
     fn push_by_peer(queue: &WriteQueue) {
-        queue.push(Operation::ApplyRetention(RetentionLimits::default()), Some(Box::new(|_| ())));
+        queue.push(Operation::ListOutbox(0), Some(Box::new(|_| ())));
     }
 
     fn push_by_client(queue: &WriteQueue) {

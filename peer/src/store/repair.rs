@@ -1,6 +1,6 @@
 //! Repairs a damaged store. It writes a new database with every intact transaction: from the tables, from single pages where the tables do not
-//! lead to them, and from the journal. Indices are computed anew. The report lists the lost transactions, which reconciliation fetches from
-//! other peers. The damaged files are kept.
+//! lead to them, and from the journal. Indices are computed anew, so the signed header alone says whether a transaction is private. The
+//! report lists the lost transactions, which reconciliation fetches from other peers. The damaged files are kept.
 
 mod from_journal;
 mod from_pages;
@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use redb::Database;
+use redb::{Database, ReadableDatabase as _, ReadableTable as _, ReadableTableMetadata as _};
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{TxId, WallTime};
@@ -22,11 +22,11 @@ use sorcha_peer_core::types::{TxId, WallTime};
 use self::page_scan::PageScan;
 use super::error::{DbError, OpenError, catch_panic};
 use super::files::{JOURNAL_FILE, LockedDatabase, NEW_DATABASE_FILE, install_new_database};
-use super::journal;
 use super::open::{create_new_database, open_read_only, read_layout};
 use super::report::{LostTransaction, RepairReport};
-use super::schema::{GROUP_BYTES_MAX, SCHEMA};
+use super::schema::{GROUP_BYTES_MAX, IDS, JOURNAL_SCHEMA, REGISTERS};
 use super::transaction_tables::TransactionTables;
+use super::{declarations, journal, validity};
 use crate::verify::SignatureCache;
 
 /// Lost transactions in the report; further ones are only counted.
@@ -105,6 +105,40 @@ fn is_store(file: &Path, journal: &Bytes) -> Result<bool, DbError> {
     Ok(true)
 }
 
+/// Sets aside what the declarations in the new database do not allow: a page does not say whether its transactions were set aside.
+fn set_aside_invalid(new: &Database) -> Result<(), DbError> {
+    let txn = new.begin_write()?;
+    {
+        let (registers, mut tables) = (txn.open_table(REGISTERS)?, TransactionTables::open(&txn)?);
+        for row in registers.iter()? {
+            let (key, row) = row?;
+            if let Some(update) = declarations::read_update(key.value(), row.value()) {
+                validity::set_aside_invalid(&mut tables, &update, None)?;
+            }
+        }
+        tables.write_state()?;
+    }
+    Ok(txn.commit()?)
+}
+
+/// Returns whether the new database has a private transaction already. One that was restored is found at several positions, and moves to
+/// the latest, because readers have skipped the others.
+fn keep_latest_position(
+    tables: &mut TransactionTables<'_>,
+    id: &TxId,
+    position: u64,
+) -> Result<bool, DbError> {
+    let Some(known) = tables.position_of(id)? else { return Ok(tables.aside.key_of(id)?.is_some()) };
+    if known < position
+        && !tables.is_occupied(position)?
+        && let Some(key) = tables.find_private(id)?
+    {
+        tables.set_aside(&key)?;
+        tables.restore(id, position)?;
+    }
+    Ok(true)
+}
+
 /// A transaction of the damaged store that was verified.
 struct IntactTransaction {
     envelope: Arc<Envelope>,
@@ -152,14 +186,19 @@ impl Repair {
         }
         let start = match start {
             Some(start) if self.damaged.is_empty() => start,
-            _ => from_pages::copy(self, &PageScan::read(File::open(file)?)?, start, new)?,
+            _ => {
+                let start = from_pages::copy(self, &PageScan::read(File::open(file)?)?, start, new)?;
+                set_aside_invalid(new)?;
+                start
+            }
         };
-        if old.is_none_or(|(_, layout)| *layout == SCHEMA) {
+        if old.is_none_or(|(_, layout)| *layout >= JOURNAL_SCHEMA) {
             let groups = journal::salvage(journal, start.store, start.group);
             from_journal::apply(self, groups, start.group, new)?;
         }
         // Syncs the groups of the journal, which were committed without a sync.
         new.begin_write()?.commit()?;
+        self.kept = new.begin_read()?.open_table(IDS)?.len()?;
         Ok(())
     }
 
@@ -179,11 +218,17 @@ impl Repair {
                 tables.state.head = tables.state.head.max(position);
                 let Some(found) = read(self, position) else { continue };
                 let IntactTransaction { envelope, body, received } = found;
+                if envelope.header().private.is_some()
+                    && keep_latest_position(&mut tables, &envelope.id(), position)?
+                {
+                    self.find_again(position);
+                    continue;
+                }
                 if tables.is_occupied(position)? || tables.position_of(&envelope.id())?.is_some() {
                     continue;
                 }
                 tables.insert(position, &envelope, &body, received)?;
-                self.kept += 1;
+
                 self.find_again(position);
                 bytes += body.bytes().len();
                 if bytes >= GROUP_BYTES_MAX {

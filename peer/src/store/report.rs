@@ -16,9 +16,15 @@ pub struct CheckReport {
     pub bytes: u64,
     /// Transactions in the store.
     pub transactions: u64,
-    /// Bytes that they take in the file, with an estimate for the indices; `retention.bytes` limits these.
+    /// Those of private registers.
+    pub private_transactions: u64,
+    /// Further private transactions that are set aside, because their origin may not write to their register.
+    pub set_aside_transactions: u64,
+    /// Private registers with declarations.
+    pub registers: u64,
+    /// Bytes that all transactions take in the file, with an estimate for the indices.
     pub live_bytes: u64,
-    /// Retention has removed all transactions published before this time, milliseconds since the Unix epoch; 0: none.
+    /// Retention has removed all open transactions published before this time, milliseconds since the Unix epoch; 0: none.
     pub floor_unix_ms: u64,
     /// SHA-256 of the sorted transaction ids, hexadecimal: equal for two stores with the same transactions.
     pub ids_digest: String,
@@ -71,6 +77,8 @@ pub enum FaultKind {
     Cursor,
     /// A peer's record.
     Record,
+    /// The declarations of a private register.
+    Register,
 }
 
 /// The report of a repair.
@@ -160,21 +168,29 @@ pub struct StatsReport {
     pub layout: u64,
     /// Bytes of the file.
     pub bytes: u64,
-    /// Bytes that the transactions take in the file, with an estimate for the indices; `retention.bytes` limits these.
+    /// Bytes that the transactions take in the file, with an estimate for the indices.
     pub live_bytes: u64,
+    /// The part of them that private transactions take; `retention.bytes` limits the rest.
+    pub private_bytes: u64,
     /// Transactions in the store.
     pub transactions: u64,
+    /// Those of private registers.
+    pub private_transactions: u64,
+    /// Further private transactions that are set aside, because their origin may not write to their register.
+    pub set_aside_transactions: u64,
+    /// Private registers with declarations.
+    pub registers: u64,
     /// Transactions submitted here that no other peer is known to hold.
     pub outbox: u64,
     /// The last assigned position.
     pub position: u64,
     /// Number of the last start; later starts have higher ones.
     pub incarnation: u64,
-    /// Retention has removed all transactions published before this time, milliseconds since the Unix epoch; 0: none.
+    /// Retention has removed all open transactions published before this time, milliseconds since the Unix epoch; 0: none.
     pub floor_unix_ms: u64,
-    /// Publication time of the oldest transaction; 0: there is none.
+    /// Publication time of the oldest open transaction; 0: there is none.
     pub oldest_unix_ms: u64,
-    /// Publication time of the newest transaction.
+    /// Publication time of the newest open transaction.
     pub newest_unix_ms: u64,
     /// Certificates in the archive.
     pub certificates: u64,

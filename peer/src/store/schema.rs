@@ -6,19 +6,29 @@
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
 /// Version of this layout. A store of a higher version is refused; one of a lower version is migrated when it is opened. Version 1 lacks
-/// [`META_HEAD`], [`META_FLOOR`], [`META_BYTES`] and [`CERTIFICATE_TIMES`], version 2 a journal.
-pub(super) const SCHEMA: u64 = 3;
+/// [`META_HEAD`], [`META_FLOOR`], [`META_BYTES`] and [`CERTIFICATE_TIMES`], version 2 a journal, version 3 the tables of private registers.
+pub(super) const SCHEMA: u64 = 4;
+/// The first version with a journal.
+pub(super) const JOURNAL_SCHEMA: u64 = 3;
+/// The first version with private registers.
+pub(super) const REGISTERS_SCHEMA: u64 = 4;
 /// In [`META`]: version of the layout.
 pub(super) const META_SCHEMA: &str = "schema";
 /// In [`META`]: incarnation of the last start.
 pub(super) const META_INCARNATION: &str = "incarnation";
 /// In [`META`]: the last assigned position. Retention may have removed the transaction there.
 pub(super) const META_HEAD: &str = "head";
-/// In [`META`]: retention has removed all transactions published before this time, ms.
+/// In [`META`]: retention has removed all open transactions published before this time, ms.
 pub(super) const META_FLOOR: &str = "floor";
 /// In [`META`]: bytes of all transactions, with an estimate for their index rows.
 pub(super) const META_BYTES: &str = "bytes";
-/// In [`META`]: of the transactions published before this time, ms, only those in the outbox are left.
+/// In [`META`]: the part of [`META_BYTES`] that private transactions take, also those that are set aside.
+pub(super) const META_PRIVATE_BYTES: &str = "private_bytes";
+/// In [`META`]: how often a transaction was set aside.
+pub(super) const META_VACATED: &str = "vacated";
+/// In [`META`] once [`OPEN_ORDER`] is switched on: the transactions up to this position are yet to be added to it; 0: it is complete.
+pub(super) const META_OPEN_UNINDEXED: &str = "open_unindexed";
+/// In [`META`]: of the open transactions published before this time, ms, only those in the outbox are left.
 pub(super) const META_CLEARED: &str = "cleared";
 /// In [`META`]: where the next sweep of certificates begins: the first 8 bytes of a digest, as a big-endian number.
 pub(super) const META_SWEPT: &str = "certificates_swept";
@@ -53,12 +63,15 @@ pub(super) const CERTIFICATES: TableDefinition<&[u8; 32], &[u8]> = TableDefiniti
 /// A second copy of each certificate: thousands of transactions depend on one.
 pub(super) const CERTIFICATE_COPIES: TableDefinition<&[u8; 32], &[u8]> =
     TableDefinition::new("certificate_copies");
-/// SHA-256 of a certificate -> publication time of the newest transaction that it signed, ms; up to [`CERTIFICATE_SLACK_MS`] too early.
+/// SHA-256 of a certificate -> publication time of the newest open transaction that it signed, ms; up to [`CERTIFICATE_SLACK_MS`] too early.
 pub(super) const CERTIFICATE_TIMES: TableDefinition<&[u8; 32], u64> =
     TableDefinition::new("certificate_times");
-/// All transactions by (publication time, id), the order of reconciliation.
+/// SHA-256 of a certificate -> number of the private transactions that it signed, also of those that are set aside.
+pub(super) const CERTIFICATE_USES: TableDefinition<&[u8; 32], u64> = TableDefinition::new("certificate_uses");
+/// The transactions of all open registers by (publication time, id), the order of reconciliation.
 pub(super) const BY_TIME: TableDefinition<&[u8; 40], ()> = TableDefinition::new("order");
-/// The transactions of [`BY_TIME`] that clients submitted here and that no other peer is known to hold.
+/// By (publication time, id): transactions that clients submitted here and that no other peer is known to hold, and own ones that are set
+/// aside.
 pub(super) const OUTBOX: TableDefinition<&[u8; 40], ()> = TableDefinition::new("outbox");
 /// (Level, lower bound) -> (children, count, sum of ids): nodes of the `range_index` over [`BY_TIME`].
 pub(super) const RANGE_NODES: TableDefinition<&[u8; 41], &[u8; 44]> = TableDefinition::new("summary");
@@ -76,8 +89,55 @@ pub(super) const CURSOR_FILTERS: TableDefinition<&str, &[u8]> = TableDefinition:
 pub(super) const REMOVED_LABELS: TableDefinition<(&[u8; 32], &str), u64> = TableDefinition::new("removed");
 /// Peer id -> encoded `SignedRecord`.
 pub(super) const PEER_RECORDS: TableDefinition<&[u8; 32], &[u8]> = TableDefinition::new("records");
+/// Id of a private register -> encoded `RegisterRecord`.
+pub(super) const REGISTERS: TableDefinition<&[u8; 16], &[u8]> = TableDefinition::new("registers");
+/// Full name of a private register -> its id.
+pub(super) const REGISTER_NAMES: TableDefinition<&str, &[u8; 16]> = TableDefinition::new("register_names");
+/// The `NumberKey` of each private transaction in [`LOG`].
+pub(super) const NUMBERS: TableDefinition<&[u8; 104], ()> = TableDefinition::new("numbers");
+/// (Register, origin) -> the highest (incarnation, sequence) among its private transactions that were removed.
+pub(super) const REMOVED_NUMBERS: TableDefinition<RegisterOrigin, (u64, u64)> =
+    TableDefinition::new("removed_numbers");
+/// Former position -> encoded `LogEntry` of a transaction that is set aside.
+pub(super) const SET_ASIDE_LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("set_aside_log");
+/// Id of a transaction that is set aside -> (former position, `NumberKey`).
+pub(super) const SET_ASIDE_IDS: TableDefinition<&[u8; 32], (u64, &[u8; 104])> =
+    TableDefinition::new("set_aside_ids");
+/// The transactions that are set aside by (register, publication time, id).
+pub(super) const SET_ASIDE_ORDER: TableDefinition<&[u8; 56], ()> = TableDefinition::new("set_aside_order");
+/// First -> last position of each run whose transactions were set aside. No reader misses anything there.
+pub(super) const VACATED: TableDefinition<u64, u64> = TableDefinition::new("vacated");
+/// At most one row: the key of [`PRIVATE_ORDER`] at which the next step of retention continues.
+pub(super) const RETENTION_RESUME: TableDefinition<&[u8; 56], ()> = TableDefinition::new("retention_resume");
 
-/// Opens a table that was added to this layout later; `None` where no start since then has created it.
+/// The ids of a register and of an origin.
+pub(super) type RegisterOrigin = (&'static [u8; 16], &'static [u8; 32]);
+
+/// The tables of a `register_order`.
+#[derive(Clone, Copy)]
+pub(super) struct OrderTables {
+    /// Transactions by (register, publication time, id).
+    pub(super) keys: TableDefinition<'static, &'static [u8; 56], ()>,
+    /// Nodes of the `range_index` over the keys, as in [`RANGE_NODES`].
+    pub(super) nodes: TableDefinition<'static, &'static [u8; 57], &'static [u8; 44]>,
+    /// Register -> (count, sum of ids).
+    pub(super) totals: TableDefinition<'static, &'static [u8; 16], (u64, &'static [u8; 32])>,
+}
+
+/// The private transactions in [`LOG`].
+pub(super) const PRIVATE_ORDER: OrderTables = OrderTables {
+    keys: TableDefinition::new("private_order"),
+    nodes: TableDefinition::new("private_summary"),
+    totals: TableDefinition::new("private_totals"),
+};
+/// The open transactions, once a query has asked for them: see [`META_OPEN_UNINDEXED`].
+pub(super) const OPEN_ORDER: OrderTables = OrderTables {
+    keys: TableDefinition::new("open_order"),
+    nodes: TableDefinition::new("open_summary"),
+    totals: TableDefinition::new("open_totals"),
+};
+
+/// Opens a table that earlier stores lack; `None` where no start has created it yet.
 pub(super) fn open_if_exists<K: Key + 'static, V: Value + 'static>(
     snapshot: &ReadTransaction,
     table: TableDefinition<'_, K, V>,
@@ -119,6 +179,10 @@ pub(super) const COMPACT_PART: u64 = 3;
 pub(super) const COMPACT_LIVE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Rows of [`STARTS`]. The oldest are dropped, and the positions before them count as removed (guess: years).
 pub(super) const STARTS_MAX: u64 = 16_384;
+/// Rows of [`VACATED`], 1 MB. The oldest are dropped, and their positions count as removed (guess: readers have long passed them).
+pub(super) const VACATED_MAX: u64 = 65_536;
+/// Log entries that one step adds to [`OPEN_ORDER`] (guess: as long as the largest group takes).
+pub(super) const OPEN_INDEX_STEP_MAX: usize = 4096;
 /// Cursors; a further one is refused (guess: an application has a handful).
 pub(super) const CURSORS_MAX: u64 = 4096;
 /// Rows of [`REMOVED_LABELS`], 1 MB; beyond it half of them are merged (guess: a network has fewer pairs of origin and register).

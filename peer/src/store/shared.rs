@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use redb::ReadTransaction;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::{PeerId, WallTime};
 use tokio::sync::watch;
 
 use super::damage::{DamageTracker, DamagedRows};
@@ -19,8 +19,10 @@ use super::database_slot::DatabaseSlot;
 use super::error::{DamagedTransaction, DbError, catch_panic};
 use super::files::StoreFiles;
 use super::group::AppliedGroup;
-use super::operation::{Operation, Outcome};
+use super::log_state::LogState;
+use super::operation::{Operation, Outcome, Reply};
 use super::queue::WriteQueue;
+use super::schema::META;
 use super::types::StoreStats;
 use crate::verify::SignatureCache;
 
@@ -28,8 +30,12 @@ use crate::verify::SignatureCache;
 const REOPEN_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long a read waits for the removal of a damaged transaction (guess: some commits of a slow disk).
 const REMOVE_DAMAGED_WAIT_MAX: Duration = Duration::from_secs(5);
+/// How long the first query about open registers waits for their index (guess: one step on a slow disk).
+const FIRST_INDEX_STEP_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Shared {
+    /// The peer of the store.
+    pub(super) own: PeerId,
     /// The database, for messages.
     pub(super) file: PathBuf,
     pub(super) files: Box<dyn StoreFiles>,
@@ -100,6 +106,38 @@ impl Shared {
         }
     }
 
+    /// The numbers that change with the transactions.
+    pub(super) fn log_state(&self) -> Result<LogState, StoreFault> {
+        self.read(|snapshot| LogState::read(&snapshot.open_table(META)?))
+    }
+
+    /// Has the writer index open transactions by register, step by step until all are. The receiver hears of the end of the first step.
+    pub(super) fn request_index_step(&self) -> mpsc::Receiver<()> {
+        let (sender, done) = mpsc::sync_channel(1);
+        let reply: Reply<Outcome> = Box::new(move |_| sender.send(()).unwrap_or_default());
+        self.queue.push(Operation::IndexOpenRegisters, Some(reply));
+        done
+    }
+
+    /// Fails until the open transactions are indexed by register. The first call starts that.
+    pub(super) fn require_open_order(&self) -> Result<(), StoreFault> {
+        let unindexed = self.log_state()?.open_unindexed;
+        if unindexed == Some(0) {
+            return Ok(());
+        }
+        // Also while it is under way: an error of the disk ends the writer's steps.
+        let done = self.request_index_step();
+        if unindexed.is_none()
+            && done.recv_timeout(FIRST_INDEX_STEP_WAIT_MAX).is_ok()
+            && self.log_state()?.open_unindexed == Some(0)
+        {
+            return Ok(());
+        }
+        Err(StoreFault::Busy(
+            "the store is indexing its transactions by register: try again in a moment".to_owned(),
+        ))
+    }
+
     /// Has a damaged transaction removed, unless another one was removed since `generation`.
     fn remove_damaged(&self, damaged: &DamagedTransaction, generation: u64) -> Result<(), StoreFault> {
         let fault = |error: DbError| error.to_fault(&self.file);
@@ -156,6 +194,7 @@ impl Shared {
         let bytes = self.files.bytes();
         let mut stats = self.stats.lock();
         stats.transactions = group.transactions;
+        stats.open_transactions = group.open_transactions;
         stats.bytes = bytes;
         stats.live_bytes = group.state.bytes;
         stats.floor = WallTime::from_unix_ms(group.state.floor);

@@ -13,8 +13,8 @@ use super::positions::Positions;
 use super::range_index;
 use super::report::{CursorStats, StatsReport};
 use super::schema::{
-    BY_TIME, CERTIFICATES, CURSORS, IDEMPOTENCY_KEYS, IDS, LOG, META, META_INCARNATION, OUTBOX, PEER_RECORDS,
-    SCHEMA, open_if_exists,
+    BY_TIME, CERTIFICATES, CURSORS, IDEMPOTENCY_KEYS, IDS, JOURNAL_SCHEMA, LOG, META, META_INCARNATION,
+    NUMBERS, OUTBOX, PEER_RECORDS, REGISTER_NAMES, SET_ASIDE_IDS, open_if_exists,
 };
 
 /// Reads the statistics of the store in a state directory. Changes nothing but the lock file.
@@ -23,7 +23,7 @@ pub fn read_stats(directory: &Path) -> Result<StatsReport, OpenError> {
     let error = |error: DbError| error.to_open_error(file);
     let database = catch_panic(|| open_read_only(file)).map_err(error)?;
     let layout = read_layout(&database, file)?;
-    if layout == SCHEMA {
+    if layout >= JOURNAL_SCHEMA {
         catch_panic(|| apply_journal_read_only(&database, file)).map_err(error)?;
     }
     let report = catch_panic(|| read(&database.begin_read()?)).map_err(error)?;
@@ -45,6 +45,10 @@ fn read(snapshot: &ReadTransaction) -> Result<StatsReport, DbError> {
     Ok(StatsReport {
         transactions: snapshot.open_table(IDS)?.len()?,
         outbox: open_if_exists(snapshot, OUTBOX)?.map_or(Ok(0), |outbox| outbox.len())?,
+        private_transactions: open_if_exists(snapshot, NUMBERS)?.map_or(Ok(0), |numbers| numbers.len())?,
+        set_aside_transactions: open_if_exists(snapshot, SET_ASIDE_IDS)?.map_or(Ok(0), |ids| ids.len())?,
+        registers: open_if_exists(snapshot, REGISTER_NAMES)?.map_or(Ok(0), |names| names.len())?,
+        private_bytes: state.private_bytes,
         live_bytes: state.bytes,
         position: state.head.max(last),
         incarnation: meta.get(META_INCARNATION)?.map_or(0, |last| last.value()),

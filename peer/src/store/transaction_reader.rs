@@ -4,15 +4,16 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, StorageError};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError};
 use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::register::Presence;
 use sorcha_peer_core::tree::{self, Body};
 use sorcha_peer_core::types::{Hash, TxId, WallTime, bounds::CHUNK_BYTES};
 
 use super::certificates::CertificateReader;
 use super::error::DbError;
 use super::log_entry::{LogEntry, tree_rows};
-use super::schema::{IDS, INDEX_BYTES, LOG, SEGMENT_BYTES, SEGMENTS, TREE_NODES_PER_ROW, TREES};
+use super::schema::{IDS, INDEX_BYTES, LOG, NUMBERS, SEGMENT_BYTES, SEGMENTS, TREE_NODES_PER_ROW, TREES};
 use super::types::StoredTransaction;
 use crate::verify::{SignatureCache, check_signature};
 
@@ -264,6 +265,23 @@ pub(super) fn find_position(
     id: &TxId,
 ) -> Result<Option<u64>, StorageError> {
     Ok(ids.get(id.as_bytes())?.map(|position| position.value()))
+}
+
+/// Which of the transactions the store holds, and in which private register. The header says that, because it has a checksum.
+pub(super) fn read_presence(snapshot: &ReadTransaction, ids: &[TxId]) -> Result<Vec<Presence>, DbError> {
+    let (reader, are_all_open) =
+        (TransactionReader::new(snapshot)?, snapshot.open_table(NUMBERS)?.is_empty()?);
+    let read = |id: &TxId| {
+        let Some(position) = find_position(&reader.ids, id)? else { return Ok(Presence::Absent) };
+        if are_all_open {
+            return Ok(Presence::Open);
+        }
+        let entry = reader.entry(position).map_err(|error| error.with_id(*id))?;
+        let header =
+            entry.header().map_err(|error| DbError::damaged_at(position, error.to_string()).with_id(*id))?;
+        Ok(Presence::of(header.private))
+    };
+    ids.iter().map(read).collect()
 }
 
 fn wrong_body(position: u64) -> DbError {

@@ -4,7 +4,7 @@
 use std::ops::Bound;
 
 use redb::{ReadableTable, ReadableTableMetadata, Table, WriteTransaction};
-use sorcha_peer_core::envelope::Envelope;
+use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{TxId, WallTime};
 
@@ -14,11 +14,15 @@ use super::error::DbError;
 use super::labels::RemovedLabels;
 use super::log_entry::{LogEntry, tree_rows};
 use super::log_state::LogState;
+use super::positions;
+use super::private_index::{self, NumberKey, PrivateIndex};
 use super::range_index::{self, RangeIndexWriter, TimeKey};
+use super::register_order::{self, RegisterOrder};
 use super::schema::{
-    BY_TIME, IDS, INDEX_BYTES, INLINE_BYTES_MAX, LOG, META, OUTBOX, RANGE_NODES, SEGMENT_BYTES, SEGMENTS,
-    TREES,
+    BY_TIME, IDS, INDEX_BYTES, INLINE_BYTES_MAX, LOG, META, OPEN_INDEX_STEP_MAX, OPEN_ORDER, OUTBOX,
+    RANGE_NODES, SEGMENT_BYTES, SEGMENTS, TREES, VACATED,
 };
+use super::set_aside::{SetAsideRow, SetAsideTables};
 
 pub(super) struct TransactionTables<'txn> {
     /// As it is in `meta` after [`Self::write_state`].
@@ -32,9 +36,13 @@ pub(super) struct TransactionTables<'txn> {
     segments: Table<'txn, (u64, u32), &'static [u8]>,
     trees: Table<'txn, (u64, u8, u32), &'static [u8]>,
     removed_labels: RemovedLabels<'txn>,
-    by_time: RangeIndexWriter<'txn>,
+    by_time: RangeIndexWriter<'txn, 40, 41>,
     /// Keys that [`Self::index_inserted`] adds to `by_time`, together because that is cheaper.
     unindexed: Vec<TimeKey>,
+    open_order: RegisterOrder<'txn>,
+    pub(super) private: PrivateIndex<'txn>,
+    pub(super) aside: SetAsideTables<'txn>,
+    vacated: Table<'txn, u64, u64>,
 }
 
 impl<'txn> TransactionTables<'txn> {
@@ -53,18 +61,53 @@ impl<'txn> TransactionTables<'txn> {
             removed_labels: RemovedLabels::open(txn)?,
             by_time: RangeIndexWriter { keys: txn.open_table(BY_TIME)?, nodes: txn.open_table(RANGE_NODES)? },
             unindexed: Vec::new(),
+            open_order: RegisterOrder::open(txn, OPEN_ORDER)?,
+            private: PrivateIndex::open(txn)?,
+            aside: SetAsideTables::open(txn)?,
+            vacated: txn.open_table(VACATED)?,
         })
     }
 
     /// Writes what changes with the transactions, once for all of them.
     pub(super) fn write_state(&mut self) -> Result<(), DbError> {
         self.index_inserted()?;
+        self.open_order.index_inserted()?;
+        self.private.order.index_inserted()?;
         self.state.write(&mut self.meta)
     }
 
     /// The number of transactions.
     pub(super) fn len(&self) -> Result<u64, DbError> {
         Ok(self.ids.len()?)
+    }
+
+    /// The number of open transactions.
+    pub(super) fn open_len(&self) -> Result<u64, DbError> {
+        Ok(self.by_time.keys.len()? + self.unindexed.len() as u64)
+    }
+
+    /// Whether the store has an open transaction with this key.
+    pub(super) fn has_open(&mut self, key: &TimeKey) -> Result<bool, DbError> {
+        self.index_inserted()?;
+        Ok(self.by_time.keys.get(key)?.is_some())
+    }
+
+    /// The key of a private transaction in the log; `None` for any other.
+    pub(super) fn find_private(&self, id: &TxId) -> Result<Option<NumberKey>, DbError> {
+        if self.private.is_empty()? {
+            return Ok(None);
+        }
+        match self.read_header(id)? {
+            Some((header, key)) => Ok(NumberKey::of(&header, &key)),
+            None => Ok(private_index::search(&self.private.numbers, id)?),
+        }
+    }
+
+    /// The header and key of a transaction in the log; `None` where it is missing or damaged.
+    fn read_header(&self, id: &TxId) -> Result<Option<(Header, TimeKey)>, DbError> {
+        let Some(position) = self.position_of(id)? else { return Ok(None) };
+        let found = self.log.get(position)?.and_then(|row| LogEntry::read_header(position, row.value()));
+        Ok(found.filter(|(_, key)| range_index::id_of(key) == *id))
     }
 
     /// The position of a transaction, if the store has it.
@@ -102,8 +145,61 @@ impl<'txn> TransactionTables<'txn> {
         let row = LogEntry::encode_row(position, envelope, received.as_unix_ms(), body);
         self.log.insert(position, row.as_slice())?;
         self.ids.insert(envelope.id().as_bytes(), position)?;
-        self.unindexed.push(range_index::key_of(envelope.key()));
-        self.state.bytes += bytes + row.len() as u64;
+        self.state.count_bytes(bytes + row.len() as u64, 0, envelope.header().private.is_some());
+        self.add_to_orders(envelope)
+    }
+
+    fn add_to_orders(&mut self, envelope: &Envelope) -> Result<(), DbError> {
+        let (header, key) = (envelope.header(), range_index::key_of(envelope.key()));
+        if let Some(number) = NumberKey::of(header, &key) {
+            return Ok(self.private.insert(&number)?);
+        }
+        self.unindexed.push(key);
+        if self.state.open_unindexed.is_some() {
+            self.open_order.insert(register_order::key_in(header.register_id(), &key));
+        }
+        Ok(())
+    }
+
+    /// Takes a transaction out of its orders, while its log entry and id are still there. Returns its key if it is private.
+    fn remove_from_orders(&mut self, key: &TimeKey) -> Result<Option<NumberKey>, DbError> {
+        let id = range_index::id_of(key);
+        self.index_inserted()?;
+        if !self.by_time.remove(key)?
+            && let Some(number) = self.find_private(&id)?
+        {
+            self.private.remove(&number)?;
+            return Ok(Some(number));
+        }
+        if self.state.open_unindexed.is_some() {
+            match self.read_header(&id)? {
+                Some((header, _)) => {
+                    self.open_order.remove(&register_order::key_in(header.register_id(), key))?
+                }
+                None => self.open_order.remove_from_any_register(key)?,
+            }
+        }
+        Ok(None)
+    }
+
+    /// Switches the order of open registers on, and adds a bounded number of earlier transactions to it, the latest first.
+    pub(super) fn index_open_registers(&mut self) -> Result<(), DbError> {
+        let last = self.state.open_unindexed.unwrap_or(self.state.head);
+        let mut unindexed = 0;
+        for (count, row) in self.log.range(..=last)?.rev().enumerate() {
+            let (position, row) = row?;
+            if count == OPEN_INDEX_STEP_MAX {
+                unindexed = position.value();
+                break;
+            }
+            // A damaged transaction is added when another peer has sent it again.
+            if let Some((header, key)) = LogEntry::read_header(position.value(), row.value())
+                && header.private.is_none()
+            {
+                self.open_order.insert(register_order::key_in(header.register_id(), &key));
+            }
+        }
+        self.state.open_unindexed = Some(unindexed);
         Ok(())
     }
 
@@ -123,57 +219,79 @@ impl<'txn> TransactionTables<'txn> {
         if key <= old_key {
             return Ok(false);
         }
+        let is_private = self.remove_from_orders(&old_key)?.is_some();
         self.certificates.insert(envelope)?;
+        if is_private {
+            self.certificates.release(&entry.certificate)?;
+        }
         let row = LogEntry::encode_row(position, envelope, entry.received_unix_ms, entry.body);
         self.log.insert(position, row.as_slice())?;
-        self.state.bytes = (self.state.bytes + row.len() as u64).saturating_sub(old.len() as u64);
-        self.index_inserted()?;
-        self.by_time.remove(&old_key)?;
-        self.unindexed.push(key);
+        self.state.count_bytes(row.len() as u64, old.len() as u64, is_private);
+        self.add_to_orders(envelope)?;
         if self.outbox.remove(&old_key)?.is_some() {
             self.outbox.insert(&key, ())?;
         }
         Ok(true)
     }
 
-    /// The first transaction in the order of time from `from` on.
+    /// The first open transaction in the order of time from `from` on.
     pub(super) fn next_by_time(&mut self, from: Bound<TimeKey>) -> Result<Option<TimeKey>, DbError> {
         self.index_inserted()?;
         let mut keys = self.by_time.keys.range::<&[u8; 40]>((from.as_ref(), Bound::Unbounded))?;
         Ok(keys.next().transpose()?.map(|(key, _)| *key.value()))
     }
 
-    /// Removes a transaction. Returns the bytes that it took. Rows that a damaged store lacks are ignored.
+    /// Removes a transaction from the log. Returns the bytes that it took. Rows that a damaged store lacks are ignored.
     pub(super) fn remove(&mut self, key: &TimeKey) -> Result<u64, DbError> {
-        self.index_inserted()?;
-        self.by_time.remove(key)?;
+        let number = self.remove_from_orders(key)?;
         let id = range_index::id_of(key);
         let Some(position) = self.ids.remove(id.as_bytes())?.map(|position| position.value()) else {
             tracing::warn!(%id, "retention removed a transaction that was missing in the index of ids");
             return Ok(0);
         };
-        self.remove_rows(position)
+        self.remove_rows(position, number.as_ref())
     }
 
     /// Removes a damaged transaction. Returns whether there was one.
     pub(super) fn remove_damaged(&mut self, damaged: &DamagedRows) -> Result<bool, DbError> {
-        self.index_inserted()?;
-        let mut had_id = false;
+        // It may have been set aside, or restored at another position, since the reader found it.
+        if let Some(id) = &damaged.id
+            && (self.aside.key_of(id)?.is_some() || self.has_moved(id, damaged.position)?)
+        {
+            return Ok(false);
+        }
+        let (mut number, mut had_id) = (None, false);
+        if let Some(key) = &damaged.key {
+            number = self.remove_from_orders(key)?;
+            self.outbox.remove(key)?;
+        }
         if let Some(id) = &damaged.id {
             had_id = self.ids.remove(id.as_bytes())?.is_some();
         }
-        if let Some(key) = &damaged.key {
-            self.by_time.remove(key)?;
-            self.outbox.remove(key)?;
-        }
-        Ok(self.remove_rows(damaged.position)? > 0 || had_id)
+        Ok(self.remove_rows(damaged.position, number.as_ref())? > 0 || had_id)
     }
 
-    /// Removes the log entry, body and chunk tree at a position. Returns their bytes as [`Self::insert`] counts them.
-    fn remove_rows(&mut self, position: u64) -> Result<u64, DbError> {
-        let Some(row) = self.log.remove(position)? else { return Ok(0) };
-        self.removed_labels.add(position, row.value())?;
-        let mut bytes = INDEX_BYTES + row.value().len() as u64;
+    /// Whether a transaction has left `position` for another one.
+    fn has_moved(&self, id: &TxId, position: u64) -> Result<bool, DbError> {
+        Ok(!self.is_occupied(position)? && self.position_of(id)?.is_some_and(|now| now != position))
+    }
+
+    /// Removes the log entry, body and chunk tree at a position, and returns their bytes. `number`: the key of a private transaction.
+    fn remove_rows(&mut self, position: u64, number: Option<&NumberKey>) -> Result<u64, DbError> {
+        if let Some(number) = number {
+            self.private.note_removed(number)?;
+        }
+        let Some(row) = self.log.remove(position)?.map(|row| row.value().to_vec()) else { return Ok(0) };
+        self.removed_labels.add(position, &row)?;
+        self.free(position, &row, number.is_some())
+    }
+
+    /// Frees what belongs to a log entry that was removed. Returns the bytes of all as [`Self::insert`] counts them.
+    fn free(&mut self, position: u64, row: &[u8], is_private: bool) -> Result<u64, DbError> {
+        if is_private && let Ok(entry) = LogEntry::decode_row(row) {
+            self.certificates.release(&entry.certificate)?;
+        }
+        let mut bytes = INDEX_BYTES + row.len() as u64;
         self.segments.retain_in((position, 0)..(position + 1, 0), |_, part| {
             bytes += part.len() as u64;
             false
@@ -182,7 +300,68 @@ impl<'txn> TransactionTables<'txn> {
             bytes += nodes.len() as u64;
             false
         })?;
-        self.state.bytes = self.state.bytes.saturating_sub(bytes);
+        self.state.count_bytes(0, bytes, is_private);
         Ok(bytes)
+    }
+
+    /// Sets a private transaction aside. Returns whether the log had it.
+    pub(super) fn set_aside(&mut self, key: &NumberKey) -> Result<bool, DbError> {
+        self.private.remove(key)?;
+        let Some(position) = self.ids.remove(key.id().as_bytes())?.map(|position| position.value()) else {
+            return Ok(false);
+        };
+        let row = self.log.remove(position)?.map(|row| row.value().to_vec()).unwrap_or_default();
+        self.aside.insert(&SetAsideRow { position, key: *key, row })?;
+        positions::vacate(&mut self.vacated, position)?;
+        self.state.vacated += 1;
+        Ok(true)
+    }
+
+    /// Returns a transaction that is set aside to the log, at `position`. A damaged one is deleted: reconciliation fetches it again.
+    pub(super) fn restore(&mut self, id: &TxId, position: u64) -> Result<(), DbError> {
+        let Some(SetAsideRow { position: old, key, row }) = self.aside.take(id)? else { return Ok(()) };
+        let Some(entry) = LogEntry::read_row(old, &row).ok().filter(|entry| entry.checksum.is_some()) else {
+            tracing::error!(%id, "a transaction was damaged while it was set aside, and is deleted");
+            self.outbox.remove(&key.time_key())?;
+            self.free(old, &row, true)?;
+            return Ok(());
+        };
+        self.move_body(old, position)?;
+        self.log.insert(position, entry.into_row(position).as_slice())?;
+        self.ids.insert(id.as_bytes(), position)?;
+        self.private.insert(&key)?;
+        self.state.head = self.state.head.max(position);
+        Ok(())
+    }
+
+    /// Moves segments and chunk tree to another position, one row at a time.
+    fn move_body(&mut self, from: u64, to: u64) -> Result<(), DbError> {
+        let (mut segments, mut blocks) = (Vec::new(), Vec::new());
+        for row in self.segments.range((from, 0)..(from + 1, 0))? {
+            segments.push(row?.0.value());
+        }
+        for row in self.trees.range((from, 0, 0)..(from + 1, 0, 0))? {
+            blocks.push(row?.0.value());
+        }
+        for (_, segment) in segments {
+            let part =
+                self.segments.remove((from, segment))?.map(|part| part.value().to_vec()).unwrap_or_default();
+            self.segments.insert((to, segment), part.as_slice())?;
+        }
+        for (_, level, block) in blocks {
+            let nodes = self
+                .trees
+                .remove((from, level, block))?
+                .map(|nodes| nodes.value().to_vec())
+                .unwrap_or_default();
+            self.trees.insert((to, level, block), nodes.as_slice())?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a transaction if it is set aside. Returns the bytes that it took.
+    pub(super) fn delete_set_aside(&mut self, id: &TxId) -> Result<Option<u64>, DbError> {
+        let Some(SetAsideRow { position, row, .. }) = self.aside.take(id)? else { return Ok(None) };
+        self.free(position, &row, true).map(Some)
     }
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord};
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::register::{RegisterId, StoredRegister};
+use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 
 /// Settings of a store.
 #[derive(Debug, Clone)]
@@ -28,11 +29,13 @@ pub struct RecoveredState {
     pub incarnation: u64,
     /// Records of other peers.
     pub records: Vec<Arc<SignedRecord>>,
+    /// Private registers, by id. Transactions that are set aside count for `has_transactions`.
+    pub registers: Vec<StoredRegister>,
     /// Number of transactions.
     pub transactions: u64,
     /// Number of transactions submitted here that no other peer is known to hold.
     pub outbox: u64,
-    /// Retention has removed all transactions published before this time.
+    /// Retention has removed all open transactions published before this time.
     pub floor: WallTime,
 }
 
@@ -66,7 +69,8 @@ pub enum LogItem {
         /// The last position.
         to: u64,
     },
-    /// The positions `from..=to` were never assigned, because a later run began after them. No reader misses a transaction.
+    /// The positions `from..=to` were never assigned, because a later run began after them, or their transactions were set aside. No
+    /// reader misses a transaction.
     Unassigned {
         /// The first position.
         from: u64,
@@ -88,22 +92,27 @@ pub struct StoredTransaction {
     pub body: Option<Bytes>,
 }
 
+/// A chunk of a body, its proof, and the transaction's register if that is private.
+pub type StoredChunk = (Bytes, Vec<Hash>, Option<RegisterId>);
+
 /// Statistics of an open store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreStats {
     /// Number of transactions.
     pub transactions: u64,
+    /// Those of open registers.
+    pub open_transactions: u64,
     /// Size of the file on the disk.
     pub bytes: u64,
     /// Groups committed since the start.
     pub commits: u64,
     /// Total duration of all commits, microseconds.
     pub commits_us: u64,
-    /// Bytes that the transactions take in the file, with an estimate for the indices; `retention.bytes` limits these.
+    /// Bytes that the transactions take in the file, with an estimate for the indices; `retention.bytes` limits those of open ones.
     pub live_bytes: u64,
-    /// Retention has removed all transactions published before this time; the epoch: none.
+    /// Retention has removed all open transactions published before this time; the epoch: none.
     pub floor: WallTime,
-    /// Publication time of the oldest transaction.
+    /// Publication time of the oldest open transaction.
     pub oldest: Option<WallTime>,
     /// Transactions that retention has removed since the start.
     pub removed: u64,

@@ -149,6 +149,9 @@ impl Writer {
                 reply(outcome);
             }
         }
+        if group.has_indexed && group.state.is_indexing() {
+            self.shared.request_index_step();
+        }
         if group.retention_is_done {
             self.compact();
         }
@@ -189,7 +192,7 @@ impl Writer {
             txn.abort()?;
             return Ok(group);
         }
-        if !self.must_sync && !is_awaited {
+        if !self.must_sync && !is_awaited && !group.is_unrepeatable {
             journal::commit_unsynced(txn)?;
             self.sync_within(UNAWAITED_SYNC_AFTER);
             return Ok(group);

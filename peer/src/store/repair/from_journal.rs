@@ -65,8 +65,6 @@ fn apply_group(repair: &mut Repair, group: SalvagedGroup, txn: &WriteTransaction
     if group.is_intact {
         let operations: Vec<Operation> = group.operations.into_iter().flatten().collect();
         group::apply(txn, &operations, group.now, &damage)?;
-        let persisted = operations.iter().filter(|operation| matches!(operation, Operation::Persist { .. }));
-        repair.kept += persisted.count() as u64;
         return Ok(());
     }
     repair.notes.push(format!("group {} of the journal is damaged", group.number));
@@ -82,7 +80,6 @@ fn apply_group(repair: &mut Repair, group: SalvagedGroup, txn: &WriteTransaction
         };
         if let Some(operation) = operation.filter(|_| is_intact) {
             group::apply(txn, &[operation], group.now, &damage)?;
-            repair.kept += 1;
         } else {
             let position = LogState::read(&txn.open_table(META)?)?.head + 1;
             repair.lose(position, None, "it is damaged in the journal".to_owned());

@@ -5,6 +5,7 @@ use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::types::WallTime;
 
 use super::super::cursors::CursorTables;
+use super::super::declarations;
 use super::super::error::DbError;
 use super::super::idempotency_keys::IdempotencyKeys;
 use super::super::log_state::LogState;
@@ -30,8 +31,10 @@ pub(super) fn copy(
         if found.is_none() && start.is_none() {
             repair.lose(position, None, format!("the entry at position {position} is damaged"));
         }
-        // An older version of a page may show a transaction that retention has removed since.
-        found.filter(|found| found.envelope.key().published.as_unix_ms() >= floor)
+        // An older version of a page may show an open transaction that retention has removed since.
+        found.filter(|found| {
+            found.envelope.header().private.is_some() || found.envelope.key().published.as_unix_ms() >= floor
+        })
     })?;
     if let Some(start) = start {
         return Ok(start);
@@ -41,7 +44,7 @@ pub(super) fn copy(
     Ok(JournalStart { store: pages.number(META_STORE), group: pages.number(META_GROUP).unwrap_or_default() })
 }
 
-/// Copies numbers, idempotency keys and cursors.
+/// Copies numbers, idempotency keys, cursors and declarations.
 fn copy_other_data(repair: &mut Repair, pages: &PageScan, floor: u64, new: &Database) -> Result<(), DbError> {
     let txn = new.begin_write()?;
     {
@@ -61,6 +64,11 @@ fn copy_other_data(repair: &mut Repair, pages: &PageScan, floor: u64, new: &Data
         for (key, (accepted, id)) in &pages.idempotency_keys {
             if find_position(&ids, id)?.is_some() {
                 keys.insert(key, id, WallTime::from_unix_ms(*accepted))?;
+            }
+        }
+        for record in pages.registers.values() {
+            if let Some(update) = record.to_update() {
+                declarations::save(&txn, &update, record.revision)?;
             }
         }
         let mut starts = txn.open_table(STARTS)?;
@@ -91,7 +99,8 @@ fn count_missing(repair: &mut Repair, pages: &PageScan, new: &Database) -> Resul
         Some((first, _)) => log.get(first)?.is_some(),
         None => false,
     };
-    if state.floor > 0 || (pages.number(META_HEAD).is_none() && !has_first) {
+    // Private transactions leave positions without raising the floor.
+    if state.floor > 0 || !pages.registers.is_empty() || (pages.number(META_HEAD).is_none() && !has_first) {
         return Ok(());
     }
     for (from, to) in runs {

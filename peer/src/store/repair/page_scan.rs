@@ -14,6 +14,7 @@ use sorcha_peer_core::envelope::certificate_digest;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{TxId, WallTime};
 
+use super::super::declarations::RegisterRecord;
 use super::super::log_entry::LogEntry;
 use super::super::range_index;
 use super::super::schema::{
@@ -49,6 +50,8 @@ pub(super) struct PageScan {
     pub(super) cursors: BTreeMap<String, u64>,
     /// When each idempotency key was last accepted, and for which transaction.
     pub(super) idempotency_keys: BTreeMap<String, (u64, TxId)>,
+    /// The latest row of each private register, by its id.
+    pub(super) registers: BTreeMap<Vec<u8>, RegisterRecord>,
 }
 
 /// Keys and values of a leaf page, if it can be one of a table with these widths; `None`: of variable width.
@@ -103,6 +106,7 @@ impl PageScan {
             starts: BTreeMap::new(),
             cursors: BTreeMap::new(),
             idempotency_keys: BTreeMap::new(),
+            registers: BTreeMap::new(),
         };
         let mut page = vec![0; LEAF_BYTES_MAX];
         for offset in (0..length).step_by(PAGE_BYTES as usize) {
@@ -141,6 +145,14 @@ impl PageScan {
             let digest = certificate_digest(&page[value.clone()]);
             if digest.as_bytes() == &page[key] {
                 self.certificates.insert(*digest.as_bytes(), Bytes::copy_from_slice(&page[value]));
+            }
+        }
+        for (key, value) in rows(Some(16), None) {
+            let key = &page[key];
+            if let Some(record) = RegisterRecord::read_row(key, &page[value])
+                && self.registers.get(key).is_none_or(|known| known.revision < record.revision)
+            {
+                self.registers.insert(key.to_vec(), record);
             }
         }
         for (key, value) in rows(Some(8), Some(8)) {

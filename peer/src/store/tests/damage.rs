@@ -98,7 +98,7 @@ fn every_reader_gets_a_damaged_transaction_as_it_was() {
         ("chunks for other peers", |store, (envelope, body)| {
             // Other peers are told that it is not here until it returns.
             durability::eventually(|| store.chunk(&envelope.id(), 0).expect("readable").is_some());
-            let (data, _) = store.chunk(&envelope.id(), 0).expect("readable").expect("there");
+            let (data, ..) = store.chunk(&envelope.id(), 0).expect("readable").expect("there");
             body.bytes().starts_with(&data)
         }),
         ("transactions for other peers", |store, (envelope, _)| {

@@ -11,8 +11,10 @@ mod positions;
 mod queue;
 mod ranges;
 mod read;
+mod registers;
 mod repair;
 mod retention;
+mod selections;
 mod table_faults;
 mod unreadable;
 
@@ -103,6 +105,8 @@ fn transaction(number: u64, published: u64, body: impl Into<Bytes>) -> (Arc<Enve
         incarnation: 1,
         sequence: number,
         register: "orders".to_owned(),
+        private: None,
+        register_sequence: 0,
         published: WallTime::from_unix_ms(published),
         body_bytes: body.bytes().len() as u64,
         body_root: body.root(),
@@ -144,6 +148,7 @@ fn record(name: &str, sequence: u64) -> Arc<SignedRecord> {
         site: String::new(),
         leaving: false,
         software: String::new(),
+        is_partial: false,
     };
     Arc::new(SignedRecord {
         peer: record.peer(),

@@ -19,7 +19,7 @@ fn list(store: &Store, limit: usize) -> (Vec<SyncKey>, u64) {
     let (sender, receiver) = mpsc::sync_channel(1);
     store.list_outbox(limit, Box::new(move |result| drop(sender.send(result))));
     let list = receiver.recv_timeout(TIMEOUT).expect("an answer").expect("readable");
-    (list.oldest, list.len)
+    (list.oldest.iter().map(|item| item.key).collect(), list.len)
 }
 
 fn replace(store: &Store, envelope: &Envelope, at: u64) -> Arc<Envelope> {

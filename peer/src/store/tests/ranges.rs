@@ -59,7 +59,7 @@ fn inspect(database: &Database, query: &RangeQuery) -> (RangeView, u64) {
 }
 
 fn at((published, id): (u64, [u8; 32])) -> SyncBound {
-    SyncBound { published: WallTime::from_unix_ms(published), id }
+    SyncBound::open(WallTime::from_unix_ms(published), id)
 }
 
 fn scan(ids: &Ids, lower: SyncBound, upper: SyncBound) -> (Fingerprint, Vec<TxId>) {
@@ -158,6 +158,28 @@ fn spread(number: u64) -> (u64, [u8; 32]) {
     }
     // Ten per millisecond, in bursts of a thousand with pauses between them.
     (1_700_000_000_000 + number / 10 + number / 1000 * 60_000, id)
+}
+
+#[test]
+fn keys_return_to_a_range_whose_nodes_were_emptied() {
+    // Enough for two nodes of level 1; the second begins within the range that is emptied.
+    let ids: Ids = (0..15_000).map(spread).collect();
+    let database = database(ids.iter().copied());
+    let txn = database.begin_write().expect("begins");
+    {
+        let keys = txn.open_table(BY_TIME).expect("opens");
+        let mut writer = RangeIndexWriter { keys, nodes: txn.open_table(RANGE_NODES).expect("opens") };
+        let emptied: Vec<TimeKey> =
+            ids.iter().skip(11_000).take(3000).map(|id| range_index::from_bound(at(*id))).collect();
+        for key in &emptied {
+            assert!(writer.remove(key).expect("removed"));
+        }
+        writer.insert(&emptied).expect("inserted");
+    }
+    txn.commit().expect("committed");
+    let query =
+        RangeQuery { lower: SyncBound::MIN, upper: SyncBound::MAX, ids_max: 0, parts: 16, unless: None };
+    check_view(&ids, &query, &inspect(&database, &query).0);
 }
 
 fn rows_at_most(count: u64, rows_max: u64) {

@@ -102,7 +102,7 @@ fn bodies_of_every_size_are_read_back_whole_and_in_chunks() {
         assert!(store.body(&id).expect("readable").as_ref() == Some(body.bytes()), "{size} bytes");
         let count = tree::chunk_count(size as u64);
         for index in (0..count).step_by(7).chain([count - 1]) {
-            let (data, proof) = store.chunk(&id, index as u32).expect("readable").expect("there");
+            let (data, proof, _) = store.chunk(&id, index as u32).expect("readable").expect("there");
             let root = envelope.header().body_root;
             assert!(tree::verify(tree::leaf(&data), index, count, &proof, &root), "{index} of {size} bytes");
         }

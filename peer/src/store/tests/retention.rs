@@ -26,6 +26,7 @@ pub(super) fn step(
     let (before, keep_from) = (at(before), at(keep_from));
     store.apply_retention(
         RetentionLimits { before, bytes_max, keep_from, ..RetentionLimits::default() },
+        Vec::new(),
         reply,
     );
     receiver.recv_timeout(TIMEOUT).expect("an answer comes")
@@ -83,7 +84,7 @@ fn older_transactions_are_removed_from_every_table() {
             parts: 2,
             unless: None,
         };
-        let view = store.inspect_ranges(&[all]).expect("readable").remove(0);
+        let view = store.inspect_ranges(&[all], None).expect("readable").remove(0);
         assert_eq!(view.fingerprint, sum, "the range index matches the remaining transactions");
         let RangeDetail::Ids(ids) = view.detail else { panic!("they are listed") };
         assert_eq!(ids.len(), kept.len() + 1);
@@ -235,7 +236,7 @@ fn the_floor_moves_back_after_the_clock_was_ahead() {
         let (sender, receiver) = mpsc::sync_channel(1);
         let limits =
             RetentionLimits { before: at(before), floor_max: at(floor_max), ..RetentionLimits::default() };
-        store.apply_retention(limits, Box::new(move |result| drop(sender.send(result))));
+        store.apply_retention(limits, Vec::new(), Box::new(move |result| drop(sender.send(result))));
         receiver.recv_timeout(TIMEOUT).expect("an answer comes").expect("durable").floor.as_unix_ms()
     };
     persist(&store, transaction(1, 1, "old")).expect("durable");

@@ -1,0 +1,37 @@
+//! Reads the log as a subscriber needs it: transactions, and what became of the positions between them.
+
+use redb::ReadTransaction;
+
+use super::damage::DamageTracker;
+use super::error::DbError;
+use super::positions::Positions;
+use super::transaction_reader::TransactionReader;
+use super::types::LogItem;
+
+/// At most `limit` transactions after `position`, and the gaps before, between and after them.
+pub(super) fn read_after(
+    snapshot: &ReadTransaction,
+    damage: &DamageTracker,
+    position: u64,
+    limit: usize,
+) -> Result<Vec<LogItem>, DbError> {
+    let transactions = TransactionReader::new(snapshot)?.after(position, limit)?;
+    let is_end = transactions.len() < limit;
+    let positions = Positions::new(snapshot)?;
+    let (mut items, mut next) = (Vec::with_capacity(transactions.len()), position.saturating_add(1));
+    let describe_gap = |run, items: &mut Vec<LogItem>| {
+        damage.check_gap(run)?;
+        Ok::<_, DbError>(positions.describe_gap(run, items)?)
+    };
+    for stored in transactions {
+        if stored.position > next {
+            describe_gap((next, stored.position - 1), &mut items)?;
+        }
+        next = stored.position + 1;
+        items.push(LogItem::Transaction(stored));
+    }
+    if is_end && next <= positions.head {
+        describe_gap((next, positions.head), &mut items)?;
+    }
+    Ok(items)
+}
