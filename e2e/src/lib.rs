@@ -26,6 +26,7 @@ pub mod ports;
 pub mod programs;
 pub mod prometheus;
 pub mod proxy;
+pub mod released;
 pub mod rest;
 pub mod transcript;
 pub mod wait;

@@ -16,6 +16,7 @@ use crate::wait;
 /// A directory with a CA, a certificate and a configuration file for one peer.
 pub struct Solo {
     directory: tempfile::TempDir,
+    trust_domain: String,
     name: String,
     ports: [u16; 3],
     /// The lab host that it runs on, if any.
@@ -27,38 +28,46 @@ pub struct Solo {
 }
 
 impl Solo {
-    /// Creates the files for peer `name` of the network `solo`.
+    /// Creates the files for peer `name` of the network `solo`, in the trust domain `solo.test`.
     pub fn prepare(name: &str) -> anyhow::Result<Self> {
-        let directory = tempfile::Builder::new().prefix("sorcha-solo-").tempdir()?;
-        let solo = Self {
-            directory,
-            name: name.to_owned(),
-            ports: free_ports()?,
-            machine: None,
-            program: programs::directory().join("sorcha-peer"),
-            environment: Vec::new(),
-        };
+        Self::prepare_in("solo.test", name)
+    }
+
+    /// Creates the files for the first peer of an organisation in the network `solo`, with a new CA.
+    pub fn prepare_in(trust_domain: &str, name: &str) -> anyhow::Result<Self> {
+        let solo = Self::without_certificate(trust_domain, name)?;
         solo.create_ca("ca")?;
         solo.issue("ca", &["--days", "30"])?;
-        solo.configure("")?;
         Ok(solo)
     }
 
     /// Another peer of the same network, in a directory of its own, with a certificate of the same CA.
     pub fn beside(&self, name: &str) -> anyhow::Result<Self> {
-        let directory = tempfile::Builder::new().prefix("sorcha-solo-").tempdir()?;
-        let other = Self {
-            directory,
+        let other = Self::without_certificate(&self.trust_domain, name)?;
+        // Joining an absolute path replaces the base, so this uses the first peer's CA.
+        other.issue(self.path().join("ca").to_str().context("a UTF-8 path")?, &["--days", "30"])?;
+        Ok(other)
+    }
+
+    fn without_certificate(trust_domain: &str, name: &str) -> anyhow::Result<Self> {
+        let solo = Self {
+            directory: tempfile::Builder::new().prefix("sorcha-solo-").tempdir()?,
+            trust_domain: trust_domain.to_owned(),
             name: name.to_owned(),
             ports: free_ports()?,
             machine: None,
             program: programs::directory().join("sorcha-peer"),
             environment: Vec::new(),
         };
-        // Joining an absolute path replaces the base, so this uses the first peer's CA.
-        other.issue(self.path().join("ca").to_str().context("a UTF-8 path")?, &["--days", "30"])?;
-        other.configure("")?;
-        Ok(other)
+        solo.configure("")?;
+        Ok(solo)
+    }
+
+    /// Adds the root of another organisation to this peer's `ca.crt`. `partner` is the peer that was prepared with that CA.
+    pub fn trust(&self, partner: &Self) -> anyhow::Result<()> {
+        let file = self.path().join("tls/ca.crt");
+        let roots = [std::fs::read(&file)?, std::fs::read(partner.path().join("ca/ca.crt"))?];
+        std::fs::write(file, roots.concat()).context("ca.crt cannot be written")
     }
 
     /// Moves the peer to a lab host, where it listens on all addresses. Its API uses a Unix socket, which the test can reach from outside
@@ -93,7 +102,7 @@ impl Solo {
 
     /// The identity in its certificate.
     pub fn uri(&self) -> String {
-        format!("spiffe://solo.test/solo/{}", self.name)
+        format!("spiffe://{}/solo/{}", self.trust_domain, self.name)
     }
 
     /// `listen.peer`.
@@ -131,7 +140,7 @@ impl Solo {
     pub fn create_ca(&self, folder: &str) -> anyhow::Result<()> {
         programs::run(
             programs::command("sorcha-peer")
-                .args(["cert", "create-ca", "--trust-domain", "solo.test", "--out"])
+                .args(["cert", "create-ca", "--trust-domain", &self.trust_domain, "--out"])
                 .arg(self.path().join(folder)),
         )?
         .ok()?;
@@ -155,10 +164,10 @@ impl Solo {
 
     /// Writes the configuration file; `more` is appended verbatim.
     pub fn configure(&self, more: &str) -> anyhow::Result<()> {
-        let (path, name) = (self.path().display(), &self.name);
+        let (path, domain, name) = (self.path().display(), &self.trust_domain, &self.name);
         let [peer, api, admin] = [self.peer_address(), self.api(), self.admin()];
         let text = format!(
-            "configVersion: 1\nnetworkId: solo\ntrustDomain: solo.test\nname: {name}\n\
+            "configVersion: 1\nnetworkId: solo\ntrustDomain: {domain}\nname: {name}\n\
              listen: {{peer: '{peer}', api: '{api}', admin: '{admin}'}}\n\
              tls: {{directory: {path}/tls}}\nstate: {{directory: {path}/state}}\n{more}"
         );

@@ -37,29 +37,48 @@ pub fn request(
     body: &[u8],
     answer_max: Duration,
 ) -> anyhow::Result<Answer> {
-    let address: SocketAddr = address.parse().with_context(|| format!("{address} is no address"))?;
-    let mut stream = TcpStream::connect_timeout(&address, CONNECT_MAX)?;
-    stream.set_read_timeout(Some(answer_max))?;
-    stream.set_write_timeout(Some(answer_max))?;
     let key = key.map(|key| format!("idempotency-key: {key}\r\n")).unwrap_or_default();
-    let length = body.len();
-    let head = format!(
-        "{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n{key}content-length: {length}\r\n\r\n"
-    );
-    stream.write_all(&[head.as_bytes(), body].concat())?;
-    let (mut answer, mut part) = (Vec::new(), [0; 16 * 1024]);
-    // Not every server honours `connection: close`.
-    while !is_whole(&answer) {
-        match stream.read(&mut part)? {
-            0 => break,
-            read => answer.extend_from_slice(&part[..read]),
-        }
+    Connection::open(address, answer_max)?.send(method, path, &format!("connection: close\r\n{key}"), body)
+}
+
+/// A connection for several requests, one after another. Responses need a Content-Length, unless the server closes it.
+#[derive(Debug)]
+pub struct Connection {
+    address: SocketAddr,
+    stream: TcpStream,
+}
+
+impl Connection {
+    /// Connects to `host:port`. `answer_max` is the timeout of each read and write.
+    pub fn open(address: &str, answer_max: Duration) -> anyhow::Result<Self> {
+        let address: SocketAddr = address.parse().with_context(|| format!("{address} is no address"))?;
+        let stream = TcpStream::connect_timeout(&address, CONNECT_MAX)?;
+        stream.set_read_timeout(Some(answer_max))?;
+        stream.set_write_timeout(Some(answer_max))?;
+        Ok(Self { address, stream })
     }
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let (head, body) = answer.split_once("\r\n\r\n").context("the answer was cut off")?;
-    let code =
-        head.split(' ').nth(1).and_then(|code| code.parse().ok()).context("the answer has no status")?;
-    Ok(Answer { code, body: body.to_owned() })
+
+    /// Sends a request and reads the response. `headers`: further header lines, each with its CRLF.
+    pub fn send(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> anyhow::Result<Answer> {
+        let (address, length) = (self.address, body.len());
+        let head = format!(
+            "{method} {path} HTTP/1.1\r\nhost: {address}\r\n{headers}content-length: {length}\r\n\r\n"
+        );
+        self.stream.write_all(&[head.as_bytes(), body].concat())?;
+        let (mut answer, mut part) = (Vec::new(), [0; 16 * 1024]);
+        // Not every server honours `connection: close`.
+        while !is_whole(&answer) {
+            match self.stream.read(&mut part)? {
+                0 => break,
+                read => answer.extend_from_slice(&part[..read]),
+            }
+        }
+        let answer = String::from_utf8_lossy(&answer).into_owned();
+        let (head, body) = answer.split_once("\r\n\r\n").context("the answer was cut off")?;
+        let code =
+            head.split(' ').nth(1).and_then(|code| code.parse().ok()).context("the answer has no status")?;
+        Ok(Answer { code, body: body.to_owned() })
+    }
 }
 
 /// Whether the response has a Content-Length and has been received in full.

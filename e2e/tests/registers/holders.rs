@@ -1,0 +1,50 @@
+//! Only members count as holders: for acknowledgement levels, the outbox and drains.
+
+use anyhow::ensure;
+use sorcha_e2e::wait;
+
+use crate::harness::{
+    ORDERS, SOON, await_answer, await_in_order, await_register, create, ensure_refused, get, items, network,
+    register, says, start_linked, submit, try_submit,
+};
+
+#[test]
+fn more_acknowledgements_than_other_members_are_refused_at_once() -> anyhow::Result<()> {
+    let [owner, member, outsider] = &network(["owner", "member", "outsider"])?;
+    let _running = start_linked([owner, member, outsider])?;
+    create(owner, ORDERS, &[member])?;
+    // A peer that waited would exceed the timeout of the request.
+    let refused = try_submit(owner, &format!("{ORDERS}&ack=2&wait=1h"), b"for two")?;
+    ensure_refused(&refused, 400, "ack=2 cannot be met")?;
+    assert_eq!(get(owner, "/v1/status")?["transactions"], 0, "it was not accepted");
+    submit(owner, &format!("{ORDERS}&ack=1"), b"for one")?;
+    submit(owner, "news&ack=2", b"for all").map(drop)
+}
+
+#[test]
+fn a_single_holder_is_flagged_and_cannot_be_drained() -> anyhow::Result<()> {
+    let [owner, other] = &network(["owner", "other"])?;
+    let _running = start_linked([owner, other])?;
+    register(owner, &["create", "orders", "--members", "owner"])?;
+    let ids = [submit(owner, ORDERS, b"the only copy")?];
+    await_register(owner, ORDERS, |known| !items(&known["warnings"]).is_empty())?;
+    assert_eq!(get(owner, "/v1/status")?["registers"]["singleHolder"], 1);
+    await_answer(owner, "/v1/outbox", SOON, |outbox| {
+        says(&outbox["entries"][0]["undeliverable"], "no other member")
+    })?;
+    let reason = format!("no staying member of register {ORDERS}");
+    let blocked = wait::until("the drain names the register", SOON, || {
+        owner
+            .cli(&["drain", "--wait", "200ms"])
+            .ok()
+            .filter(|said| said.code == Some(0) || said.err.contains(&reason))
+    })?;
+    ensure!(blocked.code == Some(5), "{blocked:?}");
+
+    // The remedy works while the drain goes on.
+    register(owner, &["add", "orders", "other"])?;
+    owner.cli(&["drain"])?.ok()?;
+    await_in_order(other, ORDERS, &ids)?;
+    assert_eq!(get(owner, "/v1/status")?["registers"]["singleHolder"], 0);
+    Ok(())
+}
