@@ -23,7 +23,7 @@ const IMPURE: &[&str] =
 /// Crates, and what their normal dependencies must not reach, with everything that these pull in.
 const NEVER: [(&[&str], &[&[&str]]); 10] = [
     (
-        &["sorcha-text", "sorcha-settings", "sorcha-peer-core", "sorcha-operator-plan"],
+        &["sorcha-text", "sorcha-settings", "sorcha-registers", "sorcha-peer-core", "sorcha-operator-plan"],
         &[NETWORK, CLUSTER_CLIENT, DATABASE, IMPURE],
     ),
     (

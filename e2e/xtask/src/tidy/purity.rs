@@ -5,7 +5,7 @@
 use super::source::{Source, has_word};
 
 /// Where the pure crates lie.
-const PURE: [&str; 2] = ["peer/core/src/", "operator/plan/src/"];
+const PURE: [&str; 3] = ["common/registers/src/", "peer/core/src/", "operator/plan/src/"];
 
 /// What they may not name, and what they do instead. The workspace's lints refuse `println!` everywhere.
 const BANNED: [(&[&str], &str); 6] = [
