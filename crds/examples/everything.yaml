@@ -72,9 +72,20 @@ spec:
     externalTrafficPolicy: Local
     annotations:
       external-dns.alpha.kubernetes.io/hostname: peer-{ordinal}.ledger.example
+  hold: [prices, news]
+  registers:
+  - name: orders
+    members:
+    - everything-large-*
+    - spiffe://partner.example/ledger-main/paris-*
+    writers:
+    - everything-large-*
+    retention:
+      age: 365d
   pools:
   - name: large
     replicas: 2
+    hold: ["*"]
     resources:
       requests:
         cpu: 2

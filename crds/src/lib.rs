@@ -21,6 +21,7 @@ mod pool;
 mod problem;
 mod quantity;
 mod ranges;
+mod register;
 mod rule;
 mod spec;
 mod status;
@@ -35,6 +36,7 @@ pub use pool::{
 };
 pub use problem::Problem;
 pub use quantity::Size;
+pub use register::{Register, RegisterRetention, RegisterStatus};
 pub use spec::{
     Bootstrap, Discovery, Limits, Links, Log, Monitoring, NAME_CHARACTERS_MAX, Nat, NetworkPolicyRules,
     PodChoice, Proxy, RevokedPeer, Shutdown, SorchaPeerNetwork, SorchaPeerNetworkSpec, Traces,

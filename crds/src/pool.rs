@@ -46,6 +46,11 @@ pub struct Pool {
     /// How the peers are reached from outside the cluster. Needs an address; default: not at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
+    /// The open registers that the peers store, by label; the register of test transactions is added. Private registers go by
+    /// their members. A change restarts these peers. At most 256 labels; default: all open registers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
+    pub hold: Option<Vec<String>>,
 }
 
 impl Default for Pool {
@@ -58,6 +63,7 @@ impl Default for Pool {
             placement: Placement::default(),
             pod_template: None,
             expose: None,
+            hold: None,
         }
     }
 }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::duration::DurationText;
 use crate::pool::{Expose, Placement, PodTemplate, Pool, Resources, Storage, labels};
 use crate::quantity::Size;
+use crate::register::Register;
 use crate::tls::Tls;
 use crate::{SorchaPeerNetworkStatus, default, rule};
 
@@ -126,12 +127,25 @@ pub struct SorchaPeerNetworkSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
 
+    /// The open registers that the peers of the default pool store, by label; the register of test transactions is added. Private registers go by
+    /// their members. A change restarts these peers. At most 256 labels; default: all open registers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
+    pub hold: Option<Vec<String>>,
+
     /// More groups of peers in the same network, each with equal peers, such as larger ones or ones in another zone. At most 7 beside
     /// the default one; default: none. The peers of a removed pool hand over what they hold first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 7))] // what an API server lets the rules of a pool cost
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub pools: Vec<Pool>,
+
+    /// Private registers, which only their members hold and read. A change applies within seconds; only the first register restarts the
+    /// peers. A register that is removed here loses all members, which keep what they have. At most 256; default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub registers: Vec<Register>,
 
     /// Peers of other installations to contact first. Default: the network's own peers only.
     pub bootstrap: Bootstrap,
@@ -211,7 +225,9 @@ impl Default for SorchaPeerNetworkSpec {
             placement: Placement::default(),
             pod_template: None,
             expose: None,
+            hold: None,
             pools: Vec::new(),
+            registers: Vec::new(),
             bootstrap: Bootstrap::default(),
             discovery: Discovery::default(),
             retention: Retention::default(),

@@ -4,6 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::register::RegisterStatus;
+
 /// The last known state of the network.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", default = "SorchaPeerNetworkStatus::default")]
@@ -32,7 +34,11 @@ pub struct SorchaPeerNetworkStatus {
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub pools: Vec<PoolStatus>,
-    /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`.
+    /// The private registers of the manifest, as the peers report them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256))]
+    pub registers: Vec<RegisterStatus>,
+    /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`, and with private registers `RegistersDeclared`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

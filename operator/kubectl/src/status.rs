@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
 use sorcha_client::several::{self, Asked};
-use sorcha_crds::SorchaPeerNetworkStatus;
+use sorcha_crds::{RegisterStatus, SorchaPeerNetworkStatus};
 
 use super::cluster::{self, Cluster, Peer, status_of};
 
@@ -96,6 +96,21 @@ async fn one(
             let message = console.tone(Tone::Warning, &escape::text(&condition.message));
             writeln!(console.out, "{told:<13} {message}")?;
         }
+    }
+    if let Some(declared) = condition(&status, "RegistersDeclared") {
+        let tone = if declared.reason == "AllDeclared" { Tone::Good } else { Tone::Warning };
+        let message = console.tone(tone, &escape::text(&declared.message));
+        writeln!(console.out, "{:<13} {message}", "registers")?;
+    }
+    if !status.registers.is_empty() {
+        let row = |it: &RegisterStatus| {
+            let (members, writers, number) =
+                (it.members.to_string(), it.writers.to_string(), it.number.to_string());
+            Vec::from([it.name.clone(), members, writers, number].map(Cell::new))
+        };
+        writeln!(console.out)?;
+        let rows: Vec<_> = status.registers.iter().map(row).collect();
+        console.table(&["REGISTER", "MEMBERS", "WRITERS", "DECLARATION"], &rows)?;
     }
     if peers.is_empty() {
         return Ok(());

@@ -55,6 +55,13 @@ impl LocalNetwork {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The operator's identity in the running network.
+    pub(crate) fn identity(&self) -> Result<Arc<Identity>, String> {
+        let mut state = self.lock();
+        let running = state.running.clone().ok_or("the network has not started")?;
+        state.identity(&running)
+    }
+
     /// Replaces what the dashboard shows.
     pub fn update(&self, running: RunningNetwork) {
         self.lock().running = Some(running);

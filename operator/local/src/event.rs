@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
+use sorcha_crds::RegisterStatus;
 
 use super::endpoints::Endpoint;
 
@@ -123,6 +124,16 @@ pub(super) enum Event {
     /// A peer's certificate was renewed.
     Renewed {
         peer: String,
+    },
+    /// A declaration of a private register was signed, and has reached a peer.
+    Declared {
+        message: String,
+    },
+    /// The state of the private registers has changed; reason and message as in the condition `RegistersDeclared`.
+    Registers {
+        reason: String,
+        message: String,
+        registers: Vec<RegisterStatus>,
     },
     /// Something other than a peer failed; the network continues.
     Warning {

@@ -23,6 +23,7 @@ mod options;
 mod peer;
 mod port_reservation;
 mod process;
+mod registers;
 mod report;
 mod state;
 mod status;

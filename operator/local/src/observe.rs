@@ -5,7 +5,7 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 
 use sorcha_config::ConfigFile;
-use sorcha_operator_plan::processes::{ObservedMachine, Ports};
+use sorcha_operator_plan::processes::{ObservedMachine, Ports, declares_registers};
 
 use super::port_reservation::PortReservations;
 use super::state::{PeerFolder, StateDirectory};
@@ -26,7 +26,10 @@ pub(super) fn observe(
     own: &BTreeSet<u16>,
     reservations: &PortReservations,
 ) -> ObservedMachine {
-    let ports_assigned = assigned(state);
+    let configs = read_configs(state);
+    let has_declared_registers = configs.iter().any(|(_, config)| declares_registers(config));
+    let ports_assigned: Vec<(String, Ports)> =
+        configs.into_iter().filter_map(|(name, config)| Some((name, ports_of(&config)?))).collect();
     let places = u16::try_from(peers).unwrap_or(u16::MAX).saturating_add(SPARE_PLACES);
     let last = FIRST_PORT.saturating_add(places.saturating_mul(PORTS_PER_PEER));
     let earlier = ports_assigned.iter().flat_map(|(_, ports)| ports.all());
@@ -35,16 +38,22 @@ pub(super) fn observe(
     let ports_taken = candidates.into_iter().filter(|port| !own.contains(port) && is_taken(port)).collect();
     let is_leaving = |name: &String| PeerFolder(&state.root().join(name)).is_leaving();
     let leaving = ports_assigned.iter().map(|(name, _)| name.clone()).filter(is_leaving).collect();
-    ObservedMachine { state_directory: state.root().to_owned(), ports_assigned, ports_taken, leaving }
+    ObservedMachine {
+        state_directory: state.root().to_owned(),
+        ports_assigned,
+        ports_taken,
+        leaving,
+        has_declared_registers,
+    }
 }
 
 pub(super) fn is_taken(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err()
 }
 
-/// The ports in every `peer.yaml`, including those of removed peers, which get them again when they return.
-fn assigned(state: &StateDirectory) -> Vec<(String, Ports)> {
-    let mut found: Vec<(String, Ports)> = fs::read_dir(state.root())
+/// Every `peer.yaml`, including those of removed peers, which get their ports again when they return.
+fn read_configs(state: &StateDirectory) -> Vec<(String, ConfigFile)> {
+    let mut found: Vec<(String, ConfigFile)> = fs::read_dir(state.root())
         .into_iter()
         .flatten()
         .flatten()
@@ -55,7 +64,7 @@ fn assigned(state: &StateDirectory) -> Vec<(String, Ports)> {
                 return None;
             }
             let config: ConfigFile = serde_saphyr::from_str(&fs::read_to_string(path).ok()?).ok()?;
-            Some((name, ports_of(&config)?))
+            Some((name, config))
         })
         .collect();
     found.sort_by(|a, b| a.0.cmp(&b.0));

@@ -58,6 +58,8 @@ Events of --output json, one object per line on stdout; `event` names the kind:
   settled            peers, seconds: all linked after a change
   not-linked         seconds, peers[peer, how, log, lines[]]: the join deadline has passed
   renewed            peer: it has a new certificate
+  declared           message: what a new declaration of a private register changes
+  registers          reason, message, registers[name, number, members, writers]: their state has changed
   warning            message
   stopping           reason
   stopped            seconds, killed

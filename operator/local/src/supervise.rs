@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use sorcha_operator_plan::check::check_processes;
 use sorcha_operator_plan::names::PORT_DASHBOARD;
-use sorcha_operator_plan::processes::{Notice, ProcessPlan};
+use sorcha_operator_plan::processes::{Notice, PeerProcess, ProcessPlan, declares_registers};
+use sorcha_operator_plan::registers::{PeerStage, PoolPeer};
 use sorcha_operator_services::{dashboard, enrolment, error_chain};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -31,6 +32,7 @@ use super::watch::FileWatcher;
 use super::{binary, endpoints, files, leftover, lock};
 use crate::dashboard::{LocalNetwork, RunningNetwork, local_member};
 use crate::enrolment::LocalIdentitySource;
+use crate::registers::{RegistersTarget, keep_declared};
 
 /// Capacity of the queue of peer updates. When it is full, the peers' tasks wait.
 const UPDATES_MAX: usize = 256;
@@ -63,6 +65,8 @@ pub async fn run(options: Options) -> Result<(), LocalError> {
     let (updates_sender, updates) = mpsc::channel(UPDATES_MAX);
     let (network_sender, network) = watch::channel(NetworkTarget::default());
     let (kill_sender, kill) = watch::channel(false);
+    let (registers, registers_target) = watch::channel(None);
+    let (events_sender, events) = mpsc::channel(UPDATES_MAX);
     let context = PeerContext {
         binary: binary.clone(),
         client: StatusClient::new(),
@@ -80,6 +84,7 @@ pub async fn run(options: Options) -> Result<(), LocalError> {
         notices: Vec::new(),
         trust_domain: String::new(),
         is_rejected: false,
+        registers,
         name: manifest.name().to_owned(),
         manifest,
         options,
@@ -93,8 +98,9 @@ pub async fn run(options: Options) -> Result<(), LocalError> {
     supervisor.serve_dashboard(&mut servers).await;
     supervisor.start()?;
     supervisor.serve_enrolment(&mut servers).await;
+    servers.spawn(keep_declared(registers_target, supervisor.dashboard_source.clone(), events_sender));
     // Dropping `servers` ends them.
-    supervisor.supervise(updates, manifest_watcher, signals, kill_sender).await
+    supervisor.supervise(updates, events, manifest_watcher, signals, kill_sender).await
 }
 
 /// Listens on the first free port of 127.0.0.1.
@@ -126,6 +132,8 @@ struct Supervisor {
     trust_domain: String,
     /// The manifest's file is not valid now, or cannot be read.
     is_rejected: bool,
+    /// What the task that declares private registers works towards.
+    registers: watch::Sender<RegistersTarget>,
 }
 
 impl Supervisor {
@@ -293,6 +301,7 @@ impl Supervisor {
     async fn supervise(
         mut self,
         mut updates: mpsc::Receiver<PeerMessage>,
+        mut events: mpsc::Receiver<Event>,
         mut manifest_watcher: FileWatcher,
         mut signals: Signals,
         kill: watch::Sender<bool>,
@@ -307,6 +316,10 @@ impl Supervisor {
                 }
                 text = manifest_watcher.next_change() => {
                     self.handle_manifest_change(text);
+                    continue;
+                }
+                Some(event) = events.recv() => {
+                    self.reporter.report(&event);
                     continue;
                 }
                 _ = renewal.tick() => {
@@ -411,9 +424,27 @@ impl Supervisor {
             authority: self.state.ca(),
             peers: peers.collect(),
         });
+        self.update_registers();
         if let Err(error) = endpoints::write(&self.state.endpoints(), &endpoints) {
             self.warn(error_chain(&error));
         }
+    }
+
+    fn update_registers(&self) {
+        let planned = self.fleet.planned();
+        let target = planned.iter().any(|process| declares_registers(&process.config)).then(|| {
+            let peer = |(index, it): (usize, &PeerProcess)| PoolPeer {
+                uri: it.uri.clone(),
+                stage: if index < planned.len() { PeerStage::Planned } else { PeerStage::Draining },
+                is_new: false,
+                address: Some((local_member(&it.pool, &it.name, &it.uri, None).peer, it.ports.peer)),
+            };
+            let mut network = self.manifest.network.clone();
+            // Local mode ignores this field.
+            network.spec.paused = false;
+            (network, self.fleet.processes_with_certificates().enumerate().map(peer).collect())
+        });
+        self.registers.send_replace(target);
     }
 
     /// Stops all peers and waits until they have ended. A second signal kills them.

@@ -31,7 +31,7 @@ const IGNORED: [(&str, &str); 17] = [
     ),
     (
         "spec.pools",
-        "runs on this machine as peers of their own, of which only name and replicas count: the rest needs a cluster.",
+        "runs on this machine as peers of their own, of which only name, replicas and hold count: the rest needs a cluster.",
     ),
     (
         "spec.proxy.credentialsSecret",
@@ -77,7 +77,7 @@ pub(crate) fn notices(spec: &SorchaPeerNetworkSpec) -> Vec<Notice> {
     let mut written = spec.clone();
     written.pools.retain(|pool| {
         let (name, replicas) = (pool.name.clone(), pool.replicas);
-        *pool != Pool { name, replicas, ..Pool::default() }
+        *pool != Pool { name, replicas, hold: pool.hold.clone(), ..Pool::default() }
     });
     let written = json(written);
     let is_set = |field: &str| {
@@ -95,14 +95,20 @@ mod tests {
     use super::*;
 
     /// Fields that apply in local mode although they are not peer settings.
-    const APPLIED: [&str; 12] = [
+    const APPLIED: [&str; 18] = [
         "spec.bans",
         "spec.bootstrap.addresses",
+        "spec.hold",
         "spec.networkId",
+        "spec.pools[].hold",
         "spec.pools[].name",
         "spec.pools[].replicas",
         "spec.proxy.except",
         "spec.proxy.url",
+        "spec.registers[].members",
+        "spec.registers[].name",
+        "spec.registers[].retention.age",
+        "spec.registers[].writers",
         "spec.replicas",
         "spec.revoked[].issuedBefore",
         "spec.revoked[].peer",

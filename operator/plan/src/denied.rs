@@ -2,6 +2,7 @@
 //!
 //! It is separate from the configuration file, so that a change replaces no pod: peers reload it while they run.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use sorcha_crds::{Problem, RevokedPeer, SorchaPeerNetworkSpec};
@@ -16,8 +17,7 @@ pub use sorcha_config::DENIED_FILE as FILE;
 /// Content of the file; empty if no peer or address is refused.
 pub fn text(network: &Validated) -> String {
     let spec = &network.spec;
-    let uri =
-        |peer: &str| if peer.starts_with("spiffe://") { peer.to_owned() } else { network.peer_uri(peer) };
+    let uri = |peer: &str| uri_of(network, peer);
     let mut text = String::new();
     for who in &spec.bans {
         let who = if looks_like_address(who) { who.clone() } else { uri(who) };
@@ -29,6 +29,17 @@ pub fn text(network: &Validated) -> String {
         let _ = writeln!(text, "revoke {}{before}", uri(peer));
     }
     text
+}
+
+fn uri_of(network: &Validated, peer: &str) -> String {
+    if peer.starts_with("spiffe://") { peer.to_owned() } else { network.peer_uri(peer) }
+}
+
+/// URIs of the peers that are banned, or whose certificates are all revoked.
+pub(crate) fn peers(network: &Validated) -> BTreeSet<String> {
+    let banned = network.spec.bans.iter().filter(|who| !looks_like_address(who));
+    let revoked = network.spec.revoked.iter().filter(|revoked| revoked.issued_before.is_none());
+    banned.chain(revoked.map(|revoked| &revoked.peer)).map(|peer| uri_of(network, peer)).collect()
 }
 
 /// Time before which a peer's certificates are revoked, in milliseconds since the Unix epoch, if it may get new ones.

@@ -13,6 +13,7 @@ pub mod names;
 mod peer_config;
 mod plan;
 pub mod processes;
+pub mod registers;
 pub mod render;
 pub mod status;
 mod validate;

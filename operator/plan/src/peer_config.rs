@@ -5,12 +5,17 @@ use sorcha_config::ConfigFile;
 use sorcha_crds::{Proxy, Size};
 use sorcha_settings::{NONE, SETTINGS, ValueKind};
 
-use crate::model::network::Validated;
+use crate::model::network::{Pool, Validated};
 use crate::names;
 
 /// The first peers of a pool, which other peers contact first. Three, so that one may be down and one may be slow (a guess);
 /// independent of `spec.replicas`, so that scaling changes no file.
 pub(crate) const SEEDS: u32 = 3;
+
+/// The setting that keeps peers from founding registers in the operator's trust domain. Earlier versions ignore it with a warning.
+pub(crate) const DECLARED_BY: &str = "registers.declaredBy";
+/// The register of test transactions, which every peer must hold for a test to succeed.
+const TEST_REGISTER: &str = "sorcha.test";
 
 /// Pool and ordinal of the seeds for a pool's peers: the first peers of the default pool, then the first of their own pool, so that a
 /// network with an empty default pool works too.
@@ -37,6 +42,15 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
         }
     }
     with_proxy(file, &network.spec.proxy)
+}
+
+/// Adds the settings of registers, which never name a private one. Adds nothing for a network that uses none.
+pub(crate) fn with_registers(mut file: ConfigFile, pool: Option<&Pool>, is_declaring: bool) -> ConfigFile {
+    if let Some(labels) = pool.and_then(|pool| pool.hold.as_ref()) {
+        let labels = labels.iter().map(String::as_str).filter(|label| *label != TEST_REGISTER);
+        file = file.with("registers.hold", labels.chain([TEST_REGISTER]).collect::<Vec<_>>());
+    }
+    if is_declaring { file.with(DECLARED_BY, "operator") } else { file }
 }
 
 /// Adds the proxy settings, except the credentials, whose directory depends on where the peer runs. Adds nothing without a proxy.

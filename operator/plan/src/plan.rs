@@ -50,7 +50,10 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let reload = refresh::reload(network, observed, &members);
     let health = requeue_after(&members, observed);
     let pending_root = (!observed.pending_root.is_empty()).then_some(REQUEUE_UNHEALTHY);
-    let requeue = [Some(health), issuing.requeue_after, pending_root, reload.requeue_after];
+    let is_declaring = network.peers() > 0 && !network.spec.paused;
+    let registers =
+        observed.registers.as_ref().filter(|it| is_declaring && it.is_pending()).map(|_| REQUEUE_STARTING);
+    let requeue = [Some(health), issuing.requeue_after, pending_root, reload.requeue_after, registers];
     let mut plan = NetworkPlan {
         network: network.name.clone(),
         namespace: observed.namespace.clone(),

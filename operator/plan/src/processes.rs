@@ -43,6 +43,8 @@ pub struct ObservedMachine {
     pub ports_taken: Vec<u16>,
     /// Names of removed peers that have not handed over their transactions yet.
     pub leaving: Vec<String>,
+    /// An earlier plan has declared registers. Their setting then stays, so that removing the last one restarts no peer.
+    pub has_declared_registers: bool,
 }
 
 /// Ports of one peer on 127.0.0.1.
@@ -108,6 +110,11 @@ impl Ports {
     }
 }
 
+/// Whether a peer's configuration is that of a network whose registers the operator declares.
+pub fn declares_registers(config: &ConfigFile) -> bool {
+    config.get(peer_config::DECLARED_BY).is_some()
+}
+
 /// Plans every process of a network: names, ports, folders and complete configuration files.
 pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<ProcessPlan, PlanError> {
     let wanted: Vec<(&str, u32)> = network
@@ -121,6 +128,7 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
         wanted.iter().copied().chain(leaving.filter(|it| !stays.contains(it))).collect();
     let given = ports(network, &members, machine)?;
     let shared = peer_config::shared(network);
+    let is_declaring = machine.has_declared_registers || !network.spec.registers.is_empty();
     let denied = denied::text(network);
     let federated = network.federated_roots();
     let peers = members.iter().map(|&(pool, ordinal)| {
@@ -130,8 +138,7 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
         let seeds = seeds.filter(|seed| stays.contains(seed)).filter_map(|seed| given.get(&seed));
         let seeds = seeds.map(|ports| address(ports.peer));
         let directory = machine.state_directory.join(&name);
-        let config = shared
-            .clone()
+        let config = peer_config::with_registers(shared.clone(), network.pool(pool), is_declaring)
             .with("name", name.as_str())
             .with("listen.peer", address(ports.peer))
             .with("listen.api", address(ports.api))

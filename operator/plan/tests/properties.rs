@@ -60,6 +60,7 @@ fn machines() -> impl Strategy<Value = ObservedMachine> {
     let taken = prop::collection::vec(7440..8000_u16, 0..40);
     let assigned = prop::collection::vec((0..12_u32, 7440..8000_u16), 0..12);
     (taken, assigned).prop_map(|(ports_taken, assigned)| ObservedMachine {
+        has_declared_registers: false,
         state_directory: PathBuf::from("/state"),
         ports_assigned: assigned
             .into_iter()

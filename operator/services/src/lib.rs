@@ -1,12 +1,14 @@
 //! Services of the operator that the controller and local mode share.
 //!
-//! [`enrolment`] issues certificates to peers, [`dashboard`] shows networks to people, and [`peers`] calls peers. The controller
-//! and local mode implement [`enrolment::IdentitySource`] and [`dashboard::NetworkSource`], which find networks and their keys.
+//! [`enrolment`] issues certificates to peers, [`dashboard`] shows networks to people, [`peers`] calls peers, and
+//! [`registers`] declares private registers. The controller and
+//! local mode implement [`enrolment::IdentitySource`] and [`dashboard::NetworkSource`], which find networks and their keys.
 
 pub mod dashboard;
 pub mod enrolment;
 pub mod manifest;
 pub mod peers;
+pub mod registers;
 mod signer;
 mod tls;
 

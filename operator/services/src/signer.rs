@@ -46,6 +46,6 @@ impl Signer {
         let request =
             IssueRequest { not_after: now + OPERATOR_VALIDITY, ..IssueRequest::new(uri.clone(), now) };
         let issued = self.authority.issue(&request)?;
-        Identity::new(uri, &issued, &self.seen.bundle, now + OPERATOR_VALIDITY / 2)
+        Identity::new(uri, &issued, &self.seen, now + OPERATOR_VALIDITY / 2)
     }
 }

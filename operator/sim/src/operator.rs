@@ -178,5 +178,6 @@ fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String>
         issuer: process.issuer.clone(),
         link_roots: vec![process.issuer.clone()],
         reload_fault: None,
+        has_operator_registers: false,
     })
 }

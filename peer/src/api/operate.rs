@@ -1,6 +1,6 @@
 //! `sorcha.peer.v1.Operate` on the peer port. Only the operator of the network may use it, identified by its certificate.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -8,9 +8,10 @@ use axum::Router;
 use bytes::Bytes;
 use jiff::Timestamp;
 use sorcha_peer_core::types::PeerId;
-use sorcha_peer_core::view::DrainView;
-use sorcha_proto::v1;
+use sorcha_peer_core::view::{DrainView, RegisterView};
 use sorcha_proto::v1::operate_server::{Operate, OperateServer};
+use sorcha_proto::{declaration, v1};
+use sorcha_registers::trust_domain_of;
 use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
 
@@ -31,6 +32,10 @@ const LEAVING_MAX: usize = 10_000;
 const LINKS_MAX: usize = 4_096;
 /// Origins of quarantined transactions in a report (`operate.proto`).
 const ORIGINS_MAX: usize = 64;
+/// Registers in one page of a report, and declarations in one request (`operate.proto`).
+const REGISTERS_MAX: usize = 32;
+/// Peers of other trust domains in a report (`operate.proto`).
+const FOREIGN_PEERS_MAX: usize = 10_000;
 /// Register of test transactions.
 const TEST_REGISTER: &str = "sorcha.test";
 /// Body of test transactions.
@@ -110,10 +115,47 @@ impl OperateService {
         Ok(origins.into_iter().take(ORIGINS_MAX).collect())
     }
 
+    /// The private registers of this peer's trust domain. Those of other organisations are not the operator's business.
+    async fn own_registers(&self) -> Result<Vec<RegisterView>, ApiError> {
+        let mut registers = self.node.registers().await?;
+        let domain = trust_domain_of(&self.node.identity().uri);
+        registers.retain(|register| trust_domain_of(&register.declaration.name) == domain);
+        Ok(registers)
+    }
+
+    async fn report_register(&self, register: &RegisterView) -> Result<v1::ReportedRegister, ApiError> {
+        let (id, merged) = (register.id, &register.declaration);
+        let (name, founder) = (merged.name.clone(), merged.founder.to_string());
+        if !merged.is_of_operator() {
+            return Ok(v1::ReportedRegister { name, founder, ..v1::ReportedRegister::default() });
+        }
+        let numbers = read_store(self.node.store(), move |store| store.last_numbers(id)).await?;
+        let numbers: BTreeMap<_, _> = numbers.into_iter().collect();
+        let last_numbers = merged.peers().filter_map(|uri| {
+            let last = numbers.get(&PeerId::of_uri(uri))?;
+            Some(v1::ReportedNumber {
+                writer: uri.to_owned(),
+                incarnation: last.incarnation,
+                sequence: last.sequence,
+            })
+        });
+        Ok(v1::ReportedRegister {
+            name,
+            founder,
+            declarations: register.signed.iter().map(|signed| declaration::to_proto(signed)).collect(),
+            member: register.is_member,
+            caught_up: register.is_caught_up,
+            linked: !register.linked.is_empty(),
+            last_numbers: last_numbers.collect(),
+        })
+    }
+
     async fn report(&self) -> Result<v1::PeerReport, Status> {
         let status = self.node.status().await.map_err(ApiError::from)?;
         let quarantined_origins =
             if status.quarantined == 0 { Vec::new() } else { self.quarantined_origins().await? };
+        let has_operator_registers = status.registers.held > 0
+            && self.own_registers().await?.iter().any(|it| it.is_member && it.declaration.is_of_operator());
         let link_root_digests = self.link_roots().await;
         let (identity, tls) = (self.node.identity(), self.tls.current());
         Ok(v1::PeerReport {
@@ -144,6 +186,7 @@ impl OperateService {
             links: Vec::new(),
             arrival: None,
             quarantined_origins,
+            has_operator_registers,
         })
     }
 }
@@ -206,6 +249,56 @@ impl Operate for OperateService {
         self.authorize(request)?;
         self.node.resume().await.map_err(ApiError::from)?;
         self.report().await.map(Response::new)
+    }
+
+    async fn report_registers(
+        &self,
+        request: Request<v1::ReportRegistersRequest>,
+    ) -> GrpcResult<v1::RegistersReport> {
+        let v1::ReportRegistersRequest { after } = self.authorize(request)?;
+        let mut registers = self.own_registers().await?;
+        registers
+            .retain(|it| it.declaration.name > after && (it.is_member || it.declaration.is_of_operator()));
+        registers.sort_by(|one, other| one.declaration.name.cmp(&other.declaration.name));
+        let mut report = v1::RegistersReport::default();
+        if registers.len() > REGISTERS_MAX {
+            registers.truncate(REGISTERS_MAX);
+            report.next.clone_from(&registers[REGISTERS_MAX - 1].declaration.name);
+        }
+        for register in &registers {
+            report.registers.push(self.report_register(register).await?);
+        }
+        if after.is_empty() {
+            let peers = self.node.peers().await.map_err(ApiError::from)?;
+            let domain = trust_domain_of(&self.node.identity().uri);
+            let foreign =
+                peers.into_iter().map(|it| it.peer.uri).filter(|uri| trust_domain_of(uri) != domain);
+            report.foreign_peers = foreign.take(FOREIGN_PEERS_MAX).collect();
+        }
+        Ok(Response::new(report))
+    }
+
+    async fn declare_registers(
+        &self,
+        request: Request<v1::DeclareRegistersRequest>,
+    ) -> GrpcResult<v1::DeclareRegistersResponse> {
+        let v1::DeclareRegistersRequest { declarations } = self.authorize(request)?;
+        if declarations.len() > REGISTERS_MAX {
+            let message = format!(
+                "{} declarations are too many: send at most {REGISTERS_MAX} at once",
+                declarations.len()
+            );
+            return Err(Status::invalid_argument(message));
+        }
+        let mut refusals = Vec::new();
+        for signed in &declarations {
+            let declared = match declaration::from_proto(signed) {
+                Ok(signed) => self.node.declare(Arc::new(signed)).await.map_err(ApiError::from)?,
+                Err(why) => Err(why),
+            };
+            refusals.extend(declared.err());
+        }
+        Ok(Response::new(v1::DeclareRegistersResponse { refusals }))
     }
 
     async fn test(&self, request: Request<v1::TestRequest>) -> GrpcResult<v1::TestResponse> {

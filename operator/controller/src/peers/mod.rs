@@ -8,6 +8,7 @@ use sorcha_operator_plan::names::PORT_PEER;
 use sorcha_operator_plan::observed::ObservedPeer;
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::peers::{Connections, PeerError, printable};
+use sorcha_operator_services::registers::Declarer;
 use sorcha_proto::v1::operate_client::OperateClient;
 use sorcha_proto::v1::{
     DrainRequest, DrainResponse, GetReportRequest, PeerReport, ReloadRequest, ResumeRequest,
@@ -46,6 +47,8 @@ pub(crate) struct DrainProgress {
 
 /// Calls the peers of all networks.
 pub(crate) struct Peers {
+    /// Declares private registers, over connections of its own.
+    pub(crate) declarer: Declarer,
     authorities: Arc<Authorities>,
     connections: Connections,
     calls: Semaphore,
@@ -61,6 +64,7 @@ impl Peers {
 
     pub(super) fn on_port(authorities: Arc<Authorities>, port: u16) -> Self {
         Self {
+            declarer: Declarer::default(),
             authorities,
             connections: Connections::default(),
             calls: Semaphore::new(CALLS_MAX),
@@ -178,5 +182,6 @@ fn observed(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPeer, Pee
         issuer: hex::encode(&report.issuer_digest),
         link_roots: report.link_root_digests.iter().map(hex::encode).collect(),
         reload_fault: some(&report.reload_fault),
+        has_operator_registers: report.has_operator_registers,
     })
 }

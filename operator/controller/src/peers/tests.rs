@@ -77,6 +77,20 @@ impl Operate for FakePeer {
         Ok(Response::new(v1::DrainResponse { drained: request.leave, remaining, reason: String::new() }))
     }
 
+    async fn report_registers(
+        &self,
+        _: Request<v1::ReportRegistersRequest>,
+    ) -> Result<Response<v1::RegistersReport>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
+    async fn declare_registers(
+        &self,
+        _: Request<v1::DeclareRegistersRequest>,
+    ) -> Result<Response<v1::DeclareRegistersResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn test(&self, _: Request<v1::TestRequest>) -> Result<Response<v1::TestResponse>, Status> {
         Ok(Response::new(v1::TestResponse { id: vec![7; 32].into() }))
     }

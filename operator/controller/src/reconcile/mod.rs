@@ -4,6 +4,7 @@
 mod error;
 mod execute;
 mod peers;
+mod registers;
 mod run;
 
 use std::collections::HashMap;

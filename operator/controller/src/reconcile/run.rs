@@ -70,6 +70,7 @@ impl<'a> Reconcile<'a> {
         };
         let scope = CaScope::of(&self.key.namespace, &validated);
         let mut observed = self.observe(network, &validated, &scope).await?;
+        observed.registers = self.declare_registers(&validated, &scope, &observed).await;
         let plan = match self.plan(network, &validated, &scope, &mut observed).await? {
             Ok(plan) => plan,
             Err(invalid) => return self.report_invalid(&invalid).await,
@@ -114,6 +115,7 @@ impl<'a> Reconcile<'a> {
             foreign: executor.still_foreign(&self.state.foreign).await?,
             owned: network.owned(executor.uid),
             refused: if is_refused { self.state.refused.clone() } else { Vec::new() },
+            registers: None,
         };
         context.diagnostics.complete(&mut observed, validated, &network.classes()).await;
         self.call_peers(scope, &mut observed).await;

@@ -124,7 +124,9 @@ pub(super) fn describe(event: &Event) -> String {
         Event::Settled { peers, seconds } => format!("{} linked after {seconds:.2} s\n", count(*peers)),
         Event::NotLinked { seconds, peers } => unlinked(*seconds, peers),
         Event::Renewed { peer } => format!("{peer} has a new certificate\n"),
-        Event::Warning { message } => format!("warning: {message}\n"),
+        Event::Declared { message } => format!("{message}\n"),
+        Event::Registers { reason, message, .. } if reason == "AllDeclared" => format!("{message}\n"),
+        Event::Warning { message } | Event::Registers { message, .. } => format!("warning: {message}\n"),
         Event::Stopping { reason } => format!("{reason}: stopping all peers (again: kill them at once)\n"),
         Event::Stopped { seconds, killed } => match killed {
             0 => format!("stopped after {seconds:.2} s; no process is left\n"),

@@ -60,6 +60,10 @@ pub(crate) fn decide(
         }
     }
     if !is_waiting && silent.is_empty() {
+        if next == RotationStep::Retire && observed.registers.as_ref().is_some_and(|it| it.awaits_signature) {
+            let message = "The previous certificate authority retires once the private registers are signed again; see RegistersDeclared.";
+            return (None, Some(Finding::new(FindingKind::Progressing, reason, message)));
+        }
         return (Some(next), None);
     }
     let mut message = format!("The certificate authority is being rotated: {awaited}.");

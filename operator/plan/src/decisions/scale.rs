@@ -92,7 +92,10 @@ fn drain(decision: &mut Decision, network: &Validated, members: &Members<'_>, no
         stuck.extend(why.map(|why| (*member, why)));
     }
     let peers = count_peers(draining.len());
-    let message = format!("{peers} to hand over the transactions that only they hold before they leave.");
+    let mut message = format!("{peers} to hand over the transactions that only they hold before they leave.");
+    if !network.has_full_peer() {
+        message += " Every pool that stays has a list in hold, so other registers need a linked peer of another installation.";
+    }
     decision.report(FindingKind::Progressing, "Draining", message);
     if let Some((first, why)) = stuck.first() {
         // Pods of a removed pool keep their template, which may be the reason why they do not start.

@@ -47,6 +47,7 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
         .with("listen.admin", format!("0.0.0.0:{PORT_ADMIN}"))
         .with("bootstrap.addresses", peer_config::bootstrap(seeds, network))
         .with("state.directory", STATE_DIRECTORY);
+    let file = peer_config::with_registers(file, Some(pool), !network.spec.registers.is_empty());
     let file = match delivery::of(network, observed) {
         Delivery::Secret => file.with("tls.directory", TLS_DIRECTORY),
         Delivery::Enrol => file.with("tls.directory", OWN_TLS_DIRECTORY).with("tls.enrolment", TLS_DIRECTORY),

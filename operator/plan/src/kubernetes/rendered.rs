@@ -36,7 +36,10 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
     let before = observed.pools.get(&pool.name).and_then(|pool| pool.rendered.as_ref());
     let is_current = |before: &&RenderedPool| {
         let delivery = delivery::of_template(network, &pool.name, &before.template);
+        // The first register adds a setting. It stays when the last one is removed, so that this replaces no pod.
+        let lacks_setting = !network.spec.registers.is_empty() && !before.config.contains("declaredBy:");
         before.inputs == inputs
+            && !lacks_setting
             && !is_refused(observed, pool, before)
             && delivery == delivery::of(network, observed)
     };
@@ -83,9 +86,10 @@ fn inputs(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Strin
         OF_SPEC.iter().map(value).collect::<Value>()
     };
     let of_pool = |pool: &Pool| {
-        let Pool { name: _, replicas: _, resources, storage: _, placement, pod_template, expose } = pool;
+        let Pool { name: _, replicas: _, resources, storage: _, placement, pod_template, expose, hold } =
+            pool;
         let address = expose.as_ref().and_then(|expose| expose.address.as_ref());
-        json!({"resources": resources, "placement": placement, "podTemplate": pod_template, "address": address})
+        json!({"resources": resources, "placement": placement, "podTemplate": pod_template, "address": address, "hold": hold})
     };
     let default = SorchaPeerNetworkSpec::default();
     let (mut spec, mut own) = (of_spec(&network.spec), of_pool(pool));

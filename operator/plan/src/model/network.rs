@@ -56,6 +56,8 @@ pub struct Pool {
     pub pod_template: Option<PodTemplate>,
     /// How they are reached from outside the cluster.
     pub expose: Option<Expose>,
+    /// The labels of the open registers that they hold; `None`: all.
+    pub hold: Option<Vec<String>>,
 }
 
 /// The default pool, then those of `spec.pools` in their order. A negative number of replicas counts as 0.
@@ -68,6 +70,7 @@ pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
         placement: spec.placement.clone(),
         pod_template: spec.pod_template.clone(),
         expose: spec.expose.clone(),
+        hold: spec.hold.clone(),
     };
     let pools = std::iter::once(default).chain(spec.pools.iter().cloned());
     let checked = pools.map(|pool| Pool {
@@ -78,6 +81,7 @@ pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
         placement: pool.placement,
         pod_template: pool.pod_template,
         expose: pool.expose,
+        hold: pool.hold.filter(|labels| *labels != ["*"]),
     });
     checked.collect()
 }
@@ -101,6 +105,11 @@ impl Validated {
     /// The roots of other organisations that peers trust, as one PEM text.
     pub fn federated_roots(&self) -> String {
         self.spec.tls.federated.iter().flat_map(|pem| [pem.trim(), "\n"]).collect()
+    }
+
+    /// Whether a wanted peer holds all open registers.
+    pub(crate) fn has_full_peer(&self) -> bool {
+        self.pools.iter().any(|pool| pool.replicas > 0 && pool.hold.is_none())
     }
 
     /// Number of wanted peers, in all pools.

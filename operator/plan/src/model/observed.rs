@@ -10,6 +10,7 @@ use serde_json::Value;
 use sorcha_crds::Delivery;
 
 use crate::model::network::Validated;
+use crate::model::registers::RegistersState;
 
 /// Default image of the peers: the one of this version.
 pub const IMAGE_DEFAULT: &str = concat!("sorcha-peer:", env!("CARGO_PKG_VERSION"));
@@ -51,6 +52,8 @@ pub struct ObservedNetwork {
     pub owned: Vec<ObjectName>,
     /// Objects that the API server refused when the plan was last applied, until the manifest changes.
     pub refused: Vec<RefusedObject>,
+    /// The private registers; none for a network that has none.
+    pub registers: Option<RegistersState>,
 }
 
 impl ObservedNetwork {
@@ -209,6 +212,8 @@ pub struct ObservedPeer {
     pub link_roots: Vec<String>,
     /// Why its last reload was refused.
     pub reload_fault: Option<String>,
+    /// It is a member of a register that the operator has declared.
+    pub has_operator_registers: bool,
 }
 
 /// An answer of `Operate.Drain`.

@@ -44,6 +44,9 @@ fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
         ("CertificatesReady", "False") => (condition.reason != "Issuing").then_some(true),
         ("Linked", "False") => was("True").then_some(true),
         ("Linked", "True") => was("False").then_some(false),
+        ("RegistersDeclared", _) => {
+            (condition.reason != "DeclarationPending").then_some(condition.reason != "AllDeclared")
+        }
         _ => None,
     }
 }

@@ -38,6 +38,17 @@ pub fn status(
         ("CertificatesReady", report.certificates()),
         ("Linked", report.linked()),
     ];
+    let mut conditions = conditions::build(verdicts, before, network.generation, observed.now_unix_ms);
+    if let Some(state) = &observed.registers {
+        let (reason, message) = (state.reason(), state.message());
+        let verdict = if state.is_declared() { yes(reason, message) } else { no(reason, message) };
+        conditions.extend(conditions::build(
+            [("RegistersDeclared", verdict)],
+            before,
+            network.generation,
+            observed.now_unix_ms,
+        ));
+    }
     let pools = report.pools(plan);
     let default = pools.iter().find(|pool| pool.name == names::POOL).cloned().unwrap_or_default();
     SorchaPeerNetworkStatus {
@@ -48,7 +59,8 @@ pub fn status(
         peers_ready: pools.iter().map(|pool| pool.ready_replicas).sum(),
         selector: Some(names::selector_text(&network.name)),
         pools,
-        conditions: conditions::build(verdicts, before, network.generation, observed.now_unix_ms),
+        registers: observed.registers.as_ref().map(|state| state.registers.clone()).unwrap_or_default(),
+        conditions,
     }
 }
 
@@ -70,7 +82,7 @@ pub fn status_invalid(
         ("Degraded", yes("InvalidManifest", &message)),
     ];
     let mut conditions = conditions::build(verdicts, before, generation, now_unix_ms);
-    let kept = ["CertificatesReady", "Linked"].into_iter();
+    let kept = ["CertificatesReady", "Linked", "RegistersDeclared"].into_iter();
     conditions.extend(kept.filter_map(|type_| conditions::find(before, type_).cloned()));
     SorchaPeerNetworkStatus {
         observed_generation: generation,

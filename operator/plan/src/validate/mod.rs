@@ -10,7 +10,8 @@ use sorcha_crds::{NAME_CHARACTERS_MAX, Problem, SorchaPeerNetwork};
 use sorcha_settings::setting;
 use sorcha_text::address::is_lower_case_name;
 
-use crate::model::network::{Invalid, Validated, pools};
+use crate::model::network::{Invalid, Validated, pool_path, pools};
+use crate::model::wanted_register;
 use crate::{names, peer_config};
 
 /// Checks a manifest.
@@ -44,7 +45,11 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
         spec: spec.clone(),
         name,
     };
-    let problems = peer_problems(&network);
+    let mut problems = peer_problems(&network);
+    if problems.is_empty() {
+        problems.extend(hold_problems(&network));
+        problems.extend(wanted_register::problems(&network));
+    }
     if problems.is_empty() { Ok(network) } else { Err(Invalid { problems }) }
 }
 
@@ -60,6 +65,29 @@ fn peer_problems(network: &Validated) -> Vec<Problem> {
         key => format!("spec.{}", setting(key).manifest_field.unwrap_or(key)),
     };
     problems.iter().map(|problem| Problem::new(path(&problem.key), problem.message.clone())).collect()
+}
+
+/// Labels that peers would refuse, and pools whose peers would have no peer to exchange all registers with.
+fn hold_problems(network: &Validated) -> Vec<Problem> {
+    let is_complete = network.has_full_peer() || !network.spec.bootstrap.addresses.is_empty();
+    let mut problems = Vec::new();
+    for (index, pool) in network.pools.iter().enumerate() {
+        let Some(labels) = &pool.hold else { continue };
+        let mut wrong =
+            |message: &str| problems.push(Problem::new(format!("{}.hold", pool_path(index)), message));
+        let file = peer_config::shared(network).with("name", names::peer(&network.name, &pool.name, 0));
+        if labels.iter().any(|label| label == "*") {
+            wrong("has '*', which stands for all open registers, beside other labels: keep one of the two.");
+        } else if let Err(refused) = peer_config::with_registers(file, Some(pool), false).check() {
+            refused.iter().for_each(|problem| wrong(&problem.message));
+        } else if pool.replicas > 0 && !is_complete {
+            wrong(
+                "leaves no peer that holds all open registers, which these peers need to link to and to hand over to: keep one \
+                 pool without hold, or name such a peer in spec.bootstrap.addresses.",
+            );
+        }
+    }
+    problems
 }
 
 fn name_problem(name: &str) -> Option<Problem> {

@@ -64,7 +64,7 @@ export function overview() {
       ["version", tally(reports, (report) => report.software)],
       ["issuing root", tally(reports, (report) => report.issuer)],
       ["trust bundle", tally(reports, (report) => report.bundle)],
-      ...conditions.filter(({ type }) => type === "Progressing" || type === "CertificatesReady").map(({ type, status, message }) => [type, message || status]),
+      ...conditions.filter(({ type }) => ["Progressing", "CertificatesReady", "RegistersDeclared"].includes(type)).map(({ type, status, message }) => [type, message || status]),
     ];
     const next = JSON.stringify(facts);
     if (next === drawn) return;

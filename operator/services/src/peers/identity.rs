@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use rustls::ClientConfig;
+use sorcha_operator_plan::observed::SigningRoot;
 use sorcha_pki::{AuthorityError, IssuedCertificate, SpiffeError, SpiffeId, TrustBundle};
 
 use crate::tls;
@@ -23,7 +24,9 @@ pub enum IdentityError {
 /// `spiffe://<trust domain>/<network id>/operator` with its key, held in memory only.
 pub struct Identity {
     uri: SpiffeId,
+    issued: IssuedCertificate,
     bundle_pem: String,
+    retired_pem: String,
     renew_at: Timestamp,
     client: Arc<ClientConfig>,
 }
@@ -38,17 +41,24 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// `bundle_pem`: the roots of the peers. `renew_at`: when the identity has to be replaced.
+    /// `root`: has the roots of the peers. `renew_at`: when the identity has to be replaced.
     pub fn new(
         uri: SpiffeId,
         issued: &IssuedCertificate,
-        bundle_pem: &str,
+        root: &SigningRoot,
         renew_at: Timestamp,
     ) -> Result<Self, IdentityError> {
         let failed = |error: &dyn std::fmt::Display| IdentityError::Tls(error.to_string());
-        let roots = TrustBundle::from_pem(bundle_pem.as_bytes()).map_err(|error| failed(&error))?;
+        let roots = TrustBundle::from_pem(root.bundle.as_bytes()).map_err(|error| failed(&error))?;
         let client = tls::client_config(issued, roots).map_err(|error| failed(&error))?;
-        Ok(Self { uri, bundle_pem: bundle_pem.to_owned(), renew_at, client: Arc::new(client) })
+        Ok(Self {
+            uri,
+            issued: issued.clone(),
+            bundle_pem: root.bundle.clone(),
+            retired_pem: root.retired.clone(),
+            renew_at,
+            client: Arc::new(client),
+        })
     }
 
     /// Its URI.
@@ -64,6 +74,15 @@ impl Identity {
     /// When it has to be replaced.
     pub fn renew_at(&self) -> Timestamp {
         self.renew_at
+    }
+
+    /// The retired roots (PEM), under which the operator may have signed declarations.
+    pub(crate) fn retired_pem(&self) -> &str {
+        &self.retired_pem
+    }
+
+    pub(crate) fn issued(&self) -> &IssuedCertificate {
+        &self.issued
     }
 
     pub(super) fn client(&self) -> Arc<ClientConfig> {

@@ -1,0 +1,63 @@
+//! The task that keeps the private registers of the local network declared.
+
+use std::time::{Duration, Instant};
+
+use sorcha_operator_plan::Validated;
+use sorcha_operator_plan::registers::{PoolPeer, RegisterProblem, RegistersState};
+use sorcha_operator_services::registers::{Declarer, RegistersOutcome};
+use tokio::sync::{mpsc, watch};
+
+use crate::dashboard::LocalNetwork;
+use crate::event::Event;
+
+/// Time to the next pass while a declaration waits for peers, and otherwise (guesses).
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+const REFRESH_AFTER: Duration = Duration::from_secs(5);
+/// A pending declaration is reported after this time, because peers that start need a moment (a guess).
+const REPORT_PENDING_AFTER: Duration = Duration::from_secs(10);
+
+/// The manifest and the peers that run; none for a network that has never had a register.
+pub(super) type RegistersTarget = Option<(Validated, Vec<PoolPeer>)>;
+
+/// Runs until the supervisor ends.
+pub(super) async fn keep_declared(
+    mut target: watch::Receiver<RegistersTarget>,
+    source: LocalNetwork,
+    events: mpsc::Sender<Event>,
+) {
+    let declarer = Declarer::default();
+    let mut reported = RegistersState::default();
+    let mut pending_since: Option<Instant> = None;
+    loop {
+        let current = target.borrow_and_update().clone();
+        let mut wait = Duration::MAX;
+        if let Some((network, peers)) = current {
+            let RegistersOutcome { state, changes } = match source.identity() {
+                Ok(identity) => declarer.reconcile(&network, &identity, &peers).await,
+                Err(why) => RegistersOutcome {
+                    state: RegistersState::pending(format!("The operator cannot sign: {why}.")),
+                    changes: Vec::new(),
+                },
+            };
+            wait = if state.is_pending() { RETRY_AFTER } else { REFRESH_AFTER };
+            let is_pending = state.problem() == Some(RegisterProblem::Pending);
+            pending_since = is_pending.then(|| pending_since.unwrap_or_else(Instant::now));
+            let mut news: Vec<Event> =
+                changes.into_iter().map(|message| Event::Declared { message }).collect();
+            if state != reported && pending_since.is_none_or(|since| since.elapsed() >= REPORT_PENDING_AFTER)
+            {
+                let (reason, message) = (state.reason().to_owned(), state.message());
+                news.push(Event::Registers { reason, message, registers: state.registers.clone() });
+                reported = state;
+            }
+            for event in news {
+                if events.send(event).await.is_err() {
+                    return;
+                }
+            }
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(wait, target.changed()).await {
+            return;
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! What the operator reads from its peers about private registers, and the state that it reports.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sorcha_crds::RegisterStatus;
+use sorcha_registers::{SignedDeclaration, TransactionNumber};
+
+use crate::model::step::PeerAddress;
+
+/// Problems that one message spells out.
+const PROBLEMS_SHOWN_MAX: usize = 8;
+
+/// A peer of one of the network's pools.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PoolPeer {
+    /// Its SPIFFE URI.
+    pub uri: String,
+    /// Whether it stays.
+    pub stage: PeerStage,
+    /// It has never run, so it cannot hold a declaration.
+    pub is_new: bool,
+    /// Its address and TLS port; none if it is known not to answer.
+    pub address: Option<(PeerAddress, u16)>,
+}
+
+/// Whether a peer stays in its pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeerStage {
+    /// The manifest asks for it.
+    Planned,
+    /// It is scaled away, and still hands over its transactions.
+    Draining,
+    /// It is scaled away, and has handed over.
+    Drained,
+}
+
+/// A peer's answer to `Operate.ReportRegisters`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RegistersAnswer {
+    /// What it holds.
+    Report(PeerRegisters),
+    /// Its version has no private registers.
+    Unsupported,
+    /// It did not answer.
+    Silent,
+}
+
+/// What one peer knows about the private registers of its trust domain.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeerRegisters {
+    /// URIs of the peers of other trust domains that it knows.
+    pub foreign_peers: Vec<String>,
+    /// The operator's registers that it is or was a member of, by full name.
+    pub held: BTreeMap<String, HeldRegister>,
+    /// The founders of its registers that a peer has founded, by full name.
+    pub founded_by_peers: BTreeMap<String, String>,
+}
+
+/// One of the operator's registers at one peer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct HeldRegister {
+    /// Its current declarations whose signatures the operator has verified as its own.
+    pub declarations: Vec<VerifiedDeclaration>,
+    /// It also has a declaration that the operator cannot verify.
+    pub has_unverified: bool,
+    /// Whether the peer considers itself a member.
+    pub is_member: bool,
+    /// Since its start it has held all that another member held.
+    pub is_caught_up: bool,
+    /// It has a link to another member.
+    pub is_linked: bool,
+    /// The last transaction of each writer that it knows of, by URI.
+    pub last_numbers: BTreeMap<String, TransactionNumber>,
+}
+
+/// A declaration that the operator has signed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VerifiedDeclaration {
+    /// The declaration with its signature.
+    pub signed: Arc<SignedDeclaration>,
+    /// Its certificate is of the root that signs now.
+    pub is_of_signing_root: bool,
+    /// Start of its certificate's validity, in milliseconds since the Unix epoch.
+    pub not_before_unix_ms: i64,
+}
+
+/// How far the registers are as the manifest asks.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RegistersState {
+    /// The registers of the manifest, in its order.
+    pub registers: Vec<RegisterStatus>,
+    /// What is missing or risky, each with a sentence.
+    pub problems: Vec<(RegisterProblem, String)>,
+    /// A register is still signed under an earlier root, which must not retire yet.
+    pub awaits_signature: bool,
+}
+
+/// What is wrong with a register, the gravest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RegisterProblem {
+    /// A declaration cannot be made, or a peer refuses it.
+    Refused,
+    /// A peer holds a register of this name that this operator has not declared.
+    Conflict,
+    /// A member's version has no private registers.
+    PeersTooOld,
+    /// A declaration has not reached the members yet.
+    Pending,
+    /// An entry of `members` names no peer. Only a warning.
+    PatternWithoutMatch,
+    /// The register has one member. Only a warning.
+    SingleHolder,
+}
+
+impl RegistersState {
+    /// The state while no peer can be asked; `why` is a sentence.
+    pub fn pending(why: String) -> Self {
+        Self { problems: vec![(RegisterProblem::Pending, why)], ..Self::default() }
+    }
+
+    /// The gravest problem.
+    pub fn problem(&self) -> Option<RegisterProblem> {
+        self.problems.iter().map(|(problem, _)| *problem).min()
+    }
+
+    /// Whether a declaration waits for peers, so that the next pass should follow soon.
+    pub fn is_pending(&self) -> bool {
+        self.problems.iter().any(|(problem, _)| *problem == RegisterProblem::Pending)
+    }
+
+    /// Whether all registers are declared, with or without warnings.
+    pub fn is_declared(&self) -> bool {
+        self.problem().is_none_or(|problem| problem > RegisterProblem::Pending)
+    }
+
+    /// The reason of the condition `RegistersDeclared`.
+    pub fn reason(&self) -> &'static str {
+        match self.problem() {
+            None => "AllDeclared",
+            Some(RegisterProblem::Refused) => "DeclarationRefused",
+            Some(RegisterProblem::Conflict) => "RegisterConflict",
+            Some(RegisterProblem::PeersTooOld) => "PeersTooOld",
+            Some(RegisterProblem::Pending) => "DeclarationPending",
+            Some(RegisterProblem::PatternWithoutMatch) => "PatternWithoutMatch",
+            Some(RegisterProblem::SingleHolder) => "SingleHolder",
+        }
+    }
+
+    /// The message of that condition.
+    pub fn message(&self) -> String {
+        let mut problems: Vec<_> = self.problems.iter().collect();
+        problems.sort();
+        problems.dedup();
+        let shown: Vec<&str> = problems.iter().take(PROBLEMS_SHOWN_MAX).map(|it| it.1.as_str()).collect();
+        match problems.len() - shown.len() {
+            0 if shown.is_empty() => "Every register is declared as the manifest asks.".to_owned(),
+            0 => shown.join(" "),
+            more => format!("{} Further problems: {more}.", shown.join(" ")),
+        }
+    }
+}

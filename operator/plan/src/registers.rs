@@ -1,0 +1,339 @@
+//! Decides which declarations of private registers the operator signs, and which peers get them (docs/internals/operator.md).
+//!
+//! The operator stores nothing: each declaration continues the merged history that its peers report. If that history was
+//! incomplete, the peers keep both declarations, and the next pass merges them and signs again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use sorcha_crds::RegisterStatus;
+use sorcha_registers::{Declaration, Edit, PeerPattern, Role, Roles, SignedDeclaration, trust_domain_of};
+
+use crate::model::members::{Member, Members};
+use crate::model::network::Validated;
+use crate::model::observed::ObservedNetwork;
+pub use crate::model::registers::{
+    HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegisterProblem, RegistersAnswer, RegistersState,
+    VerifiedDeclaration,
+};
+use crate::model::wanted_register::{WantedRegister, wanted};
+use crate::wording::first_and_count;
+use crate::{denied, names};
+
+/// What one pass does, and the state before it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RegistersPlan {
+    /// Declarations to sign and to send.
+    pub to_sign: Vec<NextDeclaration>,
+    /// Signed declarations, each with the URI of a peer that lacks it.
+    pub to_send: Vec<(String, Arc<SignedDeclaration>)>,
+    /// What the operator reports.
+    pub state: RegistersState,
+}
+
+/// A declaration that is to be signed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NextDeclaration {
+    /// The declaration.
+    pub declaration: Declaration,
+    /// URIs of the peers that get it: its members, and those that it removes.
+    pub recipients: Vec<String>,
+    /// What it changes, as a sentence.
+    pub change: String,
+}
+
+/// The peers of a network in a cluster; `None` if the manifest has no register and no peer reports one of the operator.
+pub fn cluster_peers(network: &Validated, observed: &ObservedNetwork) -> Option<Vec<PoolPeer>> {
+    let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
+    let mut reports = pods.filter_map(|pod| pod.peer.as_ref()?.as_ref().ok());
+    if network.spec.registers.is_empty() && !reports.any(|report| report.has_operator_registers) {
+        return None;
+    }
+    let peer = |member: &Member<'_>| PoolPeer {
+        uri: member.uri.clone(),
+        stage: if member.is_wanted {
+            PeerStage::Planned
+        } else if member.can_be_removed() {
+            PeerStage::Drained
+        } else {
+            PeerStage::Draining
+        },
+        is_new: member.is_unused() || (member.pod.is_none() && member.claim.is_none()),
+        address: member.report().and(member.address()).map(|address| (address, names::PORT_PEER)),
+    };
+    Some(Members::new(network, observed).all.iter().map(peer).collect())
+}
+
+/// Plans all registers: those of the manifest, and those that only peers still have.
+pub fn plan_registers(
+    network: &Validated,
+    answers: &[(&PoolPeer, RegistersAnswer)],
+    now_unix_ms: u64,
+) -> RegistersPlan {
+    let mut planner = Planner::new(network, answers, now_unix_ms);
+    let wanted = wanted(network);
+    let held = planner.reports.iter().flat_map(|(_, report)| report.held.keys());
+    let dropped: BTreeSet<String> =
+        held.filter(|name| wanted.iter().all(|it| it.name != **name)).cloned().collect();
+    for register in &wanted {
+        let status = planner.plan_register(register);
+        planner.plan.state.registers.push(status);
+    }
+    for name in dropped {
+        planner.plan_register(&WantedRegister { name, ..WantedRegister::default() });
+    }
+    planner.plan
+}
+
+/// The peers that have a declaration of one register, by URI.
+type Holders<'a> = Vec<(&'a str, &'a HeldRegister)>;
+
+struct Planner<'a> {
+    network: &'a Validated,
+    answers: &'a [(&'a PoolPeer, RegistersAnswer)],
+    /// Of the peers that answer, by URI.
+    reports: Vec<(&'a str, &'a PeerRegisters)>,
+    /// URIs of peers that are banned, or revoked for good.
+    denied: BTreeSet<String>,
+    /// The planned peers, and those of other trust domains that any peer knows.
+    known: BTreeSet<&'a str>,
+    now_unix_ms: u64,
+    plan: RegistersPlan,
+}
+
+impl<'a> Planner<'a> {
+    fn new(network: &'a Validated, answers: &'a [(&'a PoolPeer, RegistersAnswer)], now_unix_ms: u64) -> Self {
+        let denied = denied::peers(network);
+        let (mut reports, mut known) = (Vec::new(), BTreeSet::new());
+        let mut foreign: BTreeSet<&str> = BTreeSet::new();
+        for (peer, answer) in answers {
+            if peer.stage == PeerStage::Planned {
+                known.insert(peer.uri.as_str());
+            }
+            if let RegistersAnswer::Report(report) = answer {
+                reports.push((peer.uri.as_str(), report));
+                if !denied.contains(&peer.uri) {
+                    foreign.extend(report.foreign_peers.iter().map(String::as_str));
+                }
+            }
+        }
+        let domain = &network.spec.tls.trust_domain;
+        known.extend(foreign.into_iter().filter(|uri| {
+            let parsed = PeerPattern::parse(uri, domain, &network.network_id);
+            trust_domain_of(uri) != domain && parsed.is_ok_and(|parsed| parsed.exact() == Some(*uri))
+        }));
+        Self { network, answers, reports, denied, known, now_unix_ms, plan: RegistersPlan::default() }
+    }
+
+    fn report(&mut self, problem: RegisterProblem, message: String) {
+        self.plan.state.problems.push((problem, message));
+    }
+
+    fn plan_register(&mut self, register: &WantedRegister) -> RegisterStatus {
+        let (network, name) = (self.network, &register.name);
+        let operator = sorcha_registers::operator_uri(&network.spec.tls.trust_domain, &network.network_id);
+        let holders: Holders<'a> =
+            self.reports.iter().filter_map(|&(uri, report)| Some((uri, report.held.get(name)?))).collect();
+        let mut seen: Vec<&VerifiedDeclaration> =
+            holders.iter().flat_map(|&(_, held)| &held.declarations).collect();
+        seen.sort_by(|one, other| one.signed.signed.cmp(&other.signed.signed));
+        seen.dedup_by(|one, other| one.signed.signed == other.signed.signed);
+        let founded = Declaration::founded(&network.network_id, name, &operator, [0; 16]);
+        let merged = seen.iter().fold(founded, |merged, one| merged.merged(&one.signed.declaration));
+        let edit = self.edit(register, &merged, &holders);
+        self.report_obstacles(name, &edit, &holders);
+
+        let revoked_before = denied::revoked_before(network, "operator").unwrap_or(i64::MIN);
+        let latest = seen.iter().find(|one| *one.signed.declaration == merged);
+        let lasting = latest.filter(|one| one.is_of_signing_root && one.not_before_unix_ms >= revoked_before);
+        let has_members = !edit.members.is_empty();
+        self.plan.state.awaits_signature |= has_members && latest.is_some_and(|one| !one.is_of_signing_root);
+        if edit.changes(&merged) || (has_members && lasting.is_none()) {
+            self.plan_signature(&merged, &edit, &holders, &operator);
+        } else if let Some(lasting) = lasting {
+            self.plan_delivery(&lasting.signed, &holders);
+        }
+        // A removed peer may get the declaration that removed it, and no later one.
+        for (uri, _) in holders.iter().filter(|(uri, held)| held.is_member && !merged.has(uri, Role::Member))
+        {
+            let number = merged.changes(uri, Role::Member).last().map(|removal| removal.number);
+            let removes = |one: &Declaration| Some(one.number) == number && !one.has(uri, Role::Member);
+            let removal = seen.iter().find(|one| one.is_of_signing_root && removes(&one.signed.declaration));
+            self.plan.to_send.extend(removal.map(|one| ((*uri).to_owned(), Arc::clone(&one.signed))));
+        }
+        let count = |role| i32::try_from(merged.with_role(role).count()).unwrap_or(i32::MAX);
+        let (members, writers) = (count(Role::Member), count(Role::Writer));
+        RegisterStatus { name: name.clone(), number: merged.number.into(), members, writers }
+    }
+
+    /// The members and roles that the register shall have.
+    fn edit(&mut self, register: &WantedRegister, merged: &Declaration, holders: &Holders<'_>) -> Edit {
+        let (network, name) = (self.network, &register.name);
+        let mut edit = Edit { retention_age_ms: register.retention_age_ms, ..Edit::default() };
+        // A member of another organisation stays while it is offline.
+        let foreign =
+            merged.with_role(Role::Member).filter(|uri| trust_domain_of(uri) != trust_domain_of(name));
+        let known: Vec<&str> = self.known.iter().copied().chain(foreign).collect();
+        for pattern in &register.members {
+            let mut matched = pattern.resolve(known.iter().copied());
+            matched.retain(|uri| self.known.contains(uri) || !is_of_pool(network, uri));
+            if matched.is_empty() {
+                let message = format!(
+                    "Register {name}: {pattern} matches no known peer; correct it, or start that peer."
+                );
+                self.report(RegisterProblem::PatternWithoutMatch, message);
+            }
+            let roles = |uri: &str| Roles { is_writer: register.has_writer(uri), is_owner: false };
+            edit.members.extend(matched.into_iter().map(|uri| (uri.to_owned(), roles(uri))));
+        }
+        edit.members.retain(|uri, _| !self.denied.contains(uri));
+        if edit.members.len() == 1 {
+            let message =
+                format!("Register {name} has a single holder, and is lost with its disk: add a member.");
+            self.report(RegisterProblem::SingleHolder, message);
+        }
+        if register.members.is_empty() {
+            // Dropped from the manifest: the former members keep what they have, under the same retention.
+            edit.retention_age_ms = merged.retention.age_ms;
+        } else {
+            let draining = self.answers.iter().filter(|(peer, _)| peer.stage == PeerStage::Draining);
+            for uri in draining.map(|(peer, _)| &peer.uri) {
+                if merged.has(uri, Role::Member) && !self.denied.contains(uri) {
+                    let roles = Roles { is_writer: merged.has(uri, Role::Writer), is_owner: false };
+                    edit.members.insert(uri.clone(), roles);
+                }
+            }
+        }
+        let trusted = holders.iter().filter(|(uri, _)| !self.denied.contains(*uri));
+        for (writer, number) in trusted.flat_map(|(_, held)| &held.last_numbers) {
+            let last = edit.last_numbers.entry(writer.clone()).or_default();
+            *last = (*last).max(*number);
+        }
+        edit
+    }
+
+    /// Reports what signing cannot change.
+    fn report_obstacles(&mut self, name: &str, edit: &Edit, holders: &Holders<'_>) {
+        let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
+        let old = old.map(|(peer, _)| peer.uri.as_str()).filter(|uri| edit.members.contains_key(*uri));
+        if let Some(peers) = named(old) {
+            let message = format!(
+                "Register {name}: the version of {peers} has no private registers; set a newer spec.image."
+            );
+            self.report(RegisterProblem::PeersTooOld, message);
+        }
+        let unverified = holders.iter().filter(|(_, held)| held.is_member && held.has_unverified);
+        if let Some(peers) = named(unverified.map(|(uri, _)| *uri)) {
+            let message = format!(
+                "Register {name} at {peers} was declared under an unknown certificate authority, so its members cannot be removed: \
+                 restore that authority, or declare a register of another name."
+            );
+            self.report(RegisterProblem::Conflict, message);
+        }
+        let rival = self.reports.iter().find_map(|&(uri, it)| Some((uri, it.founded_by_peers.get(name)?)));
+        if let Some((uri, founder)) = rival.filter(|_| !edit.members.is_empty()) {
+            let message = format!(
+                "Peer {} holds another register {name}, founded by {founder}: remove the peer from that one, or choose another name.",
+                short_name(uri)
+            );
+            self.report(RegisterProblem::Conflict, message);
+        }
+    }
+
+    /// Plans the next declaration, unless peers that do not answer may know more than those that do.
+    fn plan_signature(&mut self, merged: &Declaration, edit: &Edit, holders: &Holders<'_>, operator: &str) {
+        let name = &merged.name;
+        let stays = |uri: &str| edit.members.contains_key(uri);
+        let is_awaited = |uri: &str| stays(uri) || (edit.members.is_empty() && merged.has(uri, Role::Member));
+        let silent =
+            self.answers.iter().filter(|(peer, answer)| !peer.is_new && *answer == RegistersAnswer::Silent);
+        let silent = named(silent.map(|(peer, _)| peer.uri.as_str()).filter(|uri| is_awaited(uri)));
+        let members =
+            holders.iter().filter(|(uri, _)| merged.has(uri, Role::Member) && !self.denied.contains(*uri));
+        let members: Vec<&HeldRegister> = members.map(|(_, held)| *held).collect();
+        let removes_writer = merged
+            .with_role(Role::Writer)
+            .any(|uri| !edit.members.get(uri).is_some_and(|roles| roles.is_writer));
+        // A removal fixes the writer's last valid transaction for good, so the numbers must come from a member that is up to date.
+        let is_informed = members.iter().any(|held| held.is_caught_up || !removes_writer);
+        let is_removed =
+            |uri: &str| merged.has(uri, Role::Member) && holders.iter().any(|(it, _)| *it == uri);
+        let recipients = self.reports.iter().map(|(uri, _)| *uri).filter(|uri| stays(uri) || is_removed(uri));
+        let recipients: Vec<String> = recipients.map(str::to_owned).collect();
+        let why = match silent {
+            Some(peers) if !is_informed => format!("waits for an answer of {peers}"),
+            _ if !is_informed && members.iter().any(|held| held.is_linked) => {
+                "waits until a member has caught up, so that a removed writer loses no transaction".to_owned()
+            }
+            _ if recipients.is_empty() => "waits until one of its members answers".to_owned(),
+            _ => match merged.edited(edit, operator, self.now_unix_ms) {
+                Ok(declaration) => {
+                    let change = describe_change(merged, &declaration);
+                    self.plan.to_sign.push(NextDeclaration { declaration, recipients, change });
+                    "has not reached its members yet".to_owned()
+                }
+                Err(error) => {
+                    return self.report(RegisterProblem::Refused, format!("Not declared: {error}."));
+                }
+            },
+        };
+        self.report(RegisterProblem::Pending, format!("The declaration of register {name} {why}."));
+    }
+
+    /// Sends the latest declaration to the members that lack it.
+    fn plan_delivery(&mut self, latest: &Arc<SignedDeclaration>, holders: &Holders<'_>) {
+        let is_latest = |one: &VerifiedDeclaration| one.signed.signed == latest.signed;
+        let has_it = |uri: &str| {
+            holders.iter().any(|(it, held)| *it == uri && held.declarations.iter().any(is_latest))
+        };
+        let members =
+            self.reports.iter().map(|(uri, _)| *uri).filter(|uri| latest.declaration.has(uri, Role::Member));
+        let lacking: Vec<&str> = members.filter(|uri| !has_it(uri)).collect();
+        self.plan.to_send.extend(lacking.iter().map(|uri| ((*uri).to_owned(), Arc::clone(latest))));
+        if let Some(peers) = named(lacking.into_iter()) {
+            let name = &latest.declaration.name;
+            self.report(
+                RegisterProblem::Pending,
+                format!("The declaration of register {name} has not reached {peers} yet."),
+            );
+        }
+    }
+}
+
+/// Whether a URI has the form of a pool's peer. Other peers of the trust domain have joined with a token.
+fn is_of_pool(network: &Validated, uri: &str) -> bool {
+    let rest = uri.strip_prefix(&network.peer_uri(&format!("{}-", network.name)));
+    let parts = rest.and_then(|rest| rest.rsplit_once('-'));
+    parts.is_some_and(|(pool, ordinal)| network.pool(pool).is_some() && ordinal.parse::<u32>().is_ok())
+}
+
+fn short_name(uri: &str) -> &str {
+    uri.rsplit_once('/').map_or(uri, |(_, name)| name)
+}
+
+/// The first of these peers and their number; `None` if there is none.
+fn named<'a>(uris: impl Iterator<Item = &'a str>) -> Option<String> {
+    let names: Vec<&str> = uris.map(short_name).collect();
+    (!names.is_empty()).then(|| first_and_count(&names))
+}
+
+fn describe_change(before: &Declaration, next: &Declaration) -> String {
+    let mut changed: BTreeMap<(Role, bool), Vec<&str>> = BTreeMap::new();
+    for change in next.history.iter().filter(|change| change.number == next.number) {
+        changed.entry((change.role, change.is_grant)).or_default().push(short_name(&change.peer));
+    }
+    let part = |((role, is_grant), peers): ((Role, bool), Vec<&str>)| {
+        format!(
+            "{} {} as {}",
+            if is_grant { "adds" } else { "removes" },
+            first_and_count(&peers),
+            role.as_str()
+        )
+    };
+    let mut parts: Vec<String> = changed.into_iter().map(part).collect();
+    if before.retention != next.retention {
+        parts.push("sets the retention".to_owned());
+    }
+    let what = if parts.is_empty() { "renews the signature".to_owned() } else { parts.join(", ") };
+    format!("Declaration {} of register {} {what}.", next.number, next.name)
+}
