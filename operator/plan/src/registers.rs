@@ -13,12 +13,36 @@ use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 pub use crate::model::registers::{
-    HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegisterProblem, RegistersAnswer, RegistersState,
-    VerifiedDeclaration,
+    HeldRegister, PeerRegisters, RegisterProblem, RegistersAnswer, RegistersState, VerifiedDeclaration,
 };
+use crate::model::step::PeerAddress;
 use crate::model::wanted_register::{WantedRegister, wanted};
 use crate::wording::first_and_count;
 use crate::{denied, names};
+
+/// A peer of one of the network's pools.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PoolPeer {
+    /// Its SPIFFE URI.
+    pub uri: String,
+    /// Whether it stays.
+    pub stage: PeerStage,
+    /// It has never run, so it cannot hold a declaration.
+    pub is_new: bool,
+    /// Its address and TLS port; none if it is known not to answer.
+    pub address: Option<(PeerAddress, u16)>,
+}
+
+/// Whether a peer stays in its pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PeerStage {
+    /// The manifest asks for it.
+    Planned,
+    /// It is scaled away, and still hands over its transactions.
+    Draining,
+    /// It is scaled away, and has handed over.
+    Drained,
+}
 
 /// What one pass does, and the state before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

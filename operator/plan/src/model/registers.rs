@@ -6,34 +6,8 @@ use std::sync::Arc;
 use sorcha_crds::RegisterStatus;
 use sorcha_registers::{SignedDeclaration, TransactionNumber};
 
-use crate::model::step::PeerAddress;
-
 /// Problems that one message spells out.
 const PROBLEMS_SHOWN_MAX: usize = 8;
-
-/// A peer of one of the network's pools.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PoolPeer {
-    /// Its SPIFFE URI.
-    pub uri: String,
-    /// Whether it stays.
-    pub stage: PeerStage,
-    /// It has never run, so it cannot hold a declaration.
-    pub is_new: bool,
-    /// Its address and TLS port; none if it is known not to answer.
-    pub address: Option<(PeerAddress, u16)>,
-}
-
-/// Whether a peer stays in its pool.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PeerStage {
-    /// The manifest asks for it.
-    Planned,
-    /// It is scaled away, and still hands over its transactions.
-    Draining,
-    /// It is scaled away, and has handed over.
-    Drained,
-}
 
 /// A peer's answer to `Operate.ReportRegisters`.
 #[derive(Debug, Clone, PartialEq, Eq)]
