@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use bytes::Bytes;
 use jiff::Timestamp;
+use prost::Message as _;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::{DrainView, RegisterView};
 use sorcha_proto::v1::operate_server::{Operate, OperateServer};
@@ -142,7 +143,11 @@ impl OperateService {
         Ok(v1::ReportedRegister {
             name,
             founder,
-            declarations: register.signed.iter().map(|signed| declaration::to_proto(signed)).collect(),
+            declarations: register
+                .signed
+                .iter()
+                .map(|signed| declaration::to_proto(signed).encode_to_vec().into())
+                .collect(),
             member: register.is_member,
             caught_up: register.is_caught_up,
             linked: !register.linked.is_empty(),
@@ -291,8 +296,10 @@ impl Operate for OperateService {
             return Err(Status::invalid_argument(message));
         }
         let mut refusals = Vec::new();
-        for signed in &declarations {
-            let declared = match declaration::from_proto(signed) {
+        for encoded in declarations {
+            let signed = v1::SignedDeclaration::decode(encoded)
+                .map_err(|error| format!("a declaration is not a valid protobuf message: {error}"));
+            let declared = match signed.and_then(|signed| declaration::from_proto(&signed)) {
                 Ok(signed) => self.node.declare(Arc::new(signed)).await.map_err(ApiError::from)?,
                 Err(why) => Err(why),
             };

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::registers::{
@@ -190,15 +191,9 @@ impl Pass<'_> {
         report.held.insert(name, held);
     }
 
-    fn verify(&self, signed: &v1::SignedDeclaration) -> Option<VerifiedDeclaration> {
-        let parts = [&signed.declaration, &signed.signature, &signed.certificate];
-        let digest =
-            parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part)));
-        self.verified
-            .lock()
-            .entry(digest.finalize().into())
-            .or_insert_with(|| self.key.verify(signed))
-            .clone()
+    fn verify(&self, encoded: &[u8]) -> Option<VerifiedDeclaration> {
+        let verify = || self.key.verify(&v1::SignedDeclaration::decode(encoded).ok()?);
+        self.verified.lock().entry(Sha256::digest(encoded).into()).or_insert_with(verify).clone()
     }
 
     /// Returns the peer's refusals as sentences. What it does not get stays pending.
@@ -207,7 +202,8 @@ impl Pass<'_> {
         let Some((address, port)) = &peer.address else { return refusals };
         let _permit = self.declarer.calls.acquire().await;
         for batch in declarations.chunks(DECLARATIONS_MAX) {
-            let request = v1::DeclareRegistersRequest { declarations: batch.to_vec() };
+            let encoded = batch.iter().map(|signed| signed.encode_to_vec().into()).collect();
+            let request = v1::DeclareRegistersRequest { declarations: encoded };
             let call =
                 async move |mut client: OperateClient<Channel>| client.declare_registers(request).await;
             match self.declarer.connections.call(address, *port, self.identity, CALL_TIMEOUT, call).await {
