@@ -4,8 +4,8 @@ use anyhow::ensure;
 use sorcha_e2e::released_programs;
 
 use crate::harness::{
-    SOON, await_answer, await_delivered, bootstrap, create, ensure_refused, get, held, items, metric_sum,
-    network, noise, register, start_linked, submit, try_submit,
+    SOON, await_answer, await_delivered, bootstrap, create, ensure_refused, get, items, metric_sum, network,
+    noise, register, start_linked, submit, try_submit,
 };
 use crate::search::{Search, Trace, disk_of, memory_of, secret_body};
 
@@ -90,7 +90,8 @@ fn a_partial_peer_works_beside_a_released_one() -> anyhow::Result<()> {
     for peer in [full, old] {
         await_delivered(peer, "weather", &weather)?;
     }
-    ensure!(held(partial, "weather")?.is_empty());
+    let refused = partial.cli(&["tail", "--register", "weather", "--no-follow"])?;
+    ensure!(refused.code != Some(0) && refused.err.contains("registers.hold"), "{refused:?}");
     assert_eq!(get(partial, "/v1/status")?["transactions"], news.len());
     Ok(())
 }
