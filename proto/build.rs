@@ -1,7 +1,7 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
 /// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
-const JSON_MESSAGES: [(&str, &str); 27] = [
+const JSON_MESSAGES: [(&str, &str); 31] = [
     ("BanEntry", "Ban"),
     ("Bans", "Bans"),
     ("BootstrapAddress", "Bootstrap"),
@@ -24,6 +24,10 @@ const JSON_MESSAGES: [(&str, &str); 27] = [
     ("Quarantine", "Quarantine"),
     ("QuarantineEntry", "QuarantineEntry"),
     ("Reach", "Reach"),
+    ("RegisterConditions", "RegisterConditions"),
+    ("RegisterHistoryEntry", "RegisterHistoryEntry"),
+    ("RegisterInfo", "Register"),
+    ("ListRegistersResponse", "Registers"),
     ("Status", "Status"),
     ("SubmitResponse", "Submitted"),
     ("Trace", "Trace"),
@@ -47,7 +51,12 @@ const JSON_IDS: [(&str, &str); 8] = [
 ];
 
 /// Other fields whose JSON differs from their type.
-const JSON_FIELDS: [(&str, &str); 5] = [
+const JSON_FIELDS: [(&str, &str); 7] = [
+    ("RegisterInfo.history", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
+    (
+        "Status.registers",
+        r#"#[serde(serialize_with = "crate::json::message")] #[schemars(with = "RegisterConditions")]"#,
+    ),
     ("Status.state", r#"#[serde(serialize_with = "crate::json::state")] #[schemars(with = "String")]"#),
     ("Status.reach", r#"#[serde(serialize_with = "crate::json::message")] #[schemars(with = "Reach")]"#),
     (

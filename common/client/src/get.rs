@@ -1,13 +1,15 @@
 //! `get`: the body of one transaction, by its id.
 
-use std::io::{BufWriter, ErrorKind, Write as _};
+use std::io::{BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use sorcha_cli::{Console, Failure};
+use sorcha_proto::v1::{BodyPart, GetTransactionRequest};
+use tonic::Streaming;
 
-use crate::client::Ask;
+use crate::client::{Ask, Client};
 use crate::ids::TypedId;
 use crate::{tail, trace};
 
@@ -24,9 +26,9 @@ pub struct GetArgs {
 pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let id = TypedId::parse(&args.id)?;
     let client = ask.connect().await?;
-    let position = trace::read_trace(&client, id.bytes(&client).await?, Duration::ZERO).await?.position;
+    let source = locate(&client, &id).await?;
     let Some(path) = args.file.as_ref().filter(|path| path.as_os_str() != "-") else {
-        tail::body(client, position, console.out).await?;
+        copy(client, source, console.out).await?;
         return Ok(console.out.flush()?);
     };
     let name = path.display();
@@ -39,7 +41,7 @@ pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> R
         })
     })?;
     let mut file = BufWriter::new(file);
-    let written = match tail::body(client, position, &mut file).await {
+    let written = match copy(client, source, &mut file).await {
         Ok(()) => file.flush().map_err(Failure::from),
         Err(failure) => Err(failure),
     };
@@ -48,4 +50,37 @@ pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> R
         let _left = std::fs::remove_file(path);
     }
     written
+}
+
+/// Where a body is read from.
+enum BodySource {
+    /// The store, at this position.
+    Position(u64),
+    /// The outbox, to which the transaction has returned because the peer was removed as a writer.
+    Returned(Box<Streaming<BodyPart>>),
+}
+
+async fn locate(client: &Client, id: &TypedId) -> Result<BodySource, Failure> {
+    let id = id.bytes(client).await?;
+    match trace::read_trace(client, id.clone(), Duration::ZERO).await {
+        Ok(trace) => Ok(BodySource::Position(trace.position)),
+        Err(refusal @ Failure::Refused(_)) => {
+            let (mut node, request) = (client.node.clone(), GetTransactionRequest { id, header_only: false });
+            let parts = client.answer_quietly(node.get_returned_body(request)).await.map_err(|_| refusal)?;
+            Ok(BodySource::Returned(Box::new(parts.into_inner())))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+async fn copy(client: Client, source: BodySource, to: &mut dyn Write) -> Result<(), Failure> {
+    match source {
+        BodySource::Position(position) => tail::body(client, position, to).await,
+        BodySource::Returned(mut parts) => {
+            while let Some(part) = client.answer_quietly(parts.message()).await? {
+                to.write_all(&part.body)?;
+            }
+            Ok(())
+        }
+    }
 }

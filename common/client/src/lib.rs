@@ -15,6 +15,7 @@ pub mod links;
 pub mod members;
 pub mod outbox;
 pub mod ping;
+pub mod registers;
 pub mod several;
 pub mod status;
 pub mod submit;

@@ -92,14 +92,22 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
     if outbox.transactions == 0 {
         return Ok(writeln!(console.out, "the outbox is empty")?);
     }
+    let has_private = outbox.entries.iter().any(|entry| !entry.register.is_empty());
     let row = |entry: &OutboxEntry| {
         let state = match entry.undeliverable.as_str() {
             "" => Cell::toned("waits, or is on its way", Tone::Dim),
             reason => Cell::toned(format!("undeliverable: {reason}"), Tone::Bad),
         };
-        vec![Cell::new(hex::encode(&entry.id)), Cell::new(text::span(entry.age_ms)), state]
+        let mut row = vec![Cell::new(hex::encode(&entry.id)), Cell::new(text::span(entry.age_ms))];
+        if has_private {
+            row.push(Cell::new(if entry.register.is_empty() { "(open)" } else { &entry.register }));
+        }
+        row.push(state);
+        row
     };
-    console.table(&["ID", "AGE", "STATE"], &outbox.entries.iter().map(row).collect::<Vec<_>>())?;
+    let head: &[&str] =
+        if has_private { &["ID", "AGE", "REGISTER", "STATE"] } else { &["ID", "AGE", "STATE"] };
+    console.table(head, &outbox.entries.iter().map(row).collect::<Vec<_>>())?;
     match outbox.transactions.saturating_sub(outbox.entries.len() as u64) {
         0 => Ok(()),
         more => Ok(writeln!(console.out, "and {more} more, of earlier starts or beyond --limit")?),

@@ -42,6 +42,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
     let some = |count: u64, which: &str| warning_if(count, &format!("{}, {which}", transactions(count)));
     let untrusted = format!("{} of signers that are not trusted here", status.quarantined);
     let banned = format!("{}: {} says who", status.bans, console.verb(&ask.options(), "bans"));
+    let counted = |text: String| if status.restricted { String::new() } else { text };
     let lines = [
         ("name", escape::text(&status.name)),
         ("identity", escape::text(&status.uri)),
@@ -58,10 +59,14 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("addresses", escape::text(&status.addresses.join(", "))),
         ("reach", reach(console, &status)),
         ("bootstrap", bootstrap(console, &status)),
-        ("transactions", format!("{}, {} on disk", status.transactions, text::bytes(status.store_bytes))),
+        (
+            "transactions",
+            counted(format!("{}, {} on disk", status.transactions, text::bytes(status.store_bytes))),
+        ),
+        ("registers", registers(console, &status, &ask.options())),
         ("kept since", kept_since(&status)),
         ("missed", some(status.removed_while_away, "which retention removed before this peer returned")),
-        ("outbox", outbox(console, &status)),
+        ("outbox", counted(outbox(console, &status))),
         ("quarantine", warning_if(status.quarantined, &untrusted)),
         ("banned", warning_if(status.bans.into(), &banned)),
         ("store", store),
@@ -70,8 +75,37 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("renewal", toned(console, Tone::Warning, &status.certificate_fault)),
         ("up", text::span(status.uptime_ms)),
         ("version", escape::text(&status.version)),
+        (
+            "not shown",
+            if status.restricted { "counts, which need the token of listen.tokenFile" } else { "" }
+                .to_owned(),
+        ),
     ];
     print_lines(console, &lines)
+}
+
+/// The private registers, and those that need attention. Empty if there are none.
+fn registers(console: &Console<'_>, status: &Status, options: &str) -> String {
+    let counts = status.registers.unwrap_or_default();
+    let conditions = [
+        (counts.single_holder, "with this peer as the single holder"),
+        (counts.unlinked, "with no member linked"),
+        (counts.removed, "from which this peer was removed"),
+        (counts.conflicts, "with a name conflict"),
+    ];
+    let conditions: Vec<String> = conditions
+        .iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, what)| format!("{count} {what}"))
+        .collect();
+    match (counts.held, conditions.is_empty()) {
+        (0, true) => String::new(),
+        (held, true) => format!("{held} private"),
+        (held, false) => {
+            let conditions = toned(console, Tone::Warning, &conditions.join(", "));
+            format!("{held} private; {conditions}: {} says which", console.verb(options, "register list"))
+        }
+    }
 }
 
 /// The members of a network without an operator that are away, each with the time since when.

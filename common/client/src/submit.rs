@@ -15,8 +15,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::HOLDERS_MAX;
 use crate::client::{Ask, Client};
+use crate::{HOLDERS_MAX, registers};
 
 /// Bytes read and sent at a time.
 const PART_BYTES: usize = 256 * 1024;
@@ -26,7 +26,7 @@ const PARTS_QUEUED_MAX: usize = 4;
 /// `submit`.
 #[derive(Debug, Clone, Args)]
 pub struct SubmitArgs {
-    /// Register that the transaction belongs to
+    /// Register that the transaction belongs to; a private one by its full name, such as example.org/orders
     #[arg(long, value_name = "R", default_value = "", allow_hyphen_values = true)]
     pub register: String,
     /// A retry with the same key within 24 h makes no second transaction
@@ -67,6 +67,7 @@ struct Source {
 pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let mut source = open(args).await?;
     let client = ask.connect().await?;
+    registers::warn_of_bare_label(&client, &args.register, console).await?;
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
     let wait = ask.timeout().map_or(args.wait, |timeout| timeout.min(args.wait));
     let start = SubmitStart {

@@ -191,7 +191,14 @@ async fn show_next(
             } else {
                 "have not arrived yet; later ones follow"
             };
-            writeln!(console.err, "{program}: numbers {from} to {to} of {origin}, start {start}, {what}")?;
+            let within = match gap.register.as_str() {
+                "" => String::new(),
+                register => format!(" in register {}", escape::text(register)),
+            };
+            writeln!(
+                console.err,
+                "{program}: numbers {from} to {to} of {origin}{within}, start {start}, {what}"
+            )?;
         }
         Event::AckDurable(ack) => printed.settle(ack.position),
         Event::CaughtUp(_) => return Ok(!args.no_follow),

@@ -75,6 +75,7 @@ pub async fn trace(ask: &impl Ask, args: &TraceArgs, console: &mut Console<'_>) 
     let lines = [
         ("id", hex::encode(&transaction.id)),
         ("register", register),
+        ("private", if transaction.private { "only members of the register get it" } else { "" }.to_owned()),
         ("bytes", text::bytes(transaction.body_bytes)),
         ("origin", format!("{}, number {}", escape::text(&transaction.origin), transaction.sequence)),
         ("published", text::time(transaction.published_unix_ms)),

@@ -22,6 +22,10 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 
 /// Registers of one bridge at most: each uses one of the peer's 256 subscriptions.
 const REGISTERS_MAX: usize = 64;
+/// Labels of open registers in a list at most: as many as one frame between peers names.
+const LABELS_MAX: usize = 1024;
+/// Longest label of a register in bytes.
+const LABEL_BYTES_MAX: usize = 128;
 /// Longest secret in bytes.
 const SECRET_BYTES_MAX: usize = 1024;
 
@@ -106,13 +110,15 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
         ValueKind::Choices(_) => "words",
         ValueKind::Hosts => "hosts",
         ValueKind::RegisterHomes => "ID=PEER",
+        ValueKind::RegisterLabels { .. } => "labels of registers",
         _ => "host:port",
     };
     let YamlValue::List(items) = value else {
         return Err(value.mismatch(&format!("a list of {items_are}")));
     };
-    if items.len() > ITEMS_MAX {
-        return Err(format!("the list has {} items, and at most {ITEMS_MAX} are read", items.len()));
+    let max = if matches!(kind, ValueKind::RegisterLabels { .. }) { LABELS_MAX } else { ITEMS_MAX };
+    if items.len() > max {
+        return Err(format!("the list has {} items, and at most {max} are read", items.len()));
     }
     let texts = items.iter().map(|YamlNode { value, .. }| match value {
         YamlValue::Text(text) => Ok(text.as_str()),
@@ -136,6 +142,11 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
         ValueKind::Hosts => {
             let hosts: Result<Vec<Except>, String> = texts.map(|text| Except::parse(text?)).collect();
             hosts.map(CheckedValue::new)
+        }
+        ValueKind::RegisterLabels { allows_all } => {
+            let labels: Result<Vec<String>, String> =
+                texts.map(|text| register_label(text?, allows_all, items.len())).collect();
+            labels.map(CheckedValue::new)
         }
         ValueKind::RegisterHomes => {
             let mut homes: Vec<RegisterHome> = Vec::new();
@@ -244,7 +255,22 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
         | ValueKind::AddressesOrServices
         | ValueKind::Hosts
         | ValueKind::Choices(_)
+        | ValueKind::RegisterLabels { .. }
         | ValueKind::RegisterHomes => unreachable!("`check` handles numbers and lists"),
+    }
+}
+
+/// One of `count` labels of open registers.
+fn register_label(text: &str, allows_all: bool, count: usize) -> Result<String, String> {
+    let shown = excerpt(text);
+    match text {
+        "*" if allows_all && count == 1 => Ok(text.to_owned()),
+        "*" if allows_all => Err("'*' stands for all registers: remove it, or the other labels".to_owned()),
+        _ if text.contains('*') => Err(format!("'{shown}' is a pattern: list each register by its label")),
+        _ if text.len() > LABEL_BYTES_MAX || text.contains(char::is_control) => Err(format!(
+            "'{shown}' is not the label of a register: use at most {LABEL_BYTES_MAX} bytes without control characters"
+        )),
+        _ => Ok(text.to_owned()),
     }
 }
 

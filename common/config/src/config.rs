@@ -34,6 +34,8 @@ pub struct Config {
     pub listen_admin: SocketAddr,
     /// `listen.tokenFile`.
     pub token_file: Option<PathBuf>,
+    /// `listen.applicationsFile`.
+    pub applications_file: Option<PathBuf>,
     /// `advertise`, each `host:port`.
     pub advertise: Vec<String>,
     /// `bootstrap.addresses`, each `host:port` or `_service._tcp.domain`.
@@ -62,6 +64,8 @@ pub struct Config {
     pub retention_bytes: Option<u64>,
     /// `retention.idempotencyKeys`.
     pub idempotency_key_age: Duration,
+    /// `registers`.
+    pub registers: Registers,
     /// `links.compression`.
     pub compression: Compression,
     /// `links.climbAfter`.
@@ -110,6 +114,17 @@ pub struct Nat {
     pub answer_stun: bool,
     /// `nat.portMapping`.
     pub port_mapping: bool,
+}
+
+/// Which registers a peer holds, and who declares private ones.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Registers {
+    /// `registers.hold`: labels of open registers, or only `*` for all.
+    pub hold: Vec<String>,
+    /// `registers.open`.
+    pub open: Vec<String>,
+    /// Whether `registers.declaredBy` is `operator`.
+    pub is_declared_by_operator: bool,
 }
 
 /// How bodies are compressed on links.
@@ -185,6 +200,7 @@ pub(crate) fn build(
         listen_api: values.take("listen.api"),
         listen_admin: listen(values.take("listen.admin")),
         token_file: values.take_optional("listen.tokenFile"),
+        applications_file: values.take_optional("listen.applicationsFile"),
         advertise: values.take("advertise"),
         bootstrap: values.take("bootstrap.addresses"),
         refresh_interval: values.take("discovery.refreshInterval"),
@@ -204,6 +220,11 @@ pub(crate) fn build(
         retention_age: values.take_optional("retention.age"),
         retention_bytes: values.take_optional("retention.bytes"),
         idempotency_key_age: values.take("retention.idempotencyKeys"),
+        registers: Registers {
+            hold: values.take("registers.hold"),
+            open: values.take("registers.open"),
+            is_declared_by_operator: values.take::<String>("registers.declaredBy") == "operator",
+        },
         compression: if is_compressed { Compression::Lz4 } else { Compression::None },
         climb_after: values.take("links.climbAfter"),
         rungs: rungs.filter(|(word, _)| words.iter().any(|it| it == word)).map(|(_, rung)| rung).collect(),
@@ -372,7 +393,7 @@ fn check_together(config: &Config) -> Vec<(&'static str, String)> {
     let mut listening = vec![("listen.peer", config.listen_peer)];
     if let ApiAddress::Tcp(api) = config.listen_api {
         listening.push(("listen.api", api));
-        if !api.ip().is_loopback() && config.token_file.is_none() {
+        if !api.ip().is_loopback() && config.token_file.is_none() && config.applications_file.is_none() {
             let message = format!(
                 "'{api}' would open the local API to other machines without a token: use 127.0.0.1:{}, or unix:/path, or set listen.tokenFile",
                 api.port()

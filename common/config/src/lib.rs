@@ -16,7 +16,7 @@ pub mod reference;
 use std::collections::BTreeMap;
 
 pub use check::{ApiAddress, RegisterHome};
-pub use config::{Compression, Config, LogFormat, Nat, Rung, Traces, Values};
+pub use config::{Compression, Config, LogFormat, Nat, Registers, Rung, Traces, Values};
 pub use file::ConfigFile;
 pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};

@@ -137,7 +137,9 @@ pub(crate) fn override_from(
         if let Some(setting) = program.settings.iter().find(|it| program.variable(it) == *variable) {
             // A text may hold a number sign: rack #7.
             let text = if setting.kind == ValueKind::Text { raw } else { without_comment(raw) };
-            let may_be_empty = setting.kind.is_list() || setting.kind == ValueKind::Text;
+            // An empty variable must not make a peer hold nothing.
+            let may_be_empty =
+                setting.kind.is_list() && setting.default != "*" || setting.kind == ValueKind::Text;
             if clean_value(text).is_empty() && !may_be_empty {
                 continue;
             }

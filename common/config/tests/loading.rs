@@ -63,6 +63,7 @@ fn everything() -> ConfigFile {
         .with("listen.api", "unix:/run/api.sock")
         .with("listen.admin", "[::1]:9000")
         .with("listen.tokenFile", "/run/token")
+        .with("listen.applicationsFile", "/run/applications.yaml")
         .with("listen.ipv6", true)
         .with("advertise", vec!["peer.example.org:7450", "[2001:db8::1]:7450"])
         .with("bootstrap.addresses", vec!["10.0.0.1:7450", "_sorcha._tcp.example.org"])
@@ -81,6 +82,9 @@ fn everything() -> ConfigFile {
         .with("retention.age", "30d")
         .with("retention.bytes", "10Gi")
         .with("retention.idempotencyKeys", "7d")
+        .with("registers.hold", vec!["news"])
+        .with("registers.open", vec!["example.org/old"])
+        .with("registers.declaredBy", "operator")
         .with("links.compression", "none")
         .with("links.climbAfter", "2m")
         .with("links.rungs", vec!["rest", "stream"])
@@ -489,4 +493,18 @@ fn the_reference_page_is_current() {
         page == reference_markdown(),
         "docs/reference/configuration.md is not current: run `cargo xtask generate`"
     );
+}
+
+#[test]
+fn a_peer_holds_all_open_registers_or_those_that_are_listed() {
+    let hold = |more: &str, variables: &[(&str, &str)]| {
+        load(&format!("{LEAST}{more}"), &surroundings(variables), Mode::Check).unwrap().config.registers.hold
+    };
+    assert_eq!(hold("", &[]), ["*"]);
+    assert_eq!(hold("", &[("SORCHA_REGISTERS_HOLD", "")]), ["*"]);
+    assert_eq!(hold("registers: {hold: [news, prices]}", &[]), ["news", "prices"]);
+    assert!(hold("registers: {hold: []}", &[]).is_empty());
+    for (list, expected) in [("['*', news]", "stands for all"), ("['news-*']", "is a pattern")] {
+        assert!(refused(&format!("{LEAST}registers: {{hold: {list}}}"), Mode::Check).contains(expected));
+    }
 }

@@ -82,6 +82,12 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "File with a token of at most 4096 bytes. Clients on other machines that send it may use the dashboard and the local API; clients on this machine need none. Both speak plain HTTP: put TLS in front where the network is not trusted. Read again for each request.",
     ),
     of_file(
+        "listen.applicationsFile",
+        ValueKind::Path,
+        NONE,
+        "YAML file that lists applications, each with its token and the registers that it may read and write (docs/operating/access.md). Clients on this machine then need a token too: that of an application, or that of `listen.tokenFile`, which may do everything. Read again when it changes.",
+    ),
+    of_file(
         "listen.ipv6",
         ValueKind::Boolean,
         "false",
@@ -189,6 +195,24 @@ pub const SETTINGS: &[SettingDefinition] = &[
         duration("1m", "8760h"),
         "24h",
         "How long a submission with the same idempotency key is answered with the first transaction. Longer than your applications may retry.",
+    ),
+    of_file(
+        "registers.hold",
+        ValueKind::RegisterLabels { allows_all: true },
+        "*",
+        "Open registers that this peer receives and stores; `*`: all, `[]`: none. Submissions and subscriptions for other open registers are refused. It holds the private registers that it is a member of in any case.",
+    ),
+    of_file(
+        "registers.open",
+        ValueKind::RegisterLabels { allows_all: false },
+        "",
+        "Labels of open registers that look like the name of a private one, `<trust domain>/<name>`. Without an entry here, a submission with such a label is refused unless the private register is known.",
+    ),
+    of_file(
+        "registers.declaredBy",
+        ValueKind::Choice(&["any", "operator"]),
+        "any",
+        "Who creates and changes private registers: `any` peer, with `sorcha-peer register`, or only the `operator`.",
     ),
     shared(
         "links.compression",

@@ -38,6 +38,11 @@ pub enum ValueKind {
     ApiAddress,
     /// A list of `ID=PEER`: registers, each with the peer whose installation seals it.
     RegisterHomes,
+    /// A list of labels of open registers. With `allows_all`, `*` alone stands for all.
+    RegisterLabels {
+        /// Whether `*` is accepted.
+        allows_all: bool,
+    },
     /// A DNS label.
     Label,
     /// A SPIFFE trust domain.
@@ -70,6 +75,7 @@ impl ValueKind {
                 | Self::Hosts
                 | Self::Choices(_)
                 | Self::RegisterHomes
+                | Self::RegisterLabels { .. }
         )
     }
 }

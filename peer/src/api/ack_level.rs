@@ -12,6 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(super) use sorcha_client::HOLDERS_MAX;
 use sorcha_text::excerpt;
 
+use crate::api::access::Access;
 use crate::api::body_budget::BufferedBody;
 use crate::api::error::{ApiError, ErrorKind};
 use crate::node::NodeHandle;
@@ -104,17 +105,20 @@ impl DurableSubmission {
 /// holders.
 pub(super) async fn accept(
     node: &NodeHandle,
+    access: &Access,
     waiting: &Arc<Semaphore>,
     level: AckLevel,
     register: String,
     body: BufferedBody,
     key: String,
 ) -> Result<DurableSubmission, ApiError> {
+    access.check_write(&register)?;
     let wait_slot = (level.holders > 0).then(|| Arc::clone(waiting).try_acquire_owned()).transpose();
     let wait_slot = wait_slot.map_err(|_| {
         let message = format!("{WAITING_MAX} requests wait for holders, as many as this peer allows: try again, or use ack=local");
         ApiError::new(ErrorKind::Busy, message)
     })?;
-    let accepted = node.submit(register, body.bytes.clone(), key).await?;
+    let accepted =
+        node.submit_for(register, body.bytes.clone(), access.stored_key(key), level.holders).await?;
     Ok(DurableSubmission { accepted, level, _wait_slot: wait_slot })
 }

@@ -6,9 +6,10 @@ use axum::extract::{ConnectInfo, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Json, Router};
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{Extensions, HeaderMap, HeaderValue, StatusCode, header};
 use serde::{Deserialize, Serialize};
 
+use crate::api::access::Access;
 use crate::api::error::{ApiError, ErrorKind};
 use crate::api::listen::Caller;
 use crate::api::store_reads::read_store;
@@ -71,7 +72,7 @@ async fn root(ConnectInfo(caller): ConnectInfo<Caller>, headers: HeaderMap) -> R
     ROOT.into_response()
 }
 
-async fn scrape(State(admin): State<AdminState>) -> Response {
+async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Response {
     // Read first, because Prometheus compares it with the time of the scrape.
     let now = wall_now();
     let status = tokio::time::timeout(DRIVER_TIMEOUT, admin.node.status()).await.ok().and_then(Result::ok);
@@ -87,7 +88,11 @@ async fn scrape(State(admin): State<AdminState>) -> Response {
     let lag = admin.node.cursor_lag();
     let cursors = read_store(admin.node.store(), move |store| lag.count(store, None)).await;
     // Other metrics report a failed store.
-    let cursors = cursors.unwrap_or_default();
+    let mut cursors = cursors.unwrap_or_default();
+    // Their names and lags would tell one application about the others.
+    if !Access::of(&extensions).is_full() {
+        cursors.clear();
+    }
     let reach = admin.node.reach().view();
     let snapshot = Snapshot {
         identity: admin.node.identity(),

@@ -1,6 +1,7 @@
 //! Authentication of the APIs: callers on this machine need none, others the token of `listen.tokenFile`.
 //!
-//! The file is read for each request from another machine, so that a new token works at once.
+//! The file is read for each request from another machine, so that a new token works at once. With `listen.applicationsFile`, callers on
+//! this machine need a token too, which decides what they may do.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,25 +12,42 @@ use axum::response::Response;
 use base64::Engine as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sha2::{Digest as _, Sha256};
+use sorcha_proto::v1::node_server::SERVICE_NAME;
 use sorcha_text::clean_token;
 use sorcha_text::file::decode_text_leniently;
 
+use crate::api::access::Access;
+use crate::api::applications::{ApplicationsFile, TOKEN_BYTES_MAX};
 use crate::api::error::{ApiError, ErrorKind};
 use crate::api::listen::Caller;
 
-/// A longer file is refused.
-pub(crate) const TOKEN_BYTES_MAX: usize = 4096;
-
-/// Authenticates callers on other machines.
+/// Authenticates callers.
 #[derive(Debug, Clone, Default)]
 pub struct ApiAuth {
     token_file: Option<Arc<Path>>,
+    applications: Option<Arc<ApplicationsFile>>,
 }
 
 impl ApiAuth {
     /// Accepts the token in this file. Without a file only this machine has access.
     pub fn new(token_file: Option<PathBuf>) -> Self {
-        Self { token_file: token_file.map(Into::into) }
+        Self { token_file: token_file.map(Into::into), applications: None }
+    }
+
+    /// With a file of applications, every caller needs a token, and applications have only the rights that the file gives them.
+    #[must_use]
+    pub fn with_applications(self, file: Option<PathBuf>) -> Self {
+        Self { applications: file.map(|file| Arc::new(ApplicationsFile::new(file))), ..self }
+    }
+
+    /// An application's token counts first, so that it never has all rights by being in both files.
+    async fn find_access(&self, file: &Arc<ApplicationsFile>, headers: &HeaderMap) -> Access {
+        let Some(presented) = presented_token(headers) else { return Access::Anonymous };
+        let presented = decode_text_leniently(&presented);
+        if let Some(application) = file.find_by_token(clean_token(&presented)).await {
+            return Access::Application(application, Arc::clone(file));
+        }
+        if self.has_token(headers).await { Access::Full } else { Access::Anonymous }
     }
 
     async fn has_token(&self, headers: &HeaderMap) -> bool {
@@ -66,10 +84,19 @@ fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
     scheme.eq_ignore_ascii_case(b"basic").then(|| pair[password..].to_vec())
 }
 
-/// Middleware: checks the token of callers on other machines, and sets the [`Caller`].
+/// Middleware: checks the token, and sets the [`Caller`] and its rights.
 pub async fn authenticate(State(auth): State<ApiAuth>, mut request: Request, next: Next) -> Response {
     let caller = request.extensions().get::<ConnectInfo<Caller>>().map(|info| info.0);
-    if caller == Some(Caller::Remote) && auth.token_file.is_some() {
+    if let Some(file) = &auth.applications {
+        let access = auth.find_access(file, request.headers()).await;
+        let caller = match access {
+            Access::Anonymous if caller == Some(Caller::Local) => Caller::Local,
+            Access::Anonymous => Caller::Unauthenticated,
+            Access::Full | Access::Application(..) => Caller::Authenticated,
+        };
+        request.extensions_mut().insert(ConnectInfo(caller));
+        request.extensions_mut().insert(access);
+    } else if caller == Some(Caller::Remote) && auth.token_file.is_some() {
         let is_valid = auth.has_token(request.headers()).await;
         let caller = if is_valid { Caller::Authenticated } else { Caller::Unauthenticated };
         request.extensions_mut().insert(ConnectInfo(caller));
@@ -77,16 +104,22 @@ pub async fn authenticate(State(auth): State<ApiAuth>, mut request: Request, nex
     next.run(request).await
 }
 
-/// Middleware: allows this machine and callers with the token.
+/// Middleware: allows this machine and callers with a token, and checks their right to a method of `Node`. REST checks its operations
+/// itself.
 pub async fn require_auth(
     ConnectInfo(caller): ConnectInfo<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
-    match caller {
-        Caller::Local | Caller::Authenticated => next.run(request).await,
-        Caller::Unauthenticated | Caller::Remote => challenge(request.headers()),
+    if matches!(caller, Caller::Unauthenticated | Caller::Remote) {
+        return challenge(request.headers());
     }
+    let method = request.uri().path().trim_start_matches('/').strip_prefix(SERVICE_NAME);
+    let access = Access::of(request.extensions());
+    if let Some(Err(error)) = method.map(|method| access.check_operation(method.trim_start_matches('/'))) {
+        return refusal(error, request.headers());
+    }
+    next.run(request).await
 }
 
 /// Refuses a request without a valid token. A browser then asks for a user name, which is ignored, and a password.
@@ -95,6 +128,11 @@ pub fn challenge(request: &HeaderMap) -> Response {
                     `Authorization: Bearer TOKEN` (sorcha-peer --token-file FILE), or as the password in a browser";
     let error =
         ApiError { field: Some("Authorization"), ..ApiError::new(ErrorKind::Unauthenticated, message) };
+    refusal(error, request)
+}
+
+/// The response for an error, which asks for a token if that is what the request lacks.
+pub(super) fn refusal(error: ApiError, request: &HeaderMap) -> Response {
     let mut response = error.into_response_for(request);
     let scheme = HeaderValue::from_static("Basic realm=\"the token of this Sorcha peer, as password\"");
     // gRPC errors have HTTP status 200, and no browser reads them.

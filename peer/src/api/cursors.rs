@@ -8,14 +8,14 @@ use crate::api::error::{ApiError, ErrorKind};
 use crate::api::store_reads::read_store;
 use crate::store::CursorLag;
 
-/// All named cursors.
+/// All named cursors; for an application its own.
 pub(super) async fn list(local: &LocalApi) -> Result<v1::Cursors, ApiError> {
     Ok(v1::Cursors { cursors: read(local, None).await? })
 }
 
 /// The cursor of this name.
 pub(super) async fn get(local: &LocalApi, name: &str) -> Result<v1::Cursor, ApiError> {
-    read(local, Some(name.to_owned())).await?.pop().ok_or_else(|| missing(name))
+    read(local, Some(local.access.stored_cursor(name))).await?.pop().ok_or_else(|| missing(name))
 }
 
 async fn read(local: &LocalApi, name: Option<String>) -> Result<Vec<v1::Cursor>, ApiError> {
@@ -23,16 +23,18 @@ async fn read(local: &LocalApi, name: Option<String>) -> Result<Vec<v1::Cursor>,
     let found = read_store(local.node.store(), move |store| lag.count(store, name.as_deref())).await?;
     let cursor = |CursorLag { name, state, behind, has_gap }| {
         let (subscribed, generation) = local.subscriptions.reader(&name);
+        let name = local.access.visible_cursor(&name)?.to_owned();
         let (position, ahead) = (state.position, state.ahead_len());
-        v1::Cursor { name, position, ahead, behind, subscribed, generation, gap: has_gap }
+        Some(v1::Cursor { name, position, ahead, behind, subscribed, generation, gap: has_gap })
     };
-    Ok(found.into_iter().map(cursor).collect())
+    Ok(found.into_iter().filter_map(cursor).collect())
 }
 
 /// Deletes a cursor and ends its reader; returns the remaining cursors.
 pub(super) async fn delete(local: &LocalApi, name: &str) -> Result<v1::Cursors, ApiError> {
-    local.subscriptions.remove(name);
-    if !local.node.store().delete_cursor(name).await? {
+    let stored = local.access.stored_cursor(name);
+    local.subscriptions.remove(&stored);
+    if !local.node.store().delete_cursor(&stored).await? {
         return Err(missing(name));
     }
     list(local).await
@@ -45,8 +47,9 @@ pub(super) async fn acknowledge(
     generation: u64,
     position: u64,
 ) -> Result<v1::Cursor, ApiError> {
-    let state = local.subscriptions.acknowledge(name, generation, position)?;
-    local.node.store().advance_cursor(name, state).await?;
+    let stored = local.access.stored_cursor(name);
+    let state = local.subscriptions.acknowledge(&stored, generation, position)?;
+    local.node.store().advance_cursor(&stored, state).await?;
     get(local, name).await
 }
 

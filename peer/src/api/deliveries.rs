@@ -124,14 +124,19 @@ impl Deliveries<'_> {
     ) -> Result<(), ApiError> {
         for item in items {
             match item {
-                FeedItem::Gap { origin, incarnation, from, to } => {
+                FeedItem::Gap { origin, incarnation, from, to, register } => {
+                    let filter = &self.filter;
+                    if !filter.matches_origin(&origin) || !filter.registers.matches_gap(register.as_deref()) {
+                        continue;
+                    }
                     let removed = self.local.node.removed_while_away();
                     let gap = v1::OriginGap {
                         origin: self.name_origin(&origin).await,
                         incarnation,
                         from_sequence: from,
                         to_sequence: to,
-                        removed: removed.covers(&origin, incarnation, (from, to)),
+                        removed: register.is_none() && removed.covers(&origin, incarnation, (from, to)),
+                        register: register.unwrap_or_default(),
                     };
                     self.send(Event::OriginGap(gap)).await;
                 }
@@ -197,7 +202,7 @@ impl Deliveries<'_> {
             return Ok(true);
         }
         let filter = Arc::clone(&self.filter);
-        read_store(self.local.node.store(), move |store| store.may_have_removed(from, &filter.wants)).await
+        read_store(self.local.node.store(), move |store| filter.may_have_missed(store, from)).await
     }
 
     /// Sends one transaction, in parts if its body is large.

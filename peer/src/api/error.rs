@@ -11,6 +11,7 @@ use sorcha_peer_core::event::{StoreFault, SubmitRefused};
 use tonic::{Code, Status};
 
 use crate::node::Stopped;
+use crate::registers::RegisterError;
 
 /// For errors that last while the peer restarts or its disk is full. Guess.
 const RETRY_LATER: Duration = Duration::from_secs(5);
@@ -30,7 +31,9 @@ pub enum ErrorKind {
     WrongMethod,
     /// The request comes from a web page of another origin, or names another host.
     Forbidden,
-    /// The request comes from another machine, without a valid token.
+    /// The application, or this peer, lacks a right.
+    Denied,
+    /// The request needs a token, and has no valid one.
     Unauthenticated,
     /// The client stopped sending.
     TimedOut,
@@ -55,6 +58,7 @@ impl ErrorKind {
             Self::NotFound => (404, Code::NotFound, "Not found"),
             Self::WrongMethod => (405, Code::Unimplemented, "The method is not allowed here"),
             Self::Forbidden => (403, Code::PermissionDenied, "Not allowed from here"),
+            Self::Denied => (403, Code::PermissionDenied, "Permission denied"),
             Self::Unauthenticated => (401, Code::Unauthenticated, "A token is needed"),
             Self::TimedOut => (408, Code::DeadlineExceeded, "The request took too long"),
             Self::Busy => (429, Code::ResourceExhausted, "The peer is busy"),
@@ -134,6 +138,13 @@ impl From<SubmitRefused> for ApiError {
             SubmitRefused::Busy { retry_after, .. } => {
                 Self { retry_after: Some(retry_after), ..Self::new(ErrorKind::Busy, message) }
             }
+            SubmitRefused::Undeclared { .. } | SubmitRefused::NotHeld { .. } => {
+                Self { field: Some("register"), ..Self::new(ErrorKind::Conflict, message) }
+            }
+            SubmitRefused::NotAWriter { .. } => {
+                Self { field: Some("register"), ..Self::new(ErrorKind::Denied, message) }
+            }
+            SubmitRefused::TooFewHolders { .. } => Self::invalid("ack", message),
             SubmitRefused::Store(fault) => fault.into(),
             SubmitRefused::Unsigned(_) | SubmitRefused::Draining => {
                 Self::new(ErrorKind::Unavailable, message)
@@ -151,6 +162,19 @@ impl From<StoreFault> for ApiError {
             StoreFault::Failed(_) => (ErrorKind::Unavailable, ""),
         };
         Self::new(kind, format!("{fault}{advice}"))
+    }
+}
+
+impl From<RegisterError> for ApiError {
+    fn from(error: RegisterError) -> Self {
+        let kind = match error {
+            RegisterError::Invalid(_) => ErrorKind::InvalidInput,
+            RegisterError::NotFound(_) => ErrorKind::NotFound,
+            RegisterError::Exists(_) | RegisterError::NotReady(_) => ErrorKind::Conflict,
+            RegisterError::NotAllowed(_) => ErrorKind::Denied,
+            RegisterError::Failed(_) | RegisterError::Stopped => ErrorKind::Unavailable,
+        };
+        Self::new(kind, error.to_string())
     }
 }
 

@@ -11,6 +11,7 @@ use sorcha_text::excerpt;
 use crate::api::LocalApi;
 use crate::api::bans::own_identity;
 use crate::api::error::ApiError;
+use crate::api::register_filter::RegisterFilter;
 use crate::bans::parse_subject;
 use crate::store::{CursorFilter, LogItem, Store, StoredTransaction};
 
@@ -22,7 +23,9 @@ const BATCH_BODY_BYTES_MAX: u64 = 4 * 1024;
 /// Selects the transactions of a subscription.
 #[derive(Debug)]
 pub(super) struct SubscriptionFilter {
+    /// Stored with the cursor, to count how far it is behind.
     pub(super) wants: CursorFilter,
+    pub(super) registers: RegisterFilter,
     /// Larger bodies are left out.
     pub(super) body_bytes_max: u64,
 }
@@ -32,13 +35,15 @@ impl SubscriptionFilter {
         let own = own_identity(&local.node)?;
         let id = |text: &String| Ok(Bytes::copy_from_slice(parse_origin(&own, text)?.as_bytes()));
         let origins = open.origins.iter().map(id).collect::<Result<_, ApiError>>()?;
-        let wants = CursorFilter { registers: open.registers.clone(), origins };
+        let registers = RegisterFilter::new(&local.node, &local.access, open.registers.clone())?;
+        registers.check_subscription()?;
+        let wants = CursorFilter { registers: registers.labels().to_vec(), origins };
         let body_bytes_max = match (open.headers_only, is_shared) {
             (true, _) => 0,
             (false, true) => SHARED_BODY_BYTES_MAX,
             (false, false) => u64::MAX,
         };
-        Ok(Self { wants, body_bytes_max })
+        Ok(Self { wants, registers, body_bytes_max })
     }
 
     /// Whether the body of a transaction is delivered with it.
@@ -48,7 +53,18 @@ impl SubscriptionFilter {
 
     pub(super) fn matches(&self, stored: &StoredTransaction) -> bool {
         let header = stored.envelope.header();
-        self.wants.matches(&header.origin, &header.register)
+        self.matches_origin(&header.origin) && self.registers.matches_header(header)
+    }
+
+    pub(super) fn matches_origin(&self, origin: &PeerId) -> bool {
+        let origins = &self.wants.origins;
+        origins.is_empty() || origins.iter().any(|wanted| wanted.as_ref() == origin.as_bytes())
+    }
+
+    /// Whether retention may have removed a transaction that matches, from this position on. Blocks the thread.
+    pub(super) fn may_have_missed(&self, store: &Store, from: u64) -> Result<bool, StoreFault> {
+        let widened = CursorFilter { origins: self.wants.origins.clone(), ..self.registers.widened() };
+        store.may_have_removed(from, &widened)
     }
 }
 

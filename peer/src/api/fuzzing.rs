@@ -17,7 +17,7 @@ use super::testing::TestPeer;
 use super::{LocalApi, local_grpc, local_rest, operations::OPERATIONS};
 
 /// Methods of `Node` without `SubmitStream`.
-const METHODS: [&str; 22] = [
+const METHODS: [&str; 29] = [
     "Submit",
     "Subscribe",
     "Take",
@@ -40,6 +40,13 @@ const METHODS: [&str; 22] = [
     "ListBans",
     "Ban",
     "Unban",
+    "GetReturnedBody",
+    "ListRegisters",
+    "GetRegister",
+    "CreateRegister",
+    "AddToRegister",
+    "RemoveFromRegister",
+    "SetRegisterRetention",
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED: &[u8] = b"busy";
@@ -117,7 +124,7 @@ fn built(request: &Request<'_>) -> Option<http::Request<Body>> {
             return None;
         }
         let path = match operation.path.split_once('{') {
-            Some((before, after)) => format!("{before}{place}{}", after.split_once('}')?.1),
+            Some((before, after)) => format!("{before}{place}{}", after.rsplit_once('}')?.1),
             None => operation.path.to_owned(),
         };
         let uri: Uri = format!("{path}?{query}").parse().ok()?;

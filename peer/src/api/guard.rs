@@ -11,6 +11,7 @@ use http::{HeaderMap, HeaderName, Uri, header};
 use sorcha_text::excerpt;
 use sorcha_web::{is_own_origin, is_this_machine};
 
+use crate::api::access::Access;
 use crate::api::auth;
 use crate::api::error::{ApiError, ErrorKind};
 use crate::api::listen::{Bound, Caller};
@@ -68,12 +69,17 @@ impl BrowserGuard {
     }
 }
 
-/// Middleware of the dashboard: allows this machine, including forwarded ports, and callers with the token.
+/// Middleware of the dashboard: allows this machine, including forwarded ports, and callers with the token. With
+/// `listen.applicationsFile` it allows only the token of `listen.tokenFile`.
 pub async fn require_local_or_auth(
     ConnectInfo(caller): ConnectInfo<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
+    let access = Access::of(request.extensions());
+    if !access.is_full() {
+        return auth::refusal(access.refuse_administration("the dashboard"), request.headers());
+    }
     let local = BrowserGuard::local(Bound::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))));
     let error = match caller {
         Caller::Local => local.check(caller, request.uri(), request.headers()).err(),

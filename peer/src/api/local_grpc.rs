@@ -16,12 +16,14 @@ use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 
 use crate::api::LocalApi;
+use crate::api::access::Access;
 use crate::api::ack_level::{self, AckLevel};
 use crate::api::error::{ApiError, ErrorKind, GrpcResult};
-use crate::api::store_reads::BodyReader;
+use crate::api::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader};
 use crate::api::trace::IdPrefix;
 use crate::api::{
-    bans, cursors, members, operate, outbox, shared_cursor, submit_stream, subscription, trace, view,
+    bans, cursors, members, operate, outbox, registers, returned, shared_cursor, submit_stream, subscription,
+    trace, view,
 };
 
 /// Bytes of a message besides its body: register, key, framing.
@@ -84,18 +86,35 @@ fn parse_ids(request: &Request<v1::OutboxIds>) -> Result<Vec<TxId>, ApiError> {
     request.get_ref().ids.iter().map(|id| outbox::parse_id("ids", id)).collect()
 }
 
+impl LocalApi {
+    /// The state with the rights of the caller. Each method that applications may use begins with it.
+    fn for_caller<T>(&self, request: &Request<T>) -> Self {
+        self.clone().for_request(request.extensions())
+    }
+}
+
 #[tonic::async_trait]
 impl Node for LocalApi {
+    type GetReturnedBodyStream = Events<v1::BodyPart>;
     type SubmitStreamStream = Events<v1::SubmitResponse>;
     type SubscribeStream = Events<v1::SubscribeEvent>;
     type WatchEventsStream = Events<v1::Event>;
 
     async fn submit(&self, request: Request<v1::SubmitRequest>) -> GrpcResult<v1::SubmitResponse> {
+        let access = Access::of(request.extensions());
         let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms } = request.into_inner();
         let level = AckLevel::new(&self.node, holders, wait_ms.into())?;
         let body = self.body_budget.reserve(body)?;
-        let durable =
-            ack_level::accept(&self.node, &self.holder_waits, level, register, body, idempotency_key).await?;
+        let durable = ack_level::accept(
+            &self.node,
+            &access,
+            &self.holder_waits,
+            level,
+            register,
+            body,
+            idempotency_key,
+        )
+        .await?;
         Ok(Response::new(durable.answer(&self.node).await))
     }
 
@@ -112,26 +131,31 @@ impl Node for LocalApi {
         &self,
         request: Request<Streaming<v1::SubmitPart>>,
     ) -> GrpcResult<Self::SubmitStreamStream> {
-        Ok(Response::new(Box::pin(submit_stream::submit_stream(self.clone(), request.into_inner()))))
+        Ok(Response::new(Box::pin(submit_stream::submit_stream(
+            self.for_caller(&request),
+            request.into_inner(),
+        ))))
     }
 
     async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> GrpcResult<Self::SubscribeStream> {
-        Ok(Response::new(Box::pin(subscription::subscribe(self.clone(), request.into_inner()))))
+        Ok(Response::new(Box::pin(subscription::subscribe(self.for_caller(&request), request.into_inner()))))
     }
 
     async fn take(&self, request: Request<v1::TakeRequest>) -> GrpcResult<v1::Batch> {
-        Ok(Response::new(shared_cursor::take(self, request.into_inner().try_into()?).await?))
+        let local = self.for_caller(&request);
+        Ok(Response::new(shared_cursor::take(&local, request.into_inner().try_into()?).await?))
     }
 
     async fn get_transaction(
         &self,
         request: Request<v1::GetTransactionRequest>,
     ) -> GrpcResult<v1::Transaction> {
+        let local = self.for_caller(&request);
         let v1::GetTransactionRequest { id, header_only } = request.into_inner();
-        let stored = trace::find_transaction(&self.node, &IdPrefix::from_bytes(&id)?).await?;
+        let (stored, returned) = returned::find_any(&local, &IdPrefix::from_bytes(&id)?).await?;
         let id = stored.envelope.id();
         let mut transaction = view::transaction(&stored);
         if !header_only {
@@ -141,6 +165,9 @@ impl Node for LocalApi {
                     transaction.body_bytes
                 );
                 return Err(ApiError::new(ErrorKind::Conflict, message).status());
+            }
+            if let Some(body) = returned {
+                return Ok(Response::new(v1::Transaction { body, ..transaction }));
             }
             let mut body = bytes::BytesMut::with_capacity(transaction.body_bytes as usize);
             let mut reader = BodyReader::new(self.node.store().clone(), &stored);
@@ -153,8 +180,9 @@ impl Node for LocalApi {
     }
 
     async fn trace_transaction(&self, request: Request<v1::TraceRequest>) -> GrpcResult<v1::Trace> {
+        let local = self.for_caller(&request);
         let v1::TraceRequest { id, wait_ms } = request.into_inner();
-        Ok(Response::new(trace::trace(self, &IdPrefix::from_bytes(&id)?, wait_ms.into()).await?))
+        Ok(Response::new(trace::trace(&local, &IdPrefix::from_bytes(&id)?, wait_ms.into()).await?))
     }
 
     async fn ping(&self, request: Request<v1::PingRequest>) -> GrpcResult<v1::PingResponse> {
@@ -163,9 +191,10 @@ impl Node for LocalApi {
     }
 
     async fn get_holders(&self, request: Request<v1::GetHoldersRequest>) -> GrpcResult<v1::Holders> {
+        let local = self.for_caller(&request);
         let v1::GetHoldersRequest { id, wanted, wait_ms } = request.into_inner();
         let id = IdPrefix::from_bytes(&id)?;
-        Ok(Response::new(trace::holders(self, &id, wanted.into(), wait_ms.into()).await?))
+        Ok(Response::new(trace::holders(&local, &id, wanted.into(), wait_ms.into()).await?))
     }
 
     async fn list_outbox(&self, request: Request<v1::ListOutboxRequest>) -> GrpcResult<v1::Outbox> {
@@ -187,12 +216,72 @@ impl Node for LocalApi {
         Ok(Response::new(self.quarantine(request.into_inner().retry).await?))
     }
 
-    async fn list_cursors(&self, _: Request<v1::ListCursorsRequest>) -> GrpcResult<v1::Cursors> {
-        Ok(Response::new(cursors::list(self).await?))
+    async fn list_cursors(&self, request: Request<v1::ListCursorsRequest>) -> GrpcResult<v1::Cursors> {
+        let local = self.for_caller(&request);
+        Ok(Response::new(cursors::list(&local).await?))
     }
 
     async fn delete_cursor(&self, request: Request<v1::DeleteCursorRequest>) -> GrpcResult<v1::Cursors> {
-        Ok(Response::new(cursors::delete(self, &request.into_inner().name).await?))
+        let local = self.for_caller(&request);
+        Ok(Response::new(cursors::delete(&local, &request.into_inner().name).await?))
+    }
+
+    async fn get_returned_body(
+        &self,
+        request: Request<v1::GetTransactionRequest>,
+    ) -> GrpcResult<Self::GetReturnedBodyStream> {
+        let local = self.for_caller(&request);
+        let id = IdPrefix::from_bytes(&request.into_inner().id)?;
+        let (_, Some(body)) = returned::find_any(&local, &id).await? else {
+            let message = "the transaction has not returned to the outbox: use GetTransaction or Subscribe";
+            return Err(ApiError::new(ErrorKind::Conflict, message).status());
+        };
+        let parts = (0..body.len().max(1)).step_by(BODY_CHUNK_BYTES_MAX).map(move |from| {
+            let to = body.len().min(from + BODY_CHUNK_BYTES_MAX);
+            v1::BodyPart { position: 0, body: body.slice(from..to), more: to < body.len() }
+        });
+        Ok(Response::new(Box::pin(futures::stream::iter(parts).map(Ok))))
+    }
+
+    async fn list_registers(
+        &self,
+        request: Request<v1::ListRegistersRequest>,
+    ) -> GrpcResult<v1::ListRegistersResponse> {
+        let local = self.for_caller(&request);
+        Ok(Response::new(registers::list(&local, &request.into_inner().short_name).await?))
+    }
+
+    async fn get_register(&self, request: Request<v1::GetRegisterRequest>) -> GrpcResult<v1::RegisterInfo> {
+        let local = self.for_caller(&request);
+        Ok(Response::new(registers::get(&local, &request.into_inner().name).await?))
+    }
+
+    async fn create_register(
+        &self,
+        request: Request<v1::CreateRegisterRequest>,
+    ) -> GrpcResult<v1::RegisterInfo> {
+        Ok(Response::new(registers::create(self, request.into_inner()).await?))
+    }
+
+    async fn add_to_register(
+        &self,
+        request: Request<v1::AddToRegisterRequest>,
+    ) -> GrpcResult<v1::RegisterInfo> {
+        Ok(Response::new(registers::add(self, request.into_inner()).await?))
+    }
+
+    async fn remove_from_register(
+        &self,
+        request: Request<v1::RemoveFromRegisterRequest>,
+    ) -> GrpcResult<v1::RegisterInfo> {
+        Ok(Response::new(registers::remove(self, request.into_inner()).await?))
+    }
+
+    async fn set_register_retention(
+        &self,
+        request: Request<v1::SetRegisterRetentionRequest>,
+    ) -> GrpcResult<v1::RegisterInfo> {
+        Ok(Response::new(registers::set_retention(self, request.into_inner()).await?))
     }
 
     async fn list_bans(&self, _: Request<v1::ListBansRequest>) -> GrpcResult<v1::Bans> {
@@ -208,12 +297,14 @@ impl Node for LocalApi {
         Ok(Response::new(bans::unban(&self.node, &request.into_inner().who).await?))
     }
 
-    async fn get_status(&self, _: Request<v1::GetStatusRequest>) -> GrpcResult<v1::Status> {
-        Ok(Response::new(self.status().await?))
+    async fn get_status(&self, request: Request<v1::GetStatusRequest>) -> GrpcResult<v1::Status> {
+        let local = self.for_caller(&request);
+        Ok(Response::new(local.status().await?))
     }
 
-    async fn list_peers(&self, _: Request<v1::ListPeersRequest>) -> GrpcResult<v1::ListPeersResponse> {
-        Ok(Response::new(self.peers().await?))
+    async fn list_peers(&self, request: Request<v1::ListPeersRequest>) -> GrpcResult<v1::ListPeersResponse> {
+        let local = self.for_caller(&request);
+        Ok(Response::new(local.peers().await?))
     }
 
     async fn list_members(&self, _: Request<v1::ListMembersRequest>) -> GrpcResult<v1::MembersResponse> {

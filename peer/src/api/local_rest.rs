@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Json, Router};
 use futures::StreamExt;
-use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http::{Extensions, HeaderMap, HeaderValue, StatusCode, header};
 use serde::Serialize;
 use sorcha_peer_core::types::{NotAnId, TxId};
 use sorcha_proto::v1;
@@ -22,13 +22,14 @@ use crate::api::ack_level::{self, AckLevel};
 use crate::api::error::{self, ApiError, ErrorKind};
 use crate::api::operations::{OPERATIONS, Operation};
 use crate::api::query::Query;
+use crate::api::register_filter::RegisterFilter;
 use crate::api::shared_cursor::{self, TakeRequest};
 use crate::api::store_reads::{BodyReader, read_store};
 use crate::api::submit_stream::{PART_TIMEOUT, part_timed_out};
 use crate::api::transaction_pages::Search;
 use crate::api::{
-    bans, cursors, event_json, guard, members, openapi, operate, outbox, reference_page, sse as stream,
-    trace, transaction_pages, view,
+    auth, bans, cursors, event_json, guard, members, openapi, operate, outbox, reference_page,
+    register_requests, registers, returned, sse as stream, trace, transaction_pages, view,
 };
 
 /// All REST routes, and refusals for everything else.
@@ -52,6 +53,7 @@ const DASHBOARD_OPERATIONS: &[&str] = &[
     "listOutbox",
     "listQuarantine",
     "listCursors",
+    "listRegisters",
     "listBans",
     "ban",
     "unban",
@@ -80,17 +82,23 @@ async fn answer(
     Path(path): Path<Vec<(String, String)>>,
     query: Query,
     headers: HeaderMap,
+    extensions: Extensions,
     body: Body,
 ) -> Result<Response, ApiError> {
+    let local = local.for_request(&extensions);
+    if let Err(error) = local.access.check_operation(query.operation.id) {
+        return Ok(auth::refusal(error, &headers));
+    }
     let node = &local.node;
-    // The id of a transaction or the name of a cursor: no path has more than one parameter.
+    let register = || path.iter().map(|(_, part)| part.as_str()).collect::<Vec<_>>().join("/");
+    // The id of a transaction or the name of a cursor.
     let target = path.first().map_or("", |(_, value)| value.as_str());
     let number = |name| query.number(name);
     Ok(match query.operation.id {
         "submit" => submit(&local, &query, &headers, body).await?,
         "listTransactions" => list(&local, &query).await?,
         "getTransaction" => {
-            let stored = trace::find_transaction(node, &target.parse()?).await?;
+            let (stored, _) = returned::find_any(&local, &target.parse()?).await?;
             json(view::transaction(&stored))
         }
         "getTransactionBody" => transaction_body(&local, target).await?,
@@ -124,6 +132,19 @@ async fn answer(
                 processed: number("processed") as usize,
             };
             json(event_json::batch(shared_cursor::take(&local, request).await?))
+        }
+        "listRegisters" => json(registers::list(&local, "").await?),
+        "getRegister" => json(registers::get(&local, &register()).await?),
+        "createRegister" => json(registers::create(&local, register_requests::create(body).await?).await?),
+        "addToRegister" => {
+            json(registers::add(&local, register_requests::add(register(), body).await?).await?)
+        }
+        "removeFromRegister" => {
+            json(registers::remove(&local, register_requests::remove(register(), body).await?).await?)
+        }
+        "setRegisterRetention" => {
+            let request = register_requests::retention(register(), body).await?;
+            json(registers::set_retention(&local, request).await?)
         }
         "listOutbox" => json(outbox::list(node, number("limit")).await?),
         "retryOutbox" => json(outbox::retry(node, ids(&query)?).await?),
@@ -176,6 +197,8 @@ async fn submit(
     headers: &HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
+    // Before the body is read.
+    local.access.check_write(query.text("register"))?;
     let level = AckLevel::parse(&local.node, query.given("ack"), query.number("wait"))?;
     let key = headers.get("idempotency-key").map_or(Ok(""), HeaderValue::to_str).map_err(|_| {
         let message = "the idempotency key has characters other than visible ASCII";
@@ -191,7 +214,15 @@ async fn submit(
         incoming.push(&part.map_err(ended)?)?;
     }
     let (register, body) = (query.text("register").to_owned(), incoming.finish());
-    let accepted = ack_level::accept(&local.node, &local.holder_waits, level, register, body, key.to_owned());
+    let accepted = ack_level::accept(
+        &local.node,
+        &local.access,
+        &local.holder_waits,
+        level,
+        register,
+        body,
+        key.to_owned(),
+    );
     let answer = accepted.await?.answer(&local.node).await;
     let code = match (answer.pending, answer.duplicate) {
         (true, _) => StatusCode::ACCEPTED,
@@ -211,23 +242,24 @@ async fn list(local: &LocalApi, query: &Query) -> Result<Response, ApiError> {
         let time = parse_time(text).map_err(|error| ApiError::invalid("until", format!("until: {error}")));
         time.map(|unix_ms| u64::try_from(unix_ms).unwrap_or(0))
     });
-    let registers = query.values("register").map(str::to_owned).collect();
+    let named = query.values("register").map(str::to_owned).collect();
+    let registers = RegisterFilter::new(&local.node, &local.access, named)?;
     let search = Search { registers, until_unix_ms: until.transpose()? };
-    if latest == 0 && (!search.registers.is_empty() || search.until_unix_ms.is_some()) {
+    if latest == 0 && (query.given("register").is_some() || search.until_unix_ms.is_some()) {
         return Err(ApiError::invalid("latest", "'register' and 'until' need 'latest', such as latest=50"));
     }
     let page = read_store(local.node.store(), move |store| match latest {
-        0 => transaction_pages::after(store, after, limit as usize),
+        0 => transaction_pages::after(store, after, limit as usize, &search.registers),
         count => transaction_pages::latest(store, count as usize, &search),
     });
     Ok(json(page.await?))
 }
 
 async fn transaction_body(local: &LocalApi, id: &str) -> Result<Response, ApiError> {
-    let stored = trace::find_transaction(&local.node, &id.parse()?).await?;
+    let (stored, returned) = returned::find_any(local, &id.parse()?).await?;
     let bytes = stored.envelope.header().body_bytes;
     let pieces = BodyReader::new(local.node.store().clone(), &stored).into_stream();
-    let mut response = Response::new(Body::from_stream(pieces));
+    let mut response = Response::new(returned.map_or_else(|| Body::from_stream(pieces), Body::from));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(header::CONTENT_LENGTH, bytes.into());

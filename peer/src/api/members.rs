@@ -112,7 +112,7 @@ fn count(store: &Store, from_unix_ms: u64, until_unix_ms: u64) -> Result<u64, St
         parts: 0,
         unless: None,
     };
-    Ok(store.inspect_ranges(&[query])?.iter().map(|range| range.fingerprint.count).sum())
+    Ok(store.inspect_ranges(&[query], None)?.iter().map(|range| range.fingerprint.count).sum())
 }
 
 /// The dashboard of a peer that listens at `admin_address` and is dialled at `address`; `None` if this machine cannot open it.

@@ -2,8 +2,10 @@
 //!
 //! A slow client slows only itself: each stream waits for its reader with a bounded queue.
 
+mod access;
 mod ack_level;
 pub mod admin;
+pub(crate) mod applications;
 pub mod auth;
 mod bans;
 mod body_budget;
@@ -26,6 +28,10 @@ mod outbox;
 mod parameters;
 mod query;
 mod reference_page;
+mod register_filter;
+mod register_requests;
+mod registers;
+mod returned;
 mod shared_cursor;
 mod sse;
 mod state;

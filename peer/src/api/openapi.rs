@@ -64,13 +64,18 @@ fn describe(operation: &Operation, problem: &Value, schemas: &mut SchemaGenerato
         responses.insert(status.to_string(), response);
     }
     let parameters: Vec<Value> = operation.parameters.iter().map(parameter).collect();
-    let body = json!({ "required": true, "content": { "application/octet-stream": {} } });
+    let content = match operation.request {
+        // By a generator of its own, because `schemas` describes what is serialized.
+        Some(schema) => Some(json!({ JSON: { "schema": schema(&mut SchemaGenerator::default()) } })),
+        None => (operation.id == "submit").then(|| json!({ "application/octet-stream": {} })),
+    };
+    let body = content.map(|content| json!({ "required": true, "content": content }));
     without_nulls(json!({
         "operationId": operation.id,
         "summary": operation.summary,
         "description": Some(operation.description).filter(|text| !text.is_empty()),
         "parameters": Some(parameters).filter(|parameters| !parameters.is_empty()),
-        "requestBody": (operation.id == "submit").then_some(body),
+        "requestBody": body,
         "responses": responses,
     }))
 }
@@ -86,8 +91,12 @@ fn without_nulls(mut value: Value) -> Value {
 const fn error_description(code: u16) -> &'static str {
     match code {
         400 => "A value is not valid; `field` names it",
-        401 => "The request comes from another machine, without the token of `listen.tokenFile`",
-        403 => "The request comes from a web page of another origin, or names another host",
+        401 => {
+            "The request has no valid token, and comes from another machine or the peer has `listen.applicationsFile`"
+        }
+        403 => {
+            "The request comes from a web page of another origin, or names another host; or the application or this peer lacks a right"
+        }
         404 => "Not found",
         409 => "Another subscriber took over the cursor, or the request contradicts the state of the peer",
         408 => "No part of the body arrived for too long",
@@ -170,6 +179,8 @@ mod tests {
         check("Cursor", &sent(&v1::Cursor::default()));
         check("Trace", &sent(&v1::Trace::default()));
         check("Ping", &sent(&v1::PingResponse::default()));
+        check("RegisterConditions", &sent(&v1::Status::default())["registers"]);
+        check("RegisterHistoryEntry", &sent(&v1::RegisterHistoryEntry::default()));
         check("Peers", &sent(&v1::ListPeersResponse::default()));
     }
 

@@ -10,6 +10,7 @@ use crate::api::event_json::BatchJson;
 use crate::api::operate::DRAIN_WAIT_MS_MAX;
 use crate::api::outbox::{IDS_MAX, LISTED_DEFAULT, LISTED_MAX};
 use crate::api::parameters::{Parameter, ValueType, millis, number, text};
+use crate::api::register_requests::{AddBody, CreateBody, RemoveBody, RetentionBody};
 use crate::api::shared_cursor::{BATCH_MAX, LEASE_MS_DEFAULT, LEASE_MS_MAX};
 use crate::api::subscription::{CURSOR_CHARS_MAX, FILTER_MAX};
 use crate::api::trace::{PONG_MS_DEFAULT, PONG_MS_MAX};
@@ -36,6 +37,11 @@ const NUMBER: ValueType = number(0, u64::MAX, None);
 const ID: Parameter = Parameter::path("id", ValueType::Pattern("^[0-9a-fA-F]{8,64}$"))
     .description("The transaction id, or a unique prefix of at least 8 digits");
 const NAME: Parameter = Parameter::path("name", TEXT).description("Name of the cursor");
+/// The two parts of a private register's full name.
+const REGISTER_NAME: &[Parameter] = &[
+    Parameter::path("domain", TEXT).description("Trust domain of the register"),
+    Parameter::path("name", TEXT).description("Name of the register within its trust domain"),
+];
 const FROM: Parameter = Parameter::query("from", ValueType::Text { min: 1, max: u64::MAX, default: Some("earliest") })
     .description("Start of a new cursor, or of a subscription without one: `earliest`, `latest`, a position to start after, or a time (RFC 3339)");
 const REGISTER: Parameter = Parameter::query("register", text(REGISTER_CHARS_MAX, None))
@@ -69,6 +75,8 @@ pub(super) struct Operation {
     pub media: &'static str,
     /// Adds the schema of the response to a document, and returns a reference to it.
     pub schema: Option<fn(&mut SchemaGenerator) -> Schema>,
+    /// Returns the schema of a request body in JSON.
+    pub request: Option<fn(&mut SchemaGenerator) -> Schema>,
     /// Parameters in path, query and headers.
     pub parameters: &'static [Parameter],
     /// Error statuses besides those of all operations, and besides 400 for parameters.
@@ -89,6 +97,7 @@ impl Operation {
             status: 200,
             media: JSON,
             schema: None,
+            request: None,
             parameters: &[],
             refusals: &[],
             example: "",
@@ -109,6 +118,10 @@ impl Operation {
 
     const fn schema<T: JsonSchema>(self) -> Self {
         Self { schema: Some(SchemaGenerator::subschema_for::<T>), ..self }
+    }
+
+    const fn request<T: JsonSchema>(self) -> Self {
+        Self { request: Some(T::json_schema), ..self }
     }
 
     const fn parameters(self, parameters: &'static [Parameter]) -> Self {
@@ -144,7 +157,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             Parameter::header("Idempotency-Key", text(KEY_CHARS_MAX, None))
                 .description("At most 64 characters of visible ASCII. A second submission with the same key creates no second transaction"),
         ])
-        .refusals(&[408, 413, 429, 507])
+        .refusals(&[408, 409, 413, 429, 507])
         .example("curl --data-binary @FILE 'http://HOST/v1/transactions?register=R'"),
     Operation::new("get", "/v1/transactions", "listTransactions")
         .summary("List transactions in arrival order")
@@ -202,7 +215,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         .example("curl 'http://HOST/v1/transactions/ID/trace?wait=1000'"),
     Operation::new("get", "/v1/subscribe", "subscribe")
         .summary("Subscribe to transactions as server-sent events")
-        .description("Events: `open` {cursor, generation, position}, `transaction` (a Transaction with body in base64, more, late), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed} for sequence numbers of an origin that have not arrived in time, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
+        .description("Events: `open` {cursor, generation, position}, `transaction` (a Transaction with body in base64, more, late), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
         .responds(200, "text/event-stream")
         .schema::<v1::Transaction>()
         .parameters(&[
@@ -272,6 +285,48 @@ pub(super) const OPERATIONS: &[Operation] = &[
         ])
         .refusals(&[409, 429])
         .example("curl --request POST 'http://HOST/v1/cursors/app/take?max=100&wait=10s'"),
+    Operation::new("get", "/v1/registers", "listRegisters")
+        .summary("List the private registers that this peer is or was a member of")
+        .description("Without their history. An application gets those that it may read or write.")
+        .schema::<v1::ListRegistersResponse>()
+        .example("curl http://HOST/v1/registers"),
+    Operation::new("post", "/v1/registers", "createRegister")
+        .summary("Create a private register")
+        .description("The body is JSON: {name, members, writers, owners, retentionAge}; only `name` is required. This peer becomes a member and an owner. Submit with the full `name` of the response: the label without the trust domain stays an open register.")
+        .request::<CreateBody>()
+        .schema::<v1::RegisterInfo>()
+        .refusals(&[400, 408, 409])
+        .example(r#"curl --json '{"name": "orders", "members": ["berlin", "paris"]}' http://HOST/v1/registers"#),
+    Operation::new("get", "/v1/registers/{domain}/{name}", "getRegister")
+        .summary("Get a private register with its history")
+        .schema::<v1::RegisterInfo>()
+        .parameters(REGISTER_NAME)
+        .refusals(&[404])
+        .example("curl http://HOST/v1/registers/example.org/orders"),
+    Operation::new("post", "/v1/registers/{domain}/{name}/add", "addToRegister")
+        .summary("Add members to a private register, or give them roles")
+        .description("The body is JSON: {peers, writer, owner}. New members get all transactions, also earlier ones. This peer must be an owner.")
+        .request::<AddBody>()
+        .schema::<v1::RegisterInfo>()
+        .parameters(REGISTER_NAME)
+        .refusals(&[404, 408, 409])
+        .example(r#"curl --json '{"peers": ["rome"], "writer": true}' http://HOST/v1/registers/example.org/orders/add"#),
+    Operation::new("post", "/v1/registers/{domain}/{name}/remove", "removeFromRegister")
+        .summary("Remove members of a private register, or take one role from them")
+        .description("The body is JSON: {peers, role, force}. Removed members keep what they have. This peer must be an owner.")
+        .request::<RemoveBody>()
+        .schema::<v1::RegisterInfo>()
+        .parameters(REGISTER_NAME)
+        .refusals(&[404, 408, 409])
+        .example(r#"curl --json '{"peers": ["rome"]}' http://HOST/v1/registers/example.org/orders/remove"#),
+    Operation::new("post", "/v1/registers/{domain}/{name}/retention", "setRegisterRetention")
+        .summary("Set how long members keep the transactions of a private register")
+        .description("The body is JSON: {age}, a time such as `30d`, or `none`. This peer must be an owner.")
+        .request::<RetentionBody>()
+        .schema::<v1::RegisterInfo>()
+        .parameters(REGISTER_NAME)
+        .refusals(&[404, 408, 409])
+        .example(r#"curl --json '{"age": "30d"}' http://HOST/v1/registers/example.org/orders/retention"#),
     Operation::new("get", "/v1/outbox", "listOutbox")
         .summary("List transactions that no other peer is known to hold")
         .description("The oldest come first. `undeliverable` is the reason why a transaction cannot be delivered; it is empty while the peer is offline or sends the transaction.")

@@ -145,7 +145,7 @@ impl Leased {
 
 /// Acknowledges an earlier batch, and hands out the next one.
 pub(super) async fn take(local: &LocalApi, request: TakeRequest) -> Result<v1::Batch, ApiError> {
-    let cursor = &request.open.cursor;
+    let cursor = &local.access.stored_cursor(&request.open.cursor);
     if cursor.is_empty() {
         return Err(ApiError::invalid("cursor", "consumers share a cursor: name it"));
     }
@@ -213,12 +213,16 @@ impl SharedCursors {
 
     /// The cursor that other consumers use already, or a new subscription.
     async fn join(&self, local: &LocalApi, request: &TakeRequest) -> Result<Arc<SharedCursor>, ApiError> {
-        let name = &request.open.cursor;
-        if let Some(shared) = self.get(name) {
+        let name = &local.access.stored_cursor(&request.open.cursor);
+        // A subscription that began with other rights is replaced.
+        let has_same_rights = |shared: &Arc<SharedCursor>| {
+            shared.filter.registers.access.application() == local.access.application()
+        };
+        if let Some(shared) = self.get(name).filter(has_same_rights) {
             return shared.check_filter(&request.open).map(|()| shared);
         }
         let _starting = self.starting.lock().await;
-        if let Some(shared) = self.get(name) {
+        if let Some(shared) = self.get(name).filter(has_same_rights) {
             return shared.check_filter(&request.open).map(|()| shared);
         }
         let filter = Arc::new(SubscriptionFilter::new(local, &request.open, true)?);

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use http::Extensions;
 use sorcha_proto::v1;
 use tokio::sync::Semaphore;
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_stream::wrappers::errors::BroadcastStreamRecvError;
 use tokio_util::sync::CancellationToken;
 
+use crate::api::access::Access;
 use crate::api::ack_level::WAITING_MAX;
 use crate::api::body_budget::BodyBudget;
 use crate::api::error::ApiError;
@@ -25,6 +27,8 @@ use crate::reports::Reports;
 #[derive(Debug, Clone)]
 pub struct LocalApi {
     pub(super) node: NodeHandle,
+    /// The rights of the caller, see [`Self::for_request`].
+    pub(super) access: Access,
     pub(super) readiness: Readiness,
     /// `None`: the peer has no links.
     pub(super) reports: Option<Arc<Reports>>,
@@ -45,6 +49,7 @@ impl LocalApi {
         let holder_waits = Arc::new(Semaphore::new(WAITING_MAX));
         Self {
             node,
+            access: Access::Full,
             readiness,
             reports: None,
             body_budget,
@@ -61,9 +66,20 @@ impl LocalApi {
         Self { reports: Some(reports), ..self }
     }
 
+    /// The state with the rights of the caller of a request.
+    pub(super) fn for_request(self, extensions: &Extensions) -> Self {
+        Self { access: Access::of(extensions), ..self }
+    }
+
     pub(super) async fn peers(&self) -> Result<v1::ListPeersResponse, ApiError> {
-        let peers = self.node.peers().await?;
-        Ok(v1::ListPeersResponse { peers: peers.iter().map(view::peer).collect() })
+        let mut peers: Vec<v1::PeerInfo> = self.node.peers().await?.iter().map(view::peer).collect();
+        if !self.access.is_full() {
+            // The traffic is that of all registers.
+            for peer in &mut peers {
+                (peer.sent_bytes, peer.received_bytes) = (0, 0);
+            }
+        }
+        Ok(v1::ListPeersResponse { peers })
     }
 
     /// With `retry` the transactions are checked again first.
@@ -72,7 +88,13 @@ impl LocalApi {
     }
 
     pub(super) async fn status(&self) -> Result<v1::Status, ApiError> {
-        Ok(view::status(&self.node, &self.node.status().await?, &self.readiness))
+        let status = view::status(&self.node, &self.node.status().await?, &self.readiness);
+        Ok(match self.access {
+            Access::Full => status,
+            // Its deliveries have positions too.
+            Access::Application(..) => v1::Status { position: status.position, ..view::restrict(status) },
+            Access::Anonymous => view::restrict(status),
+        })
     }
 
     /// The latest `recent` events, and with `follow` new ones until the peer stops. A slow reader gets an event with the number that it

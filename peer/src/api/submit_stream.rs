@@ -117,7 +117,8 @@ async fn submit(
     }
     // The first poll of a short one submits it. A long one keeps its turn until it is durable.
     let _turn = (body.bytes.len() > OVERTAKEN_FROM_BYTES).then_some(turn);
-    ack_level::accept(&local.node, &local.holder_waits, level, register, body, idempotency_key).await
+    ack_level::accept(&local.node, &local.access, &local.holder_waits, level, register, body, idempotency_key)
+        .await
 }
 
 /// A transaction whose parts have all arrived.
@@ -162,6 +163,8 @@ async fn read_transaction(
             return Err(ApiError::invalid("start", "a transaction begins with 'start'"));
         }
     };
+    local.access.check_unchanged().await?;
+    local.access.check_write(&start.register)?;
     let declared = (start.body_bytes > 0).then_some(start.body_bytes);
     let mut body = local.body_budget.start(declared)?;
     loop {

@@ -122,9 +122,10 @@ async fn run(
     begun: impl FnOnce(SubscriptionStart),
 ) -> Option<ApiError> {
     let serving = async {
-        let SubscriptionRequest { open, resume, mut requests, client, is_shared } = opening.await?;
+        let SubscriptionRequest { mut open, resume, mut requests, client, is_shared } = opening.await?;
         let mut slot = local.subscriptions.open()?;
         check_open(&open)?;
+        open.cursor = local.access.stored_cursor(&open.cursor);
         let filter = SubscriptionFilter::new(local, &open, is_shared)?;
         let named = !open.cursor.is_empty();
         let (fence, generation) =
@@ -148,13 +149,14 @@ async fn run(
                 None => std::future::pending().await,
             }
         };
+        let feed = Feed::new(state, *local.node.store().head().borrow());
         let deliveries = Deliveries {
             local,
             filter: Arc::new(filter),
             unknown,
             progress: &progress,
             events,
-            feed: Feed::new(state, *local.node.store().head().borrow()),
+            feed: if local.node.is_partial() { feed.by_register() } else { feed },
             clock: Clock::start(),
             with_tokens,
         };
@@ -175,6 +177,7 @@ async fn run(
             Some(ApiError::new(ErrorKind::Unavailable, message))
         }
         () = events.closed() => None,
+        error = local.access.changed() => Some(error),
         ended = serving => ended.err(),
     }
 }

@@ -21,7 +21,8 @@ use sorcha_peer_core::message::LinkPeer;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, LinkId, PeerId, TxId, WallTime};
 use sorcha_peer_core::view::{
-    BootstrapView, ClockView, DrainView, LinkView, OutboxView, PeerView, QuarantineView, State, StatusView,
+    BootstrapView, ClockView, DrainView, LinkView, OutboxView, PeerView, QuarantineView, RegisterCounts,
+    State, StatusView,
 };
 use sorcha_proto::v1::node_client::NodeClient;
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -86,7 +87,12 @@ pub(crate) fn status_view() -> StatusView {
             bootstrap("127.0.0.1:7460", Some("spiffe://test.local/test/peer-0"), 0, ""),
             bootstrap("gone.example:7450", None, 3, "resolve gone.example:7450: no such name\u{1b}[2J"),
         ],
-        links: [(TransportKind::Stream, 1), (TransportKind::Exchange, 0), (TransportKind::Rest, 0)],
+        links: [
+            (TransportKind::Stream, 1),
+            (TransportKind::Exchange, 0),
+            (TransportKind::Rest, 0),
+            (TransportKind::Relayed, 0),
+        ],
         bans: 1,
         duplicate: Some("two processes run as spiffe://test.local/test/me".to_owned()),
         clock: ClockView {
@@ -95,6 +101,7 @@ pub(crate) fn status_view() -> StatusView {
             fault: Some("this clock is 10 minutes behind that of 1 peer".to_owned()),
         },
         held_back: 7,
+        registers: RegisterCounts::default(),
     }
 }
 
@@ -137,6 +144,7 @@ pub(crate) fn outbox() -> Vec<OutboxView> {
         age: Duration::from_secs(90),
         denied: 0,
         undeliverable: undeliverable.to_owned(),
+        private: None,
     };
     vec![view(1, ""), view(2, "linked peers do not take it")]
 }
@@ -249,6 +257,18 @@ impl TestPeer {
         tokio::spawn(async move { serving.await.expect("the server ends in order") })
     }
 
+    /// Serves both ports again with other authentication, until the shutdown. Returns the addresses of the API and the admin port.
+    pub(crate) async fn serve_with(&self, auth: ApiAuth) -> (String, String) {
+        let ((local, api), (admin, admin_address)) = (listener().await, listener().await);
+        let (node, readiness) = (self.node.clone(), self.readiness.clone());
+        let state = LocalApi::new(node.clone(), readiness.clone(), self.shutdown.clone());
+        let dashboard = crate::dashboard::routes(state.clone(), &[]);
+        tokio::spawn(super::serve_local(local, auth.clone(), state));
+        let state = AdminState { node, metrics: Metrics::default(), readiness };
+        tokio::spawn(super::serve_admin(admin, auth, state, dashboard, self.shutdown.clone()));
+        (api, admin_address)
+    }
+
     pub(crate) async fn client(&self) -> NodeClient<Channel> {
         let endpoint = Endpoint::from_shared(format!("http://{}", self.api)).expect("an address");
         NodeClient::new(endpoint.connect().await.expect("the peer listens"))
@@ -291,7 +311,11 @@ impl TestPeer {
     pub(crate) async fn expire(&self, before: WallTime) {
         let (done, expired) = oneshot::channel();
         let done = Box::new(move |result: Result<RetentionStep, StoreFault>| drop(done.send(result)));
-        self.store.apply_retention(RetentionLimits { before, ..RetentionLimits::default() }, done);
+        self.store.apply_retention(
+            RetentionLimits { before, ..RetentionLimits::default() },
+            Vec::new(),
+            done,
+        );
         assert!(!expired.await.expect("answered").expect("removed").more, "few are held");
     }
 
@@ -373,6 +397,11 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
                 };
                 drop(reply.send(vec![kept]));
             }
+            Command::Registers(reply) => drop(reply.send(Vec::new())),
+            Command::Register(_, reply) => drop(reply.send(None)),
+            Command::Declare(_, reply) => {
+                drop(reply.send(Err("the test peer admits no declaration".to_owned())))
+            }
             Command::Peers(reply) => drop(reply.send(peers())),
             Command::Bans(reply) => drop(reply.send(bans.clone())),
             Command::Drain { reply, .. } => {
@@ -387,7 +416,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
             Command::Submit { body, reply, .. } if body.bytes()[..] == *b"refused later" => {
                 later = Some(reply);
             }
-            Command::Submit { register, body, idempotency_key, reply } => {
+            Command::Submit { register, body, idempotency_key, reply, .. } => {
                 if let Some(refused) = refused(&register, body.bytes()) {
                     drop(reply.send(Err(refused)));
                     continue;
@@ -446,6 +475,8 @@ fn envelope(
         incarnation,
         sequence,
         register: register.to_owned(),
+        private: None,
+        register_sequence: 0,
         published,
         body_bytes: body.bytes().len() as u64,
         body_root: body.root(),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::ban::Subject;
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::envelope::Header;
+use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::PeerView;
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
@@ -13,6 +14,7 @@ use sorcha_text::excerpt;
 use crate::api::LocalApi;
 use crate::api::ack_level::{HOLDERS_MAX, wait};
 use crate::api::error::{ApiError, ErrorKind};
+use crate::api::register_filter::RegisterFilter;
 use crate::api::store_reads::{missing, read_store};
 use crate::api::{bans, view};
 use crate::history::ArrivalPath;
@@ -43,6 +45,15 @@ impl IdPrefix {
         Err(ApiError::invalid("id", message))
     }
 
+    /// The id, if all its digits are given.
+    pub(super) fn complete(&self) -> Option<TxId> {
+        TxId::from_slice(&hex::decode(&self.0).ok()?)
+    }
+
+    pub(super) fn matches(&self, id: &TxId) -> bool {
+        hex::encode(id.as_bytes()).starts_with(&self.0)
+    }
+
     /// As bytes: with an odd number of digits there are 16 prefixes.
     fn byte_prefixes(&self) -> Vec<Vec<u8>> {
         let whole = |digits: &str| hex::decode(digits).expect("an even number of digits");
@@ -69,13 +80,10 @@ impl FromStr for IdPrefix {
     }
 }
 
-/// The only transaction whose id starts with this prefix.
-pub(super) async fn find_transaction(
-    node: &NodeHandle,
-    id: &IdPrefix,
-) -> Result<StoredTransaction, ApiError> {
+/// The only transaction whose id starts with this prefix, if the caller may read it.
+pub(super) async fn find_transaction(local: &LocalApi, id: &IdPrefix) -> Result<StoredTransaction, ApiError> {
     let prefixes = id.byte_prefixes();
-    let reading = read_store(node.store(), move |store| {
+    let reading = read_store(local.node.store(), move |store| {
         let mut ids = Vec::new();
         for prefix in &prefixes {
             ids.extend(store.ids_with_prefix(prefix)?);
@@ -85,11 +93,23 @@ pub(super) async fn find_transaction(
     });
     let (ids, stored) = reading.await?;
     if let [first, second, ..] = ids.as_slice() {
-        let message =
-            format!("more than one id starts with these digits: {first}, {second}; write more digits");
+        let ids = if local.access.is_full() { format!(": {first}, {second}") } else { String::new() };
+        let message = format!("more than one id starts with these digits{ids}; write more digits");
         return Err(ApiError::invalid("id", message));
     }
-    stored.ok_or_else(|| missing(&id.0))
+    let stored = stored.ok_or_else(|| missing(&id.0))?;
+    check_readable(local, stored.envelope.header())?;
+    Ok(stored)
+}
+
+/// Fails without naming the register if the caller may not read the transaction.
+pub(super) fn check_readable(local: &LocalApi, header: &Header) -> Result<(), ApiError> {
+    if RegisterFilter::new(&local.node, &local.access, Vec::new())?.matches_header(header) {
+        return Ok(());
+    }
+    Err(local
+        .access
+        .refuse("read this transaction: its register is not under `read` in listen.applicationsFile"))
 }
 
 /// How many other peers hold a transaction. Returns when `wanted` do (0: as many as are counted), or after the wait.
@@ -99,7 +119,7 @@ pub(super) async fn holders(
     wanted: u64,
     wait_ms: u64,
 ) -> Result<v1::Holders, ApiError> {
-    let id = find_transaction(&local.node, id).await?.envelope.id();
+    let id = find_transaction(local, id).await?.envelope.id();
     if wanted > HOLDERS_MAX.into() {
         let message = format!("wanted {wanted} is too many: at most {HOLDERS_MAX} holders are counted");
         return Err(ApiError::invalid("wanted", message));
@@ -116,7 +136,7 @@ pub(super) async fn holders(
 /// How a transaction arrived. With `wait_ms` linked peers are asked first whether they hold it.
 pub(super) async fn trace(local: &LocalApi, prefix: &IdPrefix, wait_ms: u64) -> Result<v1::Trace, ApiError> {
     let node = &local.node;
-    let stored = find_transaction(node, prefix).await?;
+    let stored = find_transaction(local, prefix).await?;
     let id = stored.envelope.id();
     if wait_ms > 0 {
         let linked = node.status().await?.peers_linked as u64;

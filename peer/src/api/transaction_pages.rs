@@ -8,6 +8,7 @@ use serde::Serialize;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_proto::v1::{Gap, Transaction};
 
+use crate::api::register_filter::RegisterFilter;
 use crate::api::subscription::before_time;
 use crate::api::view;
 use crate::store::{CursorState, LogItem, Store};
@@ -29,8 +30,13 @@ pub(super) struct Page {
     gaps: Vec<Gap>,
 }
 
-/// At most `limit` transactions after a position. Blocks the thread.
-pub(super) fn after(store: &Store, position: u64, limit: usize) -> Result<Page, StoreFault> {
+/// Those that match of the `limit` transactions after a position. Blocks the thread.
+pub(super) fn after(
+    store: &Store,
+    position: u64,
+    limit: usize,
+    registers: &RegisterFilter,
+) -> Result<Page, StoreFault> {
     let head = *store.head().borrow();
     let given = CursorState { position, ahead: Vec::new() };
     let (position, never_assigned) = match given.resume(head) {
@@ -45,11 +51,15 @@ pub(super) fn after(store: &Store, position: u64, limit: usize) -> Result<Page, 
     for item in store.log_after(position, limit)? {
         page.next = match item {
             LogItem::Transaction(stored) => {
-                page.transactions.push(view::transaction(&stored));
+                if registers.matches_header(stored.envelope.header()) {
+                    page.transactions.push(view::transaction(&stored));
+                }
                 stored.position
             }
             LogItem::Removed { from, to } => {
-                page.gaps.push(Gap { from, to });
+                if registers.matches_all() || store.may_have_removed(from, &registers.widened())? {
+                    page.gaps.push(Gap { from, to });
+                }
                 to
             }
             // No transaction ever had these positions, so they are no gap.
@@ -62,10 +72,9 @@ pub(super) fn after(store: &Store, position: u64, limit: usize) -> Result<Page, 
 }
 
 /// What a search for transactions looks for.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Search {
-    /// Any of these; empty: every register.
-    pub(super) registers: Vec<String>,
+    pub(super) registers: RegisterFilter,
     /// Only transactions that arrived before this time.
     pub(super) until_unix_ms: Option<u64>,
 }
@@ -74,14 +83,19 @@ pub(super) struct Search {
 pub(super) fn latest(store: &Store, count: usize, search: &Search) -> Result<Page, StoreFault> {
     let head = *store.head().borrow();
     let end = search.until_unix_ms.map_or(Ok(head), |until| before_time(store, until, head))?;
-    let held = if search.registers.is_empty() {
+    let held = if search.registers.matches_all() {
         store.transactions_around(end, count, 0)?
     } else {
         let positions = positions_of(store, end, count, &search.registers)?;
         let read = positions.into_iter().rev().map(|position| store.transactions_around(position, 1, 0));
         read.collect::<Result<Vec<_>, _>>()?.concat()
     };
-    let transactions = held.iter().map(view::transaction).collect();
+    // A transaction that has gone meanwhile is read as the one before it.
+    let transactions = held
+        .iter()
+        .filter(|stored| search.registers.matches_header(stored.envelope.header()))
+        .map(view::transaction)
+        .collect();
     Ok(Page { transactions, next: head, head, gaps: Vec::new() })
 }
 
@@ -90,13 +104,14 @@ fn positions_of(
     store: &Store,
     mut end: u64,
     count: usize,
-    registers: &[String],
+    registers: &RegisterFilter,
 ) -> Result<Vec<u64>, StoreFault> {
     let mut positions = Vec::new();
     while positions.len() < count && end > 0 {
         let labels = store.transaction_labels((1, end), LABELS_READ)?;
         end = if labels.len() < LABELS_READ { 0 } else { labels.last().map_or(0, |last| last.position - 1) };
-        let wanted = labels.into_iter().filter(|labels| registers.contains(&labels.register));
+        let wanted =
+            labels.into_iter().filter(|labels| registers.matches(&labels.register, labels.is_private));
         positions.extend(wanted.map(|labels| labels.position).take(count - positions.len()));
     }
     Ok(positions)

@@ -24,6 +24,7 @@ pub(super) fn outbox(transactions: u64, views: &[OutboxView]) -> v1::Outbox {
         age_ms: view.age.as_millis() as u64,
         denied: view.denied,
         undeliverable: view.undeliverable.clone(),
+        register: view.private.clone().unwrap_or_default(),
     };
     v1::Outbox { transactions, entries: views.iter().map(entry).collect() }
 }
@@ -54,6 +55,7 @@ pub(super) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
         received_unix_ms: stored.received.as_unix_ms(),
         body_bytes: header.body_bytes,
         body: bytes::Bytes::new(),
+        private: header.private.is_some(),
     }
 }
 
@@ -109,6 +111,44 @@ pub(super) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         held_back: view.held_back as u64,
         away: members.members.iter().filter(|member| member.state == "away").cloned().collect(),
         issuer_warning: members.warning.clone(),
+        registers: Some(v1::RegisterConditions {
+            held: view.registers.held as u32,
+            single_holder: view.registers.single_holder as u32,
+            unlinked: view.registers.unlinked as u32,
+            removed: view.registers.removed as u32,
+            conflicts: view.registers.conflicts as u32,
+        }),
+        restricted: false,
+    }
+}
+
+/// The status without what it says about transactions and registers.
+pub(super) fn restrict(status: v1::Status) -> v1::Status {
+    let is_draining = status.state() == v1::status::State::Draining;
+    v1::Status {
+        state: status.state,
+        // While the peer drains, the reason counts transactions.
+        state_reason: if is_draining { "submissions are refused".to_owned() } else { status.state_reason },
+        uri: status.uri,
+        peer_id: status.peer_id,
+        name: status.name,
+        network: status.network,
+        site: status.site,
+        incarnation: status.incarnation,
+        version: status.version,
+        uptime_ms: status.uptime_ms,
+        peers_known: status.peers_known,
+        peers_linked: status.peers_linked,
+        rows: status.rows,
+        row: status.row,
+        addresses: status.addresses,
+        caught_up: status.caught_up,
+        store_fault: status.store_fault,
+        clock_fault: status.clock_fault,
+        certificate_fault: status.certificate_fault,
+        certificate_not_after_unix_ms: status.certificate_not_after_unix_ms,
+        restricted: true,
+        ..v1::Status::default()
     }
 }
 

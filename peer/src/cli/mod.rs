@@ -38,6 +38,7 @@ use sorcha_client::links;
 use sorcha_client::members;
 use sorcha_client::outbox::{self, HoldersArgs, OutboxVerb};
 use sorcha_client::ping::{self, PingArgs};
+use sorcha_client::registers::{self, RegisterVerb};
 use sorcha_client::submit::{self, SubmitArgs};
 use sorcha_client::tail::{self, TailArgs};
 use sorcha_client::trace::{self, TraceArgs};
@@ -101,6 +102,9 @@ enum Command {
     /// Show and delete named cursors of subscriptions
     #[command(subcommand)]
     Cursors(CursorsVerb),
+    /// Create, change and show private registers, whose transactions only their members get
+    #[command(subcommand)]
+    Register(RegisterVerb),
     /// Show the state of the peer: links, outbox, disk, certificate
     Status {
         /// Show every peer of the local network, one per line
@@ -250,6 +254,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Outbox(command) => block_on(outbox::outbox(&options, &command, console)),
         Command::Quarantine { retry } => block_on(outbox::quarantine(&options, retry, console)),
         Command::Cursors(command) => block_on(cursors::cursors(&options, &command, console)),
+        Command::Register(command) => block_on(registers::register(&options, command, console)),
         Command::Status { all } => block_on(status::status(&options, all, console)),
         Command::Peers => block_on(links::peers(&options, console)),
         Command::Links => block_on(links::links(&options, console)),

@@ -30,7 +30,7 @@ pub(super) struct GlobalOptions {
     /// Local API: HOST:PORT or unix:/path; ignored with --peer [default: 127.0.0.1:7451] [env: SORCHA_API]
     #[arg(long, global = true, value_name = "ADDR", help_heading = PEER_OPTIONS)]
     pub(super) api: Option<String>,
-    /// File with the token of a peer on another machine (its listen.tokenFile) [env: SORCHA_TOKEN_FILE]
+    /// File with a token: that of the peer's listen.tokenFile, or of an application [env: SORCHA_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE", help_heading = PEER_OPTIONS)]
     pub(super) token_file: Option<PathBuf>,
     /// How long to wait for an answer, such as 10s or 500ms; for tail: how long to run [default: 10s; tail: no limit]

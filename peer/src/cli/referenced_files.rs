@@ -8,7 +8,7 @@ use sorcha_pki::files::{RETIRED_FILE, TRUST_FILE};
 use sorcha_pki::{Denied, SpiffeId, TrustBundle, files};
 use sorcha_text::{clean_token, decode_text};
 
-use crate::api::auth::TOKEN_BYTES_MAX;
+use crate::api::applications::{self, TOKEN_BYTES_MAX};
 
 /// The problems, each with the path of its file.
 #[derive(Debug, Default)]
@@ -29,6 +29,9 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
     }
     if let Some(file) = &config.token_file {
         findings.check(file, Some("listen.tokenFile"), check_token);
+    }
+    if let Some(file) = &config.applications_file {
+        findings.check(file, Some("listen.applicationsFile"), |_| applications::read(file).map(drop));
     }
     let credentials = config.proxy.as_ref().map(|proxy| &proxy.credentials);
     if let Some(sorcha_config::proxy::Credentials::Directory(directory)) = credentials {

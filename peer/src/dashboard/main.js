@@ -8,6 +8,7 @@ import { grid } from "./grid.js";
 import { network } from "./network.js";
 import { $, clock, name, say } from "./page.js";
 import { peers } from "./peers.js";
+import { registers } from "./registers.js";
 import { settings } from "./settings.js";
 import { ask, events as stream, json, parse, watch } from "./source.js";
 import { status } from "./status.js";
@@ -81,6 +82,10 @@ watch(() => json("/v1/cursors"), 1_500, {
     subscribers = answer.cursors;
     showCursors(answer);
   },
+});
+watch(() => json("/v1/registers"), 3_000, {
+  wanted: () => view === "overview" && latest?.registers.held + latest?.registers.removed > 0,
+  got: registers(),
 });
 watch(found.read, 1_000, { wanted: () => view === "transactions" && !found.isSearch(), got: found.got });
 watch(() => json("/dashboard/settings"), 30_000, { got: showSettings });

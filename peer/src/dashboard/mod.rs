@@ -28,6 +28,7 @@ const FILES: &[File] = &[
     ("grid.js", SCRIPT, include_str!("grid.js")),
     ("transactions.js", SCRIPT, include_str!("transactions.js")),
     ("cursors.js", SCRIPT, include_str!("cursors.js")),
+    ("registers.js", SCRIPT, include_str!("registers.js")),
     ("events.js", SCRIPT, include_str!("events.js")),
     ("settings.js", SCRIPT, include_str!("settings.js")),
 ];

@@ -16,7 +16,7 @@ const COLUMNS = [
   { name: "Received", cell: (one) => clock(one.receivedUnixMs) },
   { name: "Transaction", cell: (one) => one.id.slice(0, 16), link: (one) => `#transactions/${one.id}` },
   { name: "Origin", cell: (one) => short(one.origin) },
-  { name: "Register", cell: (one) => one.register },
+  { name: "Register", cell: (one) => (one.private ? `${one.register} (private)` : one.register) },
   { name: "Size", number: true, cell: (one) => bytes(one.bodyBytes) },
   { name: "Latency", number: true, cell: (one) => span(latency(one)) },
 ];
@@ -74,7 +74,7 @@ export function transactions(eventsOf) {
         ["published", `${moment(one.publishedUnixMs)}, sequence ${count(one.sequence)} of incarnation ${one.incarnation}`],
         ["received", `${span(latency(one))} later`],
         ["size", bytes(one.bodyBytes)],
-        ["register", one.register || "none"],
+        [one.private ? "private register" : "register", one.register || "none"],
       ];
       const seen = eventsOf(id).map((event) => `${when(event.atUnixMs)} ${event.peer ? `${short(event.peer)}: ` : ""}${event.message.replaceAll(id, "it")}`);
       if (seen.length > 0) about.push(["recent events", seen.join("; ")]);

@@ -1,6 +1,7 @@
 //! The APIs over real sockets and a real store, by concern.
 
 mod admin;
+mod applications;
 mod bans;
 mod browsers;
 mod gaps;

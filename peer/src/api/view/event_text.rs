@@ -105,6 +105,18 @@ pub(super) fn describe_event(event: &Event) -> EventText {
         Event::Unbanned(ban) => {
             of(&ban.name, "ban.ended", format!("the ban by {} has ended", ban.by.as_str()))
         }
+        Event::RegisterChanged { register, number, is_member } => {
+            let member = if *is_member { "a member" } else { "no member" };
+            own(
+                "register.changed",
+                format!("register {register} has declaration {number}; this peer is {member}"),
+            )
+        }
+        Event::DeclarationRefused { register, from, reason } => of(
+            from,
+            "register.refused",
+            format!("sent a declaration of register {register} that is refused: {reason}"),
+        ),
         Event::Evidence { peer, kind, detail } => {
             of(peer, "evidence", format!("{}: {detail}", kind.as_str()))
         }

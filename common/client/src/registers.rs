@@ -1,0 +1,400 @@
+//! `register`: creates, changes, lists and shows private registers.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use sorcha_cli::{Cell, Console, Failure, Format, Tone};
+use sorcha_cli::{escape, text};
+use sorcha_proto::v1::{
+    AddToRegisterRequest, CreateRegisterRequest, GetRegisterRequest, GetTransactionRequest,
+    ListRegistersRequest, RegisterHistoryEntry, RegisterInfo, RemoveFromRegisterRequest,
+    SetRegisterRetentionRequest,
+};
+
+use crate::client::{Ask, Client};
+use crate::ids::TypedId;
+use crate::print_list;
+use crate::status::print_lines;
+
+/// Longest list of registers: 16 KiB for each that a peer may hold.
+const LIST_BYTES_MAX: usize = 256 << 20;
+
+/// The subcommands of `register`.
+#[derive(Debug, Subcommand)]
+pub enum RegisterVerb {
+    /// Create a private register, with this peer as a member and an owner
+    Create {
+        /// Its name, such as orders; the full name begins with this peer's trust domain
+        name: String,
+        /// Peers that hold and read it: names, SPIFFE URIs, or patterns such as 'berlin-*' for peers that are known now
+        #[arg(long, value_name = "PEERS", value_delimiter = ',')]
+        members: Vec<String>,
+        /// Peers that may publish [default: all members]
+        #[arg(long, value_name = "PEERS", value_delimiter = ',')]
+        writers: Vec<String>,
+        /// Peers that may change the register, besides this one
+        #[arg(long, value_name = "PEERS", value_delimiter = ',')]
+        owners: Vec<String>,
+        /// How long members keep transactions, such as 365d; none: for ever
+        #[arg(long, value_name = "TIME", value_parser = parse_age, default_value = "none")]
+        retention_age: u64,
+    },
+    /// Add members, which get all transactions, also earlier ones
+    Add {
+        /// The register
+        name: String,
+        /// Names, SPIFFE URIs or patterns
+        #[arg(required = true, value_delimiter = ',')]
+        peers: Vec<String>,
+        /// They may publish too
+        #[arg(long)]
+        writer: bool,
+        /// They may change the register too
+        #[arg(long)]
+        owner: bool,
+    },
+    /// Remove members, which keep what they have and get nothing new
+    Remove {
+        /// The register
+        name: String,
+        /// Names, SPIFFE URIs or patterns
+        #[arg(required = true, value_delimiter = ',')]
+        peers: Vec<String>,
+        /// Take only the right to publish
+        #[arg(long, conflicts_with = "owner")]
+        writer: bool,
+        /// Take only the right to change the register; this is final
+        #[arg(long)]
+        owner: bool,
+        /// Remove a writer although this peer may lack some of its transactions, which then become invalid
+        #[arg(long)]
+        force: bool,
+    },
+    /// Change how long members keep transactions
+    Set {
+        /// The register
+        name: String,
+        /// Such as 30d; none: for ever
+        #[arg(long, value_name = "TIME", value_parser = parse_age)]
+        retention_age: u64,
+    },
+    /// The subcommands that change nothing.
+    #[command(flatten)]
+    Read(RegisterReadVerb),
+}
+
+/// The subcommands of `register` that change nothing.
+#[derive(Debug, Subcommand)]
+pub enum RegisterReadVerb {
+    /// List the private registers that the peer is or was a member of
+    List,
+    /// Show the members of a register, their roles and every change; or who could read it at a time
+    Show(ShowArgs),
+}
+
+/// `register show`.
+#[derive(Debug, Clone, Args)]
+pub struct ShowArgs {
+    /// The register: its full name, or its name in the peer's trust domain
+    #[arg(value_name = "NAME")]
+    pub register: String,
+    /// Show who was a member at this time, such as 2026-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "transaction")]
+    pub at: Option<u64>,
+    /// Show who could have read this transaction: every member since its publication
+    #[arg(long, value_name = "ID")]
+    pub transaction: Option<String>,
+}
+
+/// The answer to `show --at` and `show --transaction`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Readers<'a> {
+    name: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    transaction: Option<String>,
+    /// The time that was asked for, or that of the transaction's publication.
+    at_unix_ms: u64,
+    members: BTreeSet<&'a str>,
+}
+
+/// Milliseconds; 0 for `none`.
+fn parse_age(given: &str) -> Result<u64, String> {
+    if given.trim().eq_ignore_ascii_case("none") {
+        return Ok(0);
+    }
+    Ok(u64::try_from(text::duration(given)?.as_millis()).unwrap_or(u64::MAX).max(1))
+}
+
+fn parse_time(given: &str) -> Result<u64, String> {
+    let unix_ms = sorcha_text::parse_time(given).map_err(|error| error.advice().to_owned())?;
+    Ok(u64::try_from(unix_ms).unwrap_or(0))
+}
+
+/// `register`.
+pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+    let client = ask.connect().await?;
+    let mut node = client.node.clone();
+    let is_new = matches!(verb, RegisterVerb::Create { .. });
+    let answer = match verb {
+        RegisterVerb::Read(verb) => return read_with(&client, ask.output(), &verb, console).await,
+        RegisterVerb::Create { name, members, writers, owners, retention_age } => {
+            let request = CreateRegisterRequest {
+                name,
+                members,
+                writers,
+                only_listed_writers: false,
+                owners,
+                retention_age_ms: retention_age,
+            };
+            client.answer(node.create_register(request)).await?
+        }
+        RegisterVerb::Add { name, peers, writer, owner } => {
+            client.answer(node.add_to_register(AddToRegisterRequest { name, peers, writer, owner })).await?
+        }
+        RegisterVerb::Remove { name, peers, writer, owner, force } => {
+            let role = match (writer, owner) {
+                (true, _) => "writer",
+                (false, true) => "owner",
+                (false, false) => "member",
+            };
+            let request = RemoveFromRegisterRequest { name, peers, role: role.to_owned(), force };
+            client.answer(node.remove_from_register(request)).await?
+        }
+        RegisterVerb::Set { name, retention_age } => {
+            let request = SetRegisterRetentionRequest { name, age_ms: retention_age };
+            client.answer(node.set_register_retention(request)).await?
+        }
+    };
+    let register = answer.into_inner();
+    if ask.output() != Format::Table {
+        return console.value(ask.output(), &register);
+    }
+    print_register(console, &register)?;
+    if is_new {
+        let name = escape::text(&register.name);
+        let short = name.split_once('/').map_or("", |(_, short)| short);
+        let submit = console.verb(&ask.options(), &format!("submit --register {name}"));
+        writeln!(console.out, "\nSubmit with the full name: {submit}")?;
+        writeln!(
+            console.out,
+            "The label '{short}' alone stays an open register, which every peer can read."
+        )?;
+    }
+    Ok(())
+}
+
+/// `register list` and `register show`.
+pub async fn read(ask: &impl Ask, verb: &RegisterReadVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+    read_with(&ask.connect().await?, ask.output(), verb, console).await
+}
+
+async fn read_with(
+    client: &Client,
+    format: Format,
+    verb: &RegisterReadVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    match verb {
+        RegisterReadVerb::List => list(client, format, console).await,
+        RegisterReadVerb::Show(args) => show(client, format, args, console).await,
+    }
+}
+
+async fn list(client: &Client, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
+    let mut node = client.node.clone().max_decoding_message_size(LIST_BYTES_MAX);
+    let found = client.answer(node.list_registers(ListRegistersRequest::default())).await?.into_inner();
+    let row = |register: &RegisterInfo| {
+        // A warning begins with the condition, and goes on with advice.
+        let conditions: Vec<&str> =
+            register.warnings.iter().filter_map(|warning| warning.split(':').next()).collect();
+        let state = match (conditions.is_empty(), register.caught_up) {
+            (true, true) => Cell::toned("ok", Tone::Good),
+            (true, false) => Cell::toned("catching up", Tone::Dim),
+            (false, _) => Cell::toned(conditions.join("; "), Tone::Warning),
+        };
+        vec![
+            Cell::new(&register.name),
+            Cell::new(register.members.len().to_string()),
+            Cell::new(register.writers.len().to_string()),
+            Cell::new(register.linked.len().to_string()),
+            Cell::new(register.transactions.to_string()),
+            Cell::new(retention(register)),
+            state,
+        ]
+    };
+    let head = ["NAME", "MEMBERS", "WRITERS", "LINKED", "TRANSACTIONS", "RETENTION", "STATE"];
+    print_list(console, format, &found, &found.registers, "there are no private registers here", &head, row)
+}
+
+async fn show(
+    client: &Client,
+    format: Format,
+    args: &ShowArgs,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let mut node = client.node.clone();
+    let request = GetRegisterRequest { name: args.register.clone() };
+    let register = client.answer(node.get_register(request)).await?.into_inner();
+    let name = register.name.as_str();
+    let (readers, heading) = if let Some(id) = &args.transaction {
+        let request =
+            GetTransactionRequest { id: TypedId::parse(id)?.bytes(client).await?, header_only: true };
+        let found = client.answer(node.get_transaction(request)).await?.into_inner();
+        let (id, at_unix_ms) = (hex::encode(&found.id), found.published_unix_ms);
+        if !found.private || found.register != name {
+            let kind = if found.private { "private" } else { "open" };
+            return Err(Failure::Refused(format!(
+                "transaction {id} is not of the private register {name}, but of the {kind} register '{}'",
+                escape::text(&found.register)
+            )));
+        }
+        let heading = format!(
+            "{id} was published at {}. New members get earlier transactions too, so every member of {name} since then could have read it:",
+            text::time(at_unix_ms)
+        );
+        let members = members_between(&register.history, at_unix_ms, u64::MAX);
+        (Readers { name, transaction: Some(id), at_unix_ms, members }, heading)
+    } else if let Some(at_unix_ms) = args.at {
+        let members = members_between(&register.history, at_unix_ms, at_unix_ms);
+        let heading = format!("members of {name} at {}:", text::time(at_unix_ms));
+        (Readers { name, transaction: None, at_unix_ms, members }, heading)
+    } else if format == Format::Table {
+        print_register(console, &register)?;
+        return print_history(console, &register.history);
+    } else {
+        return console.value(format, &register);
+    };
+    if format != Format::Table {
+        return console.value(format, &readers);
+    }
+    writeln!(console.out, "{}", escape::text(&heading))?;
+    if readers.members.is_empty() {
+        writeln!(console.out, "none")?;
+    }
+    for member in readers.members {
+        writeln!(console.out, "{}", escape::text(member))?;
+    }
+    Ok(())
+}
+
+/// The peers that were members at some time from `from` to `to`, both included.
+fn members_between(history: &[RegisterHistoryEntry], from: u64, to: u64) -> BTreeSet<&str> {
+    let mut members = BTreeSet::new();
+    for entry in history.iter().filter(|entry| entry.role == "member") {
+        if entry.action == "granted" && entry.at_unix_ms <= to {
+            members.insert(entry.peer.as_str());
+        } else if entry.action == "removed" && entry.at_unix_ms <= from {
+            members.remove(entry.peer.as_str());
+        }
+    }
+    members
+}
+
+fn retention(register: &RegisterInfo) -> String {
+    match register.retention_age_ms {
+        0 => "for ever".to_owned(),
+        ms => sorcha_text::format_duration(Duration::from_millis(ms)),
+    }
+}
+
+/// The register as it is now, and its members.
+fn print_register(console: &mut Console<'_>, register: &RegisterInfo) -> Result<(), Failure> {
+    let behind = if register.caught_up || !register.is_member { "" } else { ", not caught up yet" };
+    let mut lines = vec![
+        ("register", escape::text(&register.name)),
+        ("id", escape::text(&register.id)),
+        ("created by", escape::text(&register.founder)),
+        ("declaration", register.number.to_string()),
+        ("retention", retention(register)),
+        ("transactions", format!("{}{behind}", register.transactions)),
+    ];
+    lines.extend(
+        register.warnings.iter().map(|it| ("warning", console.tone(Tone::Warning, &escape::text(it)))),
+    );
+    print_lines(console, &lines)?;
+    let row = |member: &String| {
+        let mark = |peers: &[String]| Cell::new(if peers.contains(member) { "yes" } else { "-" });
+        vec![Cell::new(member), mark(&register.writers), mark(&register.owners), mark(&register.linked)]
+    };
+    writeln!(console.out)?;
+    console.table(
+        &["MEMBER", "WRITER", "OWNER", "LINKED"],
+        &register.members.iter().map(row).collect::<Vec<_>>(),
+    )
+}
+
+fn print_history(console: &mut Console<'_>, history: &[RegisterHistoryEntry]) -> Result<(), Failure> {
+    let row = |entry: &RegisterHistoryEntry| {
+        let last = match (entry.last_incarnation, entry.last_sequence) {
+            (_, 0) => String::new(),
+            (start, number) => format!("number {number} of start {start}"),
+        };
+        vec![
+            Cell::new(entry.number.to_string()),
+            Cell::new(text::time(entry.at_unix_ms)),
+            Cell::new(&entry.peer),
+            Cell::new(format!("{} {}", entry.role, entry.action)),
+            Cell::new(&entry.by),
+            Cell::new(last),
+        ]
+    };
+    writeln!(console.out)?;
+    let head = ["DECLARATION", "TIME", "PEER", "CHANGE", "BY", "LAST VALID TRANSACTION"];
+    console.table(&head, &history.iter().map(row).collect::<Vec<_>>())
+}
+
+/// Warns if `label` is the name of a private register without its trust domain: the transaction would be open. Only a timeout is an
+/// error, because earlier versions do not know the request.
+pub(crate) async fn warn_of_bare_label(
+    client: &Client,
+    label: &str,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if label.is_empty() || label.contains('/') {
+        return Ok(());
+    }
+    let (mut node, request) = (client.node.clone(), ListRegistersRequest { short_name: label.to_owned() });
+    let registers = match client.answer_quietly(node.list_registers(request)).await {
+        Ok(answer) => answer.into_inner().registers,
+        Err(failure @ Failure::TimedOut(_)) => return Err(failure),
+        Err(_) => return Ok(()),
+    };
+    if let Some(register) = registers.first() {
+        let (program, label, name) = (console.program, escape::text(label), escape::text(&register.name));
+        writeln!(
+            console.err,
+            "{program}: warning: '{label}' is an open register, which every peer can read; for the private one write --register {name}"
+        )?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transaction_is_readable_by_all_members_since_its_publication() {
+        let entry = |at_unix_ms, peer: &str, role: &str, action: &str| RegisterHistoryEntry {
+            at_unix_ms,
+            peer: peer.to_owned(),
+            role: role.to_owned(),
+            action: action.to_owned(),
+            ..RegisterHistoryEntry::default()
+        };
+        let history = [
+            entry(10, "a", "member", "granted"),
+            entry(10, "b", "member", "granted"),
+            entry(15, "a", "writer", "removed"),
+            entry(20, "b", "member", "removed"),
+            entry(30, "c", "member", "granted"),
+            entry(40, "c", "member", "removed"),
+        ];
+        let members = |from, to| members_between(&history, from, to).into_iter().collect::<String>();
+        assert_eq!([5, 10, 20, 35, 40].map(|at| members(at, at)), ["", "ab", "a", "ac", "a"]);
+        assert_eq!([15, 25, 45].map(|published| members(published, u64::MAX)), ["abc", "ac", "a"]);
+    }
+}

@@ -1,0 +1,211 @@
+//! The applications of `listen.applicationsFile`: reads the file, and finds the application of a token.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use sha2::{Digest as _, Sha256};
+use sorcha_text::{YamlNode, YamlValue, clean_token, excerpt, read_text_file, read_yaml};
+use tokio::sync::Mutex;
+
+/// Longest token.
+pub(crate) const TOKEN_BYTES_MAX: usize = 4096;
+/// The files are read again after this time at the latest, for changes of the token files.
+pub(super) const REREAD_AFTER: Duration = Duration::from_secs(1);
+/// Applications in the file. Guess: far more than one machine has.
+const APPLICATIONS_MAX: usize = 1_024;
+/// Characters of an application's name.
+const NAME_CHARS_MAX: usize = 63;
+
+/// One entry of the file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Application {
+    pub(super) name: String,
+    token_digest: [u8; 32],
+    /// Labels or full names of registers, in which `*` is a wildcard.
+    pub(super) read: Vec<String>,
+    /// As `read`.
+    pub(super) write: Vec<String>,
+}
+
+/// The file, and what it said when it was read last.
+#[derive(Debug)]
+pub(super) struct ApplicationsFile {
+    path: PathBuf,
+    cached: Mutex<Option<Cached>>,
+}
+
+#[derive(Debug)]
+struct Cached {
+    read_at: Instant,
+    /// Time of the last change, and length.
+    version: Option<(SystemTime, u64)>,
+    applications: Result<Vec<Arc<Application>>, String>,
+}
+
+impl ApplicationsFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, cached: Mutex::new(None) }
+    }
+
+    /// The application with this token.
+    pub(super) async fn find_by_token(&self, token: &str) -> Option<Arc<Application>> {
+        // Comparing digests takes the same time for every guess.
+        let digest: [u8; 32] = Sha256::digest(token).into();
+        self.find(|application| application.token_digest == digest).await
+    }
+
+    /// Whether the file still lists the application, with the same token and rights.
+    pub(super) async fn lists(&self, application: &Application) -> bool {
+        self.find(|listed| listed == application).await.is_some()
+    }
+
+    /// A file that is not valid lists no application, so that a mistake never leaves a withdrawn right in force.
+    async fn find(&self, is_wanted: impl Fn(&Application) -> bool) -> Option<Arc<Application>> {
+        let metadata = tokio::fs::metadata(&self.path).await.ok();
+        let version = metadata.and_then(|metadata| Some((metadata.modified().ok()?, metadata.len())));
+        let mut cached = self.cached.lock().await;
+        if cached.as_ref().is_none_or(|it| it.version != version || it.read_at.elapsed() >= REREAD_AFTER) {
+            let path = self.path.clone();
+            let applications = tokio::task::spawn_blocking(move || read(&path)).await.ok()?;
+            if let Err(error) = &applications
+                && cached.as_ref().is_none_or(|before| before.applications != applications)
+            {
+                tracing::warn!(file = %self.path.display(), %error, "listen.applicationsFile is not valid: all applications are refused");
+            }
+            *cached = Some(Cached { read_at: Instant::now(), version, applications });
+        }
+        let applications = cached.as_ref()?.applications.as_ref().ok()?;
+        applications.iter().find(|application| is_wanted(application)).cloned()
+    }
+}
+
+/// Reads the file and the token files that it names. The error never shows a token. Blocks the thread.
+pub(crate) fn read(path: &Path) -> Result<Vec<Arc<Application>>, String> {
+    let text = read_text_file(path).map_err(|error| error.to_string())?;
+    parse(&text, path.parent().unwrap_or(Path::new("")))
+}
+
+/// Relative paths begin at `directory`.
+fn parse(text: &str, directory: &Path) -> Result<Vec<Arc<Application>>, String> {
+    // The parser's message may quote a token.
+    let documents = read_yaml(text).map_err(|error| {
+        let place = error.line.map_or_else(|| "the file".to_owned(), |line| format!("line {line}"));
+        format!("{place} is not valid YAML: check the indentation, and put patterns with * in quotes")
+    })?;
+    let wrong = || "the file must have one key, 'applications', with a list".to_owned();
+    let [YamlNode { value: YamlValue::Map(fields), .. }] = documents.as_slice() else { return Err(wrong()) };
+    let entries = match fields.as_slice() {
+        [(key, node)] if key.name == "applications" => items_of(&node.value).ok_or_else(wrong)?,
+        _ => return Err(wrong()),
+    };
+    if entries.len() > APPLICATIONS_MAX {
+        return Err(format!("{} applications are listed: list at most {APPLICATIONS_MAX}", entries.len()));
+    }
+    let mut applications: Vec<Arc<Application>> = Vec::new();
+    for YamlNode { line, value } in entries {
+        let new = parse_entry(value, directory).map_err(|error| format!("line {line}: {error}"))?;
+        if let Some(other) =
+            applications.iter().find(|it| it.name == new.name || it.token_digest == new.token_digest)
+        {
+            let same = if other.name == new.name { "name" } else { "token" };
+            return Err(format!(
+                "line {line}: application '{}' has the same {same} as '{}' before it: give each its own",
+                new.name, other.name
+            ));
+        }
+        applications.push(Arc::new(new));
+    }
+    Ok(applications)
+}
+
+fn items_of(value: &YamlValue) -> Option<&[YamlNode]> {
+    match value {
+        YamlValue::List(items) => Some(items.as_slice()),
+        YamlValue::Null => Some(&[]),
+        _ => None,
+    }
+}
+
+fn parse_entry(entry: &YamlValue, directory: &Path) -> Result<Application, String> {
+    let YamlValue::Map(fields) = entry else {
+        return Err("an application is a group of the fields name, tokenFile, read and write".to_owned());
+    };
+    let (mut name, mut tokens, mut read, mut write) = (String::new(), Vec::new(), Vec::new(), Vec::new());
+    for (key, YamlNode { value, .. }) in fields {
+        let key = key.name.as_str();
+        let text = |value: &YamlValue| match value {
+            YamlValue::Text(text) => Ok(text.clone()),
+            _ => Err(format!("'{key}' takes text: put it in quotes")),
+        };
+        let list = || -> Result<Vec<String>, String> {
+            let items = items_of(value).ok_or_else(|| format!("'{key}' takes a list, such as [orders]"))?;
+            items.iter().map(|item| text(&item.value)).collect()
+        };
+        match key {
+            "name" => name = text(value)?,
+            "token" => tokens.push(text(value)?),
+            "tokenFile" => {
+                tokens
+                    .push(read_text_file(&directory.join(text(value)?)).map_err(|error| error.to_string())?);
+            }
+            "read" => read = list()?,
+            "write" => write = list()?,
+            _ => return Err("a key is not known: use name, tokenFile or token, read and write".to_owned()),
+        }
+    }
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
+    if name.is_empty() || name.len() > NAME_CHARS_MAX || !name.chars().all(is_allowed) {
+        return Err(format!(
+            "'{}' is not the name of an application: use 1 to {NAME_CHARS_MAX} characters of a-z 0-9 . _ -",
+            excerpt(&name)
+        ));
+    }
+    let [token] = tokens.as_slice() else {
+        return Err(format!("application '{name}' needs either tokenFile or token"));
+    };
+    let token = clean_token(token);
+    if token.is_empty() || token.len() > TOKEN_BYTES_MAX || token.contains(char::is_control) {
+        return Err(format!(
+            "the token of application '{name}' must be one line of 1 to {TOKEN_BYTES_MAX} bytes"
+        ));
+    }
+    Ok(Application { name, token_digest: Sha256::digest(token).into(), read, write })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mistakes_are_named_without_the_token() {
+        for (entries, expected) in [
+            ("[{name: a, token: secret}, {name: b, token: secret}]", "same token"),
+            ("[{name: a, token: secret}, {name: a, token: other}]", "same name"),
+            ("[{name: a}]", "either tokenFile or token"),
+            ("[{name: 'a:b', token: secret}]", "not the name"),
+            ("[{name: a, token: secret, reed: []}]", "not known"),
+            ("[{name: a, token: secret, read: orders}]", "takes a list"),
+            ("[{name: a, token: secret", "not valid YAML"),
+        ] {
+            let error = parse(&format!("applications: {entries}"), Path::new("")).expect_err(entries);
+            assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_change_of_the_file_counts_at_once_and_a_broken_file_refuses_all() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("applications.yaml");
+        std::fs::write(directory.path().join("shop.token"), "secret\n").expect("written");
+        std::fs::write(&path, "applications: [{name: shop, tokenFile: shop.token}]").expect("written");
+        let file = ApplicationsFile::new(path.clone());
+        let shop = file.find_by_token("secret").await.expect("listed");
+        assert!(file.lists(&shop).await && file.find_by_token("").await.is_none());
+        std::fs::write(&path, "applications: [{name: shop, token: secret, read: [orders]}]")
+            .expect("written");
+        assert!(!file.lists(&shop).await && file.find_by_token("secret").await.is_some());
+        std::fs::write(&path, "applications: [").expect("written");
+        assert!(file.find_by_token("secret").await.is_none());
+    }
+}

@@ -1,0 +1,80 @@
+//! Which registers a request reads: those that it names, within those that its caller may read.
+
+use sorcha_peer_core::envelope::Header;
+
+use crate::api::access::Access;
+use crate::api::error::{ApiError, ErrorKind};
+use crate::node::NodeHandle;
+use crate::store::CursorFilter;
+
+/// Selects transactions by their register.
+#[derive(Debug)]
+pub(super) struct RegisterFilter {
+    node: NodeHandle,
+    pub(super) access: Access,
+    /// Empty: all that the caller may read.
+    named: Vec<String>,
+}
+
+impl RegisterFilter {
+    /// Fails if the caller may not read one of the named registers.
+    pub(super) fn new(node: &NodeHandle, access: &Access, named: Vec<String>) -> Result<Self, ApiError> {
+        named.iter().try_for_each(|register| access.check_read(register))?;
+        Ok(Self { node: node.clone(), access: access.clone(), named })
+    }
+
+    /// Fails where a subscriber would wait for ever: for an open register that this peer does not hold, or without any right to read.
+    pub(super) fn check_subscription(&self) -> Result<(), ApiError> {
+        if self.access.readable().is_some_and(<[String]>::is_empty) {
+            return Err(self
+                .access
+                .refuse("read any register: add one to its `read` in listen.applicationsFile"));
+        }
+        let node = &self.node;
+        let is_missing = |label: &&String| {
+            node.is_partial() && !node.holds().contains(*label) && !node.is_private_name(label)
+        };
+        let Some(label) = self.named.iter().find(is_missing) else { return Ok(()) };
+        let message = format!(
+            "this peer does not hold register '{}': subscribe at another peer, or add it to registers.hold",
+            sorcha_text::excerpt(label)
+        );
+        Err(ApiError { field: Some("register"), ..ApiError::new(ErrorKind::Conflict, message) })
+    }
+
+    /// The labels or patterns that it selects; empty: all.
+    pub(super) fn labels(&self) -> &[String] {
+        if self.named.is_empty() { self.access.readable().unwrap_or_default() } else { &self.named }
+    }
+
+    pub(super) fn matches_all(&self) -> bool {
+        self.named.is_empty() && self.access.readable().is_none()
+    }
+
+    /// The name of a private register selects only private transactions, so that an open one with that label cannot pose as one.
+    pub(super) fn matches(&self, register: &str, is_private: bool) -> bool {
+        self.matches_all()
+            || (self.named.is_empty() || self.named.iter().any(|named| named == register))
+                && self.access.may_read(register)
+                && (is_private || !self.node.is_private_name(register))
+    }
+
+    pub(super) fn matches_header(&self, header: &Header) -> bool {
+        self.matches(&header.register, header.private.is_some())
+    }
+
+    /// Whether missing sequence numbers concern the reader. `None`: they may be of any open register.
+    pub(super) fn matches_gap(&self, register: Option<&str>) -> bool {
+        match register {
+            Some(register) => self.matches(register, true),
+            None => self.matches_all() || self.labels().iter().any(|label| !self.node.is_private_name(label)),
+        }
+    }
+
+    /// A filter for the store that selects at least the same. The store knows no wildcards, and a loss must never go unreported.
+    pub(super) fn widened(&self) -> CursorFilter {
+        let has_wildcard = self.named.is_empty() && self.labels().iter().any(|label| label.contains('*'));
+        let registers = if has_wildcard { Vec::new() } else { self.labels().to_vec() };
+        CursorFilter { registers, ..CursorFilter::default() }
+    }
+}
