@@ -73,6 +73,7 @@ spec:
     annotations:
       external-dns.alpha.kubernetes.io/hostname: peer-{ordinal}.ledger.example
   hold: [prices, news]
+  openRegisters: [example.org/events]
   registers:
   - name: orders
     members:

@@ -133,6 +133,12 @@ pub struct SorchaPeerNetworkSpec {
     #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
     pub hold: Option<Vec<String>>,
 
+    /// Labels that stay open registers although they look like the name of a private one, `<trust domain>/<name>`. A change restarts all
+    /// peers. At most 256 labels; default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 128)))]
+    pub open_registers: Vec<String>,
+
     /// More groups of peers in the same network, each with equal peers, such as larger ones or ones in another zone. At most 7 beside
     /// the default one; default: none. The peers of a removed pool hand over what they hold first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -226,6 +232,7 @@ impl Default for SorchaPeerNetworkSpec {
             pod_template: None,
             expose: None,
             hold: None,
+            open_registers: Vec::new(),
             pools: Vec::new(),
             registers: Vec::new(),
             bootstrap: Bootstrap::default(),

@@ -331,7 +331,7 @@ pub(crate) async fn serve(
     let traces_task = config.traces.clone().map(|traces| {
         tokio::spawn(crate::traces::follow(traces, node.clone(), metrics.clone(), stopping.clone()))
     });
-    let auth = ApiAuth::new(config.token_file.clone());
+    let auth = ApiAuth::new(config.token_file.clone()).with_applications(config.applications_file.clone());
     let local = LocalApi::new(node.clone(), readiness.clone(), stopping.clone()).with_reports(reports);
     let api_task = tokio::spawn(api::serve_local(api, auth.clone(), local.clone()));
     started(&node)?;

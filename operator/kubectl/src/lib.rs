@@ -30,6 +30,7 @@ use sorcha_client::get::{self, GetArgs};
 use sorcha_client::links;
 use sorcha_client::outbox::{self, HoldersArgs, OutboxVerb};
 use sorcha_client::ping::{self, PingArgs};
+use sorcha_client::registers::{self, RegisterReadVerb};
 use sorcha_client::submit::{self, SubmitArgs};
 use sorcha_client::tail::{self, TailArgs};
 use sorcha_client::trace::{self, TraceArgs};
@@ -115,6 +116,9 @@ enum Verb {
     /// What no other peer is known to hold yet
     #[command(subcommand)]
     Outbox(OutboxVerb),
+    /// Private registers of a peer, and who could read them
+    #[command(subcommand)]
+    Register(RegisterReadVerb),
     /// List bans: who is banned, by whom, and until when
     Bans,
     /// Ban a peer or an address: in the network's manifest, or temporarily at its running peers
@@ -204,6 +208,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
             Box::pin(trace::everywhere(peers, &args, global.output, console)).await
         }
         Verb::Trace(args) => trace::trace(&cluster.selected_peer().await?, &args, console).await,
+        Verb::Register(verb) => registers::read(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Holders(args) => outbox::holders(&cluster.selected_peer().await?, &args, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Bans => sorcha_client::bans::list(&cluster.selected_peer().await?, console).await,

@@ -41,6 +41,9 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
             file = file.with(setting.key, if is_size { without_decimals(value) } else { value.clone() });
         }
     }
+    if !network.spec.open_registers.is_empty() {
+        file = file.with("registers.open", network.spec.open_registers.clone());
+    }
     with_proxy(file, &network.spec.proxy)
 }
 

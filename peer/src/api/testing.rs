@@ -400,7 +400,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
             Command::Registers(reply) => drop(reply.send(Vec::new())),
             Command::Register(_, reply) => drop(reply.send(None)),
             Command::Declare(_, reply) => {
-                drop(reply.send(Err("the test peer admits no declaration".to_owned())))
+                drop(reply.send(Err("the test peer admits no declaration".to_owned())));
             }
             Command::Peers(reply) => drop(reply.send(peers())),
             Command::Bans(reply) => drop(reply.send(bans.clone())),

@@ -174,7 +174,7 @@ impl<'txn> TransactionTables<'txn> {
         if self.state.open_unindexed.is_some() {
             match self.read_header(&id)? {
                 Some((header, _)) => {
-                    self.open_order.remove(&register_order::key_in(header.register_id(), key))?
+                    self.open_order.remove(&register_order::key_in(header.register_id(), key))?;
                 }
                 None => self.open_order.remove_from_any_register(key)?,
             }

@@ -13,6 +13,7 @@ use crate::sha256;
 /// Paths of the fields of the spec that the template or file of every pool depends on. A test checks that none is missing.
 const OF_SPEC: &[&str] = &[
     "/image",
+    "/openRegisters",
     "/site",
     "/bootstrap",
     "/discovery",

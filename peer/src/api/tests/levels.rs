@@ -9,6 +9,7 @@ use sorcha_proto::v1::submit_part::Part;
 use tokio::sync::Semaphore;
 use tonic::Code;
 
+use crate::api::access::Access;
 use crate::api::ack_level::{self, AckLevel};
 use crate::api::body_budget::BodyBudget;
 use crate::api::testing::{TestPeer, get, http, noise, outbox};
@@ -39,7 +40,8 @@ async fn a_body_makes_room_for_others_once_it_is_durable_and_not_when_it_is_answ
     let level = AckLevel::new(&peer.node, Some(1), 20_000).expect("a level");
     let body = body_budget.reserve(noise(BYTES as usize).into()).expect("room");
     let submitting = async {
-        let accepting = ack_level::accept(&peer.node, &slots, level, "r".to_owned(), body, String::new());
+        let accepting =
+            ack_level::accept(&peer.node, &Access::Full, &slots, level, "r".to_owned(), body, String::new());
         accepting.await.expect("accepted").answer(&peer.node).await
     };
     let room = async {
