@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::declaration::{Declaration, Role};
+use crate::declaration::{Change, Declaration, Role};
 
 /// Domain separation of the signatures of declarations.
 pub const DECLARATION_DOMAIN: &[u8] = b"sorcha-declaration-v1";
@@ -16,7 +16,8 @@ pub const DECLARATION_DOMAIN: &[u8] = b"sorcha-declaration-v1";
 const CURRENT_MAX: usize = 32;
 /// Of those, by one signer, which has several only after it lost its state. So one owner cannot take the room of the others.
 const CURRENT_PER_SIGNER_MAX: usize = 8;
-/// Replaced declarations that are kept because they removed a member, which may not know it yet. The oldest is dropped.
+/// Replaced declarations that are kept because they removed a member, which may not know it yet, or changed an owner. The oldest is
+/// dropped.
 const REMOVALS_MAX: usize = 32;
 
 /// A declaration with the bytes that were signed and their proof.
@@ -81,11 +82,55 @@ impl Declarations {
         current
     }
 
-    /// The declaration that removed a member, if it is still kept. It is all that the removed member may be sent.
+    /// All that a removed member may be sent, oldest first: the declaration that removed it, and before that the earlier ones that made
+    /// its signer an owner, which the member may have missed.
+    pub fn notice_of_removal(&self, peer: &str) -> Vec<Arc<SignedDeclaration>> {
+        self.with_grants(self.removal_of(peer), peer)
+    }
+
+    /// The same for a peer that takes itself for a member by the declaration `void`, whose signer was removed as an owner at the same
+    /// time. It may be sent the declaration that removed that owner.
+    pub fn notice_of_void(&self, void: &Declaration, peer: &str) -> Vec<Arc<SignedDeclaration>> {
+        let is_grant_void =
+            void.changes(peer, Role::Member).len() > self.merged.changes(peer, Role::Member).len();
+        let is_misled = is_grant_void && void.has(peer, Role::Member) && !self.merged.has(peer, Role::Member);
+        let removal = self.merged.changes(&void.signer, Role::Owner).get(1).filter(|_| is_misled);
+        self.with_grants(removal.and_then(|removal| self.that_made(removal).next()), peer)
+    }
+
+    fn that_made(&self, change: &Change) -> impl Iterator<Item = &Arc<SignedDeclaration>> {
+        let made_it = |one: &Declaration| {
+            one.changes(&change.peer, change.role).contains(change)
+                && one.number == change.number
+                && one.signer == change.by
+        };
+        self.kept.iter().filter(move |one| made_it(&one.declaration))
+    }
+
+    /// A declaration, after the earlier ones that made its signer an owner while `peer` was a member.
+    fn with_grants<'a>(
+        &'a self,
+        mut next: Option<&'a Arc<SignedDeclaration>>,
+        peer: &str,
+    ) -> Vec<Arc<SignedDeclaration>> {
+        let mut notice = Vec::new();
+        while let Some(signed) = next {
+            notice.push(signed.clone());
+            let later = &signed.declaration;
+            let grant =
+                later.changes(&later.signer, Role::Owner).first().filter(|grant| grant.number < later.number);
+            next = grant
+                .filter(|grant| grant.by != later.signer)
+                .and_then(|grant| self.that_made(grant).find(|one| one.declaration.has(peer, Role::Member)));
+        }
+        notice.reverse();
+        notice
+    }
+
+    /// The declaration that removed a member, if it is still kept.
     pub fn removal_of(&self, peer: &str) -> Option<&Arc<SignedDeclaration>> {
         let removal = self.merged.changes(peer, Role::Member).last().filter(|last| !last.is_grant)?;
-        let made_it = |one: &Declaration| one.number == removal.number && one.signer == removal.by;
-        self.kept.iter().find(|one| made_it(&one.declaration) && !one.declaration.has(peer, Role::Member))
+        self.that_made(removal).next()
     }
 
     /// Whether this declaration, or a later one of its signer that contains it, is kept.
@@ -99,7 +144,9 @@ impl Declarations {
         if self.knows(&signed) {
             return Admission::Known;
         }
-        let is_missing_founder = *signer == merged.founder && self.founders().next().is_none();
+        // A founder that was removed must not win back the members that never got its declaration.
+        let is_missing_founder =
+            *signer == merged.founder && self.founders().next().is_none() && !merged.is_removed_owner(signer);
         if !merged.has(signer, Role::Owner) && !is_missing_founder && !self.is_link(&signed) {
             return Admission::Refused(format!("its signer {signer} is no owner"));
         }
@@ -134,6 +181,7 @@ impl Declarations {
         merged.is_removed_owner(&link.signer)
             && self.kept.iter().all(|one| one.declaration.signer != link.signer)
             && merged.merged(link) == **merged
+            && !self.counted().iter().any(|one| removes(link, &one.signer))
             && changes_nothing()
     }
 
@@ -142,14 +190,14 @@ impl Declarations {
     }
 
     fn drop_replaced(&mut self) {
-        let removes_member = |one: &Declaration| {
-            let mut changes = one.history.iter();
+        let is_notice = |one: &Declaration| {
+            let mut changes = one.history.iter().filter(|change| change.number == one.number);
             changes
-                .any(|change| change.role == Role::Member && !change.is_grant && change.number == one.number)
+                .any(|change| change.role == Role::Owner || change.role == Role::Member && !change.is_grant)
         };
         let (mut replaced, current): (Vec<_>, Vec<_>) =
             self.kept.iter().cloned().partition(|one| self.is_replaced(one));
-        replaced.retain(|one| removes_member(&one.declaration));
+        replaced.retain(|one| is_notice(&one.declaration));
         replaced.sort_by_key(|one| std::cmp::Reverse(one.declaration.number));
         self.kept = current.into_iter().chain(replaced.into_iter().take(REMOVALS_MAX)).collect();
     }
@@ -158,27 +206,72 @@ impl Declarations {
         self.kept.iter().map(|one| &one.declaration).filter(|one| one.signer == one.founder)
     }
 
-    fn merge(&mut self) {
-        let mut chain = vec![self.founders().next().unwrap_or(&self.kept[0].declaration)];
-        let mut others: Vec<&Arc<Declaration>> = self.kept.iter().map(|one| &one.declaration).collect();
-        let names_owner = |one: &Declaration, peer: &str| {
-            peer == &*one.signer || !one.changes(peer, Role::Owner).is_empty()
-        };
-        while let Some(at) =
-            others.iter().position(|next| chain.iter().any(|one| names_owner(one, &next.signer)))
-        {
-            chain.push(others.remove(at));
+    /// The declarations that count; at least one.
+    fn counted(&self) -> Vec<&Arc<Declaration>> {
+        let first = self.founders().next().unwrap_or(&self.kept[0].declaration);
+        let mut chain = chain_from(first, self.kept.iter().map(|one| &one.declaration).collect(), &[]);
+        loop {
+            let counted = of_remaining_owners(&chain);
+            let shorter = chain_from(first, chain.clone(), &counted);
+            if shorter.len() == chain.len() {
+                return counted;
+            }
+            chain = shorter;
         }
-        // An owner may remove itself, and that declaration counts.
-        let is_removed =
-            |signer: &str| chain.iter().any(|one| &*one.signer != signer && one.is_removed_owner(signer));
-        let counted: Vec<_> = chain.iter().copied().filter(|one| !is_removed(&one.signer)).collect();
-        // If two owners have removed each other, both removals count.
-        let counted = if counted.is_empty() { &chain } else { &counted };
+    }
+
+    fn merge(&mut self) {
+        let counted = self.counted();
         let merged = counted[1..].iter().fold((**counted[0]).clone(), |merged, one| merged.merged(one));
         // Usually one declaration says everything, and its memory is shared.
         let same = counted.iter().find(|one| ****one == merged).map(|one| Arc::clone(one));
         self.merged = same.unwrap_or_else(|| Arc::new(merged));
+    }
+}
+
+/// Whether a declaration says that another owner was removed.
+fn removes(one: &Declaration, owner: &str) -> bool {
+    &*one.signer != owner && one.is_removed_owner(owner)
+}
+
+/// Those of `others` to whose signer a chain of grants leads from the signer of `first`. A removed owner continues the chain only to
+/// owners that the `counted` declarations that remove it know of.
+fn chain_from<'a>(
+    first: &Declaration,
+    mut others: Vec<&'a Arc<Declaration>>,
+    counted: &[&Arc<Declaration>],
+) -> Vec<&'a Arc<Declaration>> {
+    let names =
+        |one: &Declaration, owner: &str| owner == &*one.signer || !one.changes(owner, Role::Owner).is_empty();
+    let leads_to = |one: &Declaration, owner: &str| {
+        let mut removers = counted.iter().filter(|other| removes(other, &one.signer)).peekable();
+        names(one, owner)
+            && (owner == &*one.signer
+                || removers.peek().is_none()
+                || removers.any(|other| names(other, owner)))
+    };
+    let mut chain: Vec<_> = others.extract_if(.., |one| one.signer == first.signer).collect();
+    while let Some(at) = others.iter().position(|next| chain.iter().any(|one| leads_to(one, &next.signer))) {
+        chain.push(others.remove(at));
+    }
+    chain
+}
+
+/// Leaves out the declarations of owners that a remaining owner has removed. If owners have removed each other, all their removals count.
+/// Of an owner that has removed itself, only declarations that say so count.
+fn of_remaining_owners<'a>(chain: &[&'a Arc<Declaration>]) -> Vec<&'a Arc<Declaration>> {
+    let has_resigned = |one: &Declaration| one.is_removed_owner(&one.signer);
+    let is_outdated = |one: &Declaration| {
+        !has_resigned(one) && chain.iter().any(|other| other.signer == one.signer && has_resigned(other))
+    };
+    let mut left: Vec<_> = chain.iter().copied().filter(|one| !is_outdated(one)).collect();
+    loop {
+        let is_undisputed = |one: &&Arc<Declaration>| !left.iter().any(|other| removes(other, &one.signer));
+        let undisputed: Vec<_> = left.iter().copied().filter(is_undisputed).collect();
+        if left.extract_if(.., |one| undisputed.iter().any(|other| removes(other, &one.signer))).count() == 0
+        {
+            return left;
+        }
     }
 }
 

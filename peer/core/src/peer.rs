@@ -19,7 +19,8 @@ use crate::durability::Durability;
 use crate::event::{Event, EvidenceKind, Input, Output, Wake};
 use crate::links::Links;
 use crate::membership::{self, Membership};
-use crate::message::{Frame, Message};
+use crate::message::{Frame, Message, Sync};
+use crate::register::Scope;
 use crate::register_table::RegisterTable;
 use crate::registers::{self, Registers, Source};
 use crate::submission::Submissions;
@@ -289,7 +290,14 @@ impl Peer {
 
     fn take_message(&mut self, link: LinkId, peer: PeerId, sequence: u64, message: Message) {
         let Self { context: ctx, links, membership, dissemination, sync, durability, registers, .. } = self;
+        let is_offered = links.get(link).is_some_and(|session| session.knows_registers);
         match message {
+            // The answers would be frames that the hello of the remote peer does not offer.
+            Message::RegisterDigest { .. }
+            | Message::RegisterList { .. }
+            | Message::RegisterDeclarations { .. }
+            | Message::Sync(Sync { scope: Scope::Chosen | Scope::Private, .. })
+                if !is_offered => {}
             Message::Hello(hello) => self.greet(link, peer, hello),
             Message::Goodbye { reason, detail } => membership.goodbye(link, reason, &detail, links, ctx),
             Message::Ping { nonce, members } => {

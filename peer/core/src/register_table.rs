@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sorcha_registers::{Admission, Declarations, REGISTERS_MAX};
+use sorcha_registers::{Admission, Declarations, REGISTERS_MAX, trust_domain_of};
 
 use crate::envelope::Header;
 use crate::register::{
@@ -13,6 +13,9 @@ use crate::register::{
 };
 use crate::types::{PeerId, WallTime};
 use crate::view::Size;
+
+/// Registers beyond which only those of this peer's trust domain are admitted, so that a partner cannot take all room.
+const FOREIGN_UP_TO: usize = REGISTERS_MAX / 4 * 3;
 
 /// The members of a register, by id. Registers with the same members share one.
 pub(crate) type HolderSet = Arc<[PeerId]>;
@@ -25,12 +28,14 @@ pub(crate) struct Register {
     pub(crate) members: HolderSet,
     /// See [`RegisterUpdate::last_valid`].
     last_valid: Box<[(PeerId, TransactionNumber)]>,
-    /// Whether this peer is a member. A removed member keeps what it has, and exchanges nothing.
+    /// Whether this peer is a member. A removed member keeps its transactions, and exchanges none.
     pub(crate) is_member: bool,
+    /// Since this start this peer was a writer under an earlier declaration.
+    pub(crate) was_writer: bool,
     pub(crate) has_transactions: bool,
     /// Since this start a round of reconciliation has shown that this peer holds all that another member held.
     pub(crate) is_caught_up: bool,
-    /// The founder of another register of this name that lists this peer.
+    /// The signer of another register of this name that lists this peer.
     pub(crate) conflict: Option<Arc<str>>,
 }
 
@@ -179,6 +184,7 @@ impl RegisterTable {
         }
         let old = self.remove(&id).expect("it was found above");
         let new = self.insert(declarations, me);
+        new.was_writer = old.was_writer || old.declaration().has(me, Role::Writer);
         (new.has_transactions, new.conflict) = (old.has_transactions, old.conflict);
         new.is_caught_up = old.is_caught_up && old.is_member;
         let removed = old.members.iter().filter(|peer| new.members.binary_search(peer).is_err());
@@ -195,7 +201,7 @@ impl RegisterTable {
             let known = self.get_mut(&other).expect("every name has its register");
             let is_outranked = known.declaration().is_of_operator();
             if is_outranked || known.is_member && !declaration.is_of_operator() {
-                known.conflict = (!is_outranked).then(|| declaration.founder.clone());
+                known.conflict = (!is_outranked).then(|| declaration.signer.clone());
                 return Err(format!(
                     "{} has founded another register of this name",
                     known.declaration().founder
@@ -204,8 +210,12 @@ impl RegisterTable {
             self.remove(&other);
             admitted.replaced = Some(other);
         }
-        if self.by_id.len() >= REGISTERS_MAX {
-            return Err(format!("this peer holds {REGISTERS_MAX} private registers, as many as it can"));
+        let is_own = trust_domain_of(&declaration.name) == trust_domain_of(me);
+        if self.by_id.len() >= if is_own { REGISTERS_MAX } else { FOREIGN_UP_TO } {
+            return Err(format!(
+                "this peer holds {} private registers, as many as it takes",
+                self.by_id.len()
+            ));
         }
         self.insert(Declarations::new(signed), me);
         Ok(admitted)
@@ -232,6 +242,7 @@ impl RegisterTable {
             members,
             last_valid: last_valid.into(),
             is_member,
+            was_writer: false,
             has_transactions: false,
             is_caught_up: false,
             conflict: None,

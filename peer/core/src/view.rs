@@ -108,7 +108,7 @@ pub struct RegisterView {
     pub linked: Vec<PeerId>,
     /// Since its start this peer has been found to hold all that another member held, or there is no other member.
     pub is_caught_up: bool,
-    /// The founder of another register of this name that lists this peer.
+    /// The signer of another register of this name that lists this peer.
     pub conflict: Option<Arc<str>>,
 }
 

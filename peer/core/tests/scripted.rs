@@ -13,6 +13,7 @@ use sorcha_peer_core::message::{
     Fingerprint, Frame, Hello, LinkPeer, Message, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::Codings;
+use sorcha_peer_core::register::Scope;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, LinkId, Now, PeerId, Time, TxId, WallTime};
 use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
@@ -50,7 +51,7 @@ impl Script {
                     Output::Send { link, frame, .. } => self.sent.push((link, frame.message)),
                     Output::Event(event) => self.events.push(event),
                     Output::Verify { op, .. } => inputs.push(Input::Verified { op, verdict: Verdict::Valid }),
-                    Output::SummarizeRanges { op, queries } => {
+                    Output::SummarizeRanges { op, queries, .. } => {
                         let views = queries.iter().map(|query| self.disk.inspect(query)).collect();
                         inputs.push(Input::RangesSummarized { op, views });
                     }
@@ -90,6 +91,7 @@ impl Script {
             site: String::new(),
             leaving: false,
             software: String::new(),
+            is_partial: false,
         };
         let signed = Bytes::from(format!("{record:?}"));
         let (signature, certificate) = (Bytes::from_static(b"s"), Bytes::from_static(b"c"));
@@ -107,6 +109,7 @@ impl Script {
                 keeps_nothing: false,
                 codings: Codings::NONE,
                 references: false,
+                holds: None,
             }),
         );
     }
@@ -134,6 +137,8 @@ impl Script {
                 incarnation: 1,
                 sequence: number + 1,
                 register: String::new(),
+                private: None,
+                register_sequence: 0,
                 published: WallTime::from_unix_ms(WALL_MS - 1000 + number),
                 body_bytes: 8,
                 body_root: body.root(),
@@ -153,7 +158,16 @@ impl Script {
             let (opening, floor, want) = (turn == 0, WallTime::default(), Vec::new());
             self.say(
                 1,
-                Message::Sync(Sync { round, ranges, floor, want, opening, partial: false, lists: 0 }),
+                Message::Sync(Sync {
+                    round,
+                    scope: Scope::Open,
+                    ranges,
+                    floor,
+                    want,
+                    opening,
+                    partial: false,
+                    lists: 0,
+                }),
             );
         }
         let speaks = |message: &Message| matches!(message, Message::Sync(sync) if sync.round == round && !sync.ranges.is_empty());

@@ -102,14 +102,14 @@ fn bound_value(bound: &SyncBound) -> Value {
 fn sync() -> Value {
     let mut ordered = keys();
     ordered.sort_unstable();
-    let at = |ms: u64, id: [u8; 32]| SyncBound { published: WallTime::from_unix_ms(ms), id };
+    let at = |ms: u64, id: [u8; 32]| SyncBound::open(WallTime::from_unix_ms(ms), id);
     // The second and third cut between the two of time 3, and between the two of time 5.
     let (three, five) = (*ordered[2].id.as_bytes(), *ordered[5].id.as_bytes());
     let bounds = [SyncBound::MIN, at(3, three), at(5, five), at(6, [0; 32]), SyncBound::MAX];
     let ranges = bounds.iter().enumerate().flat_map(|(from, lower)| {
         bounds[from + 1..].iter().map(|upper| {
             let inside = ordered.iter().filter(|key| {
-                let place = SyncBound { published: key.published, id: *key.id.as_bytes() };
+                let place = SyncBound::open(key.published, *key.id.as_bytes());
                 *lower <= place && place < *upper
             });
             let mut sum = Fingerprint::default();
@@ -127,7 +127,16 @@ fn sync() -> Value {
         [(0, 3, 1_700_000_000_000), (1, 1, 1), (2, 7, EXACT_MAX)].map(|(number, incarnation, sequence)| {
             let addresses = Vec::new();
             let (site, software) = (String::new(), String::new());
-            Record { uri: uri(number), incarnation, sequence, addresses, site, leaving: false, software }
+            Record {
+                uri: uri(number),
+                incarnation,
+                sequence,
+                addresses,
+                site,
+                leaving: false,
+                software,
+                is_partial: false,
+            }
         });
     let mut digest = Fingerprint::default();
     let summands = records.iter().map(|record| {

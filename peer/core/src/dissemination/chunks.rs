@@ -83,6 +83,12 @@ impl Dissemination {
         let link = |peer: &PeerId| links.of(peer).map(|session| (session.link, session.rtt.timeout()));
         for request in self.bodies.requests(now, link) {
             let (id, first, count) = (request.id, request.first, request.count);
+            let private = self.intake.get(&id).and_then(|incoming| incoming.push.envelope.header().private);
+            // A holder may have been removed since, or may have announced a short id that it has no right to.
+            if let Some(session) = links.get(request.link).filter(|session| !session.may_know(private, ctx)) {
+                self.bodies.drop_holder(&id, &session.peer.id);
+                continue;
+            }
             links.send(request.link, SendPriority::Control, Message::ChunkRequest { id, first, count }, ctx);
         }
         ctx.reset_timer(Timer::Bodies, self.bodies.next(now));

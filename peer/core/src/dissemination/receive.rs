@@ -129,14 +129,23 @@ impl Dissemination {
             self.take_announcers(&id);
             self.unresolved.remove(&id);
             net.ctx.signal(Signal::Arrived { id, is_kept: false });
-            self.seen.refused(id, published, now + REFUSED_FOR);
+            // The next declaration may lower the floor of a private register.
+            if push.envelope.header().private.is_none() {
+                self.seen.refused(id, published, now + REFUSED_FOR);
+            }
             net.ctx.event(Event::TooOld { from });
             return;
         }
         if !check_body(link, &push, net) {
             return;
         }
-        let known = self.seen.known(&id, published, now);
+        let known = match self.seen.known(&id, published, now) {
+            // Retention has removed it, and a later declaration keeps transactions for longer.
+            TransactionStatus::Held if push.envelope.header().private.is_some() && is_wanted(&id) => {
+                TransactionStatus::MaybeHeld
+            }
+            known => known,
+        };
         let (is_held, is_refused) = (known == TransactionStatus::Held, known == TransactionStatus::Refused);
         if is_held || ack.is_none() && !is_refused {
             net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);

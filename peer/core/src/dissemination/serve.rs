@@ -22,20 +22,22 @@ impl Dissemination {
     pub(crate) fn serve_fetch(
         &mut self,
         link: LinkId,
-        mut wanted: Vec<TxId>,
+        wanted: Vec<TxId>,
         salt: u64,
         short: &[[u8; 8]],
         whole: bool,
         net: &mut Network<'_>,
     ) {
+        let by_id = if whole { Item::Whole } else { Item::Fetched };
+        let mut items: Vec<Item> = wanted.into_iter().map(by_id).collect();
         if announce::is_salt(&net.ctx.config.network, net.ctx.now.wall, salt) {
-            wanted.extend(short.iter().filter_map(|short| self.seen.by_short(salt, *short)));
+            let ids = short.iter().filter_map(|short| self.seen.by_short(salt, *short));
+            items.extend(ids.map(if net.ctx.registers.is_empty() { by_id } else { Item::Announced }));
         }
         if let Some(session) = net.links.get_mut(link).filter(|_| whole) {
             session.refer_later(net.ctx.config.references_after.map(|after| net.ctx.now.time + after));
         }
-        let items = wanted.into_iter().map(if whole { Item::Whole } else { Item::Fetched });
-        self.queue_bulk(link, items, true, net);
+        self.queue_bulk(link, items.into_iter(), true, net);
     }
 
     /// Serves transactions requested by reconciliation.
@@ -83,7 +85,9 @@ impl Dissemination {
             return self.serve(link, item, chunk, net);
         }
         let (id, what) = match item {
-            Item::Envelope(id) | Item::Fetched(id) | Item::Whole(id) => (id, LoadWhat::Envelope),
+            Item::Envelope(id) | Item::Fetched(id) | Item::Announced(id) | Item::Whole(id) => {
+                (id, LoadWhat::Envelope)
+            }
             Item::Chunk(id, index) => {
                 // Many links request the same chunk at the same time, so it is read only once.
                 let waiting = self.chunk_loads.entry((id, index)).or_default();
@@ -127,7 +131,11 @@ impl Dissemination {
         session.bulk.loaded(item);
         let codings = session.codings;
         let id = match item {
-            Item::Envelope(id) | Item::Fetched(id) | Item::Whole(id) | Item::Chunk(id, _) => id,
+            Item::Envelope(id)
+            | Item::Fetched(id)
+            | Item::Announced(id)
+            | Item::Whole(id)
+            | Item::Chunk(id, _) => id,
         };
         let is_whole = matches!(item, Item::Whole(_));
         let found = found.or_else(|| self.passed_on(&id).filter(|_| is_whole));
@@ -141,7 +149,7 @@ impl Dissemination {
         });
         let (class, message, bytes) = match (item, found) {
             (
-                Item::Envelope(_) | Item::Fetched(_) | Item::Whole(_),
+                Item::Envelope(_) | Item::Fetched(_) | Item::Announced(_) | Item::Whole(_),
                 Some(Loaded::Envelope { envelope, body }),
             ) => {
                 let body = body.map(|body| body.for_reader_of(codings));
@@ -161,6 +169,8 @@ impl Dissemination {
                 let bytes = data.carried_len() + 32 * proof.len();
                 (SendPriority::Bulk, Message::Chunk { id, index, data, proof }, bytes)
             }
+            // An unknown short id gets no answer either.
+            (Item::Announced(_), _) => return net.links.count_bulk(link),
             _ => (SendPriority::Control, Message::Unavailable { ids: vec![id] }, 0),
         };
         let now = net.ctx.now.time;

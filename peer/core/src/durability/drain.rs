@@ -141,6 +141,7 @@ mod tests {
         drain.covered(&stays, at(9), &[]);
         assert_eq!(drain.remaining(), None, "it has not begun");
         drain.begin(at(10));
+        drain.private = Some(PrivateDrain::default());
         drain.covered(&stays, at(9), &[]);
         drain.covered(&leaves, at(11), &[]);
         assert_eq!(drain.remaining(), None);

@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn a_wait_is_answered_when_enough_different_peers_hold_it() {
         let mut holders = Holders::default();
-        holders.accepted(id(1), at(0));
+        holders.accepted(id(1), None, at(0));
         assert_eq!(holders.confirmed(&peer(1), &id(1)), []);
         assert_eq!(holders.wait(7, id(1), 1, SECOND, at(1)), Some((7, 1)), "it is known already");
         assert_eq!(holders.wait(8, id(1), 2, SECOND, at(1)), None);
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_wait_ends_with_how_many_hold_it_so_far() {
         let mut holders = Holders::default();
-        holders.accepted(id(1), at(0));
+        holders.accepted(id(1), None, at(0));
         assert_eq!(holders.wait(1, id(1), 3, SECOND, at(0)), None);
         holders.confirmed(&peer(4), &id(1));
         let near = Duration::from_millis(1);
@@ -276,12 +276,12 @@ mod tests {
     fn a_round_of_reconciliation_counts_for_what_was_held_when_it_began() {
         let mut holders = Holders::default();
         for number in 0..3 {
-            holders.accepted(id(number), at(number * 100));
+            holders.accepted(id(number), None, at(number * 100));
         }
         for number in 0..3 {
             assert_eq!(holders.wait(number, id(number), 1, SECOND, at(200)), None);
         }
-        assert_eq!(holders.covered(&peer(1), at(150), &[id(1)]), [(0, 1)]);
+        assert_eq!(holders.covered(&peer(1), at(150), &[id(1)], |_| true), [(0, 1)]);
     }
 
     #[test]
@@ -289,7 +289,7 @@ mod tests {
         let mut holders = Holders::default();
         assert_eq!(holders.wait(1, id(0), 1, 10 * SECOND, at(0)), None);
         for number in 1..2 * KNOWN_MAX as u64 {
-            holders.accepted(id(number), at(number));
+            holders.accepted(id(number), None, at(number));
         }
         assert_eq!(holders.known.len(), KNOWN_MAX);
         assert_eq!(holders.order.len(), KNOWN_MAX);

@@ -24,8 +24,7 @@ use crate::event::{LoadWhat, Loaded, OutboxList, Output, SendPriority};
 use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
-use crate::register::{Declaration, Presence, RegisterId, Role, Scope};
-use crate::register_table::Register;
+use crate::register::{Presence, RegisterId, Scope};
 use crate::timers::Timer;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -217,8 +216,11 @@ impl Durability {
 
     /// Handles a change of a private register, before it is stored.
     pub(crate) fn register_changed(&mut self, id: RegisterId, ctx: &mut Context) {
-        let Some(declaration) = ctx.registers.get(&id).map(Register::declaration) else { return };
-        if declaration.writer_removal(&ctx.uri).is_some() {
+        let Some(register) = ctx.registers.get(&id) else { return };
+        let declaration = register.declaration();
+        // The grant may also have become void, because its signer was removed.
+        let was_writer = register.was_writer || declaration.writer_removal(&ctx.uri).is_some();
+        if was_writer && !register.is_writer(&ctx.me) {
             self.outbox.stop_confirming(id);
         }
         if declaration.retention.age_ms.is_some() {
@@ -229,11 +231,8 @@ impl Durability {
 
     /// Handles a stored change of a private register, which may have returned transactions of this peer to the outbox.
     pub(crate) fn register_saved(&mut self, id: RegisterId, ctx: &mut Context) {
-        let was_removed = |declaration: &Declaration| {
-            [Role::Member, Role::Writer].iter().any(|role| declaration.changes(&ctx.uri, *role).len() > 1)
-        };
-        if ctx.registers.get(&id).is_some_and(|register| was_removed(register.declaration())) {
-            self.outbox.list_again();
+        if self.outbox.waits_for_store(id) {
+            self.outbox.list_again(id);
             ctx.wake_at(Timer::Delivered, ctx.now.time);
         }
     }
@@ -361,7 +360,7 @@ impl Durability {
             ctx.wake_in(Timer::Delivered, TELL_AFTER);
         }
         self.outbox.listed(list, ctx.now.time);
-        if self.outbox.is_outdated {
+        if self.outbox.is_outdated || !self.outbox.delivered.is_empty() {
             ctx.wake_in(Timer::Delivered, TELL_AFTER);
         }
         self.wake_for_outbox(ctx);

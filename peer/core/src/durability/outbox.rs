@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::context::Context;
 use crate::envelope::SyncKey;
 use crate::event::{OutboxItem, OutboxList};
-use crate::register::RegisterId;
+use crate::register::{RegisterId, Role};
 use crate::register_table::Register;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Now, PeerId, Time, TxId, WallTime};
@@ -50,6 +50,14 @@ struct OutboxEntry {
     is_held: bool,
 }
 
+/// What a register waits for after this peer was removed as its writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StopStage {
+    Saving,
+    Saved,
+    Listing,
+}
+
 /// The tracked part of the outbox, and the size of the rest.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
@@ -65,6 +73,10 @@ pub(crate) struct Outbox {
     pub(super) is_outdated: bool,
     /// The pending list was requested after that.
     is_relisting: bool,
+    /// Registers of which no transaction leaves the outbox until the store has listed which ones have returned.
+    stopped: BTreeMap<RegisterId, StopStage>,
+    /// Transactions that had left the outbox just before that. They leave again unless they have returned.
+    confirmed_before: BTreeSet<TxId>,
     /// Number of transactions that are being republished.
     renewed: usize,
     /// The current batch to republish is not full.
@@ -95,9 +107,19 @@ impl OutboxEntry {
         if let Some(declaration) = declaration.filter(|_| is_cut_off)
             && let Some(removal) = declaration.writer_removal(&ctx.uri)
         {
+            let advice = if self.is_returned {
+                "before the members had accepted it: have the peer added again, or submit it elsewhere and discard it here"
+            } else {
+                "before a member had confirmed it: if no member holds it, have the peer added again or submit it elsewhere"
+            };
+            let (by, name, number) = (&removal.by, &declaration.name, removal.number);
+            format!("{by} removed this peer as a writer of register {name} in declaration {number}, {advice}")
+        } else if let Some(declaration) =
+            declaration.filter(|it| is_cut_off && !it.has(&ctx.uri, Role::Writer))
+        {
             format!(
-                "{} removed this peer as a writer of register {} in declaration {}, before the members had accepted it: have the peer added again, or submit it elsewhere and discard it here",
-                removal.by, declaration.name, removal.number
+                "the owner that made this peer a writer of register {} was removed at the same time, which removed this peer as a writer: have the peer added again, or submit it elsewhere and discard it here",
+                declaration.name
             )
         } else if register.is_some_and(|register| register.is_none()) {
             "its register was replaced by another of the same name: submit it again, and discard it here"
@@ -162,6 +184,7 @@ impl Outbox {
         if self.followed.len() >= FOLLOWED_MAX {
             return false;
         }
+        let is_returned = is_returned || private.is_some_and(|id| self.stopped.contains_key(&id));
         if let Entry::Vacant(entry) = self.followed.entry(key.id) {
             entry.insert(OutboxEntry {
                 at: now,
@@ -182,6 +205,9 @@ impl Outbox {
         let wants = (has_room || self.is_outdated) && !self.is_listing;
         if wants {
             (self.is_listing, self.is_relisting) = (true, std::mem::take(&mut self.is_outdated));
+            for stage in self.stopped.values_mut().filter(|stage| **stage == StopStage::Saved) {
+                *stage = StopStage::Listing;
+            }
         }
         wants
     }
@@ -189,14 +215,25 @@ impl Outbox {
     /// This peer is no longer a writer of a register. Until the store has listed which transactions return to the outbox, none of the
     /// register leaves it. Recent removals are undone, because they may be among those.
     pub(crate) fn stop_confirming(&mut self, register: RegisterId) {
+        self.stopped.insert(register, StopStage::Saving);
         for followed in self.followed.values_mut().filter(|followed| followed.private == Some(register)) {
             followed.is_returned = true;
         }
-        self.beyond += std::mem::take(&mut self.delivered).len() as u64;
+        self.beyond += self.delivered.len() as u64;
+        self.confirmed_before.extend(self.delivered.drain(..).map(|key| key.id));
+    }
+
+    /// Whether a saved change of a register may have returned transactions to the outbox, or restored returned ones.
+    pub(crate) fn waits_for_store(&self, register: RegisterId) -> bool {
+        let mut followed = self.by_register.get(&Some(register)).into_iter().flatten();
+        self.stopped.contains_key(&register)
+            || self.is_listing
+            || followed.any(|(_, id)| self.is_returned(id))
     }
 
     /// The store has set transactions of this peer aside, or has restored them.
-    pub(crate) fn list_again(&mut self) {
+    pub(crate) fn list_again(&mut self, register: RegisterId) {
+        self.stopped.entry(register).and_modify(|stage| *stage = StopStage::Saved);
         self.is_outdated = true;
     }
 
@@ -207,13 +244,23 @@ impl Outbox {
             self.is_outdated |= self.is_relisting;
             return;
         };
+        self.stopped.retain(|_, stage| *stage != StopStage::Listing);
         for item in oldest {
             self.follow(item, now);
-            if let Some(followed) = self.followed.get_mut(&item.key.id).filter(|_| self.is_relisting) {
+            let is_settled =
+                self.is_relisting && item.private.is_none_or(|id| !self.stopped.contains_key(&id));
+            if let Some(followed) = self.followed.get_mut(&item.key.id).filter(|_| is_settled) {
                 followed.is_returned = item.is_returned;
             }
         }
         self.beyond = len.saturating_sub(self.followed.len() as u64);
+        if self.stopped.is_empty() {
+            for id in std::mem::take(&mut self.confirmed_before) {
+                if !self.is_returned(&id) {
+                    self.discarded(&id);
+                }
+            }
+        }
     }
 
     /// Records that another peer reports holding a transaction. One report is not enough if it was published before its floor, since
@@ -385,6 +432,8 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Config, Identity};
+    use crate::context::StoreStatus;
 
     fn id(number: u64) -> TxId {
         TxId::of_header(&number.to_le_bytes())
@@ -402,10 +451,22 @@ mod tests {
         SyncKey { published: wall(number * 10), id: id(number) }
     }
 
+    fn item(number: u64) -> OutboxItem {
+        OutboxItem { key: key(number), private: None, is_returned: false }
+    }
+
+    fn floor(ms: u64) -> impl Floors {
+        move |_| Some(wall(ms))
+    }
+
+    fn due(outbox: &Outbox, now: Time) -> Vec<TxId> {
+        outbox.due(now).into_iter().flat_map(|(_, ids)| ids).collect()
+    }
+
     /// An outbox of `count` transactions, accepted at 1, 2, ... ms and published at ten times that.
     fn outbox(count: u64) -> Outbox {
         let mut outbox = Outbox::new(0);
-        (1..=count).for_each(|number| outbox.accepted(key(number), at(number)));
+        (1..=count).for_each(|number| outbox.accepted(key(number), None, at(number)));
         outbox
     }
 
@@ -413,38 +474,38 @@ mod tests {
     fn what_is_confirmed_or_covered_goes_and_the_rest_is_asked_about() {
         let mut outbox = Outbox::new(0);
         for number in 0..5 {
-            outbox.accepted(key(number), at(number * 100));
+            outbox.accepted(key(number), None, at(number * 100));
         }
-        outbox.confirmed(&id(0), wall(0));
-        outbox.covered(at(300), wall(0), &[id(2)]);
+        outbox.confirmed(&id(0), floor(0));
+        outbox.covered(at(300), floor(0), &[id(2)]);
         assert_eq!(outbox.len(), 3, "1 is covered; 3 and 4 are younger than the round");
         assert_eq!(outbox.take_delivered(), [key(0), key(1)]);
         assert_eq!(outbox.delivered.len(), 0);
-        assert_eq!(outbox.due(at(1_199)), []);
-        assert_eq!(outbox.due(at(1_300)), [id(2), id(3)]);
-        outbox.asked(None, &[], at(1_300));
-        assert_eq!(outbox.due(at(3_299)), []);
-        assert_eq!(outbox.due(at(3_300)).len(), 3);
+        assert_eq!(due(&outbox, at(1_199)), []);
+        assert_eq!(due(&outbox, at(1_300)), [id(2), id(3)]);
+        outbox.asked(BTreeMap::new(), at(1_300));
+        assert_eq!(due(&outbox, at(3_299)), []);
+        assert_eq!(due(&outbox, at(3_300)).len(), 3);
         outbox.answered();
-        assert_eq!(outbox.due(at(1_400)).len(), 3);
+        assert_eq!(due(&outbox, at(1_400)).len(), 3);
     }
 
     #[test]
     fn what_lies_below_the_floor_of_a_round_stays_until_it_is_published_again() {
         let mut outbox = outbox(3);
-        outbox.covered(at(9), wall(20), &[id(3)]);
+        outbox.covered(at(9), floor(20), &[id(3)]);
         assert_eq!(outbox.len(), 2, "10 was not compared, 30 is not held there");
-        outbox.confirmed(&id(1), wall(20));
+        outbox.confirmed(&id(1), floor(20));
         assert_eq!(outbox.len(), 2, "one that says that it holds it may lie");
-        assert_eq!(outbox.renew(wall(20), at(9)), [id(1)]);
-        assert_eq!(outbox.renew(wall(99), at(9)), [], "one after another");
-        outbox.confirmed(&id(1), wall(20));
+        assert_eq!(outbox.renew(floor(20), at(9)), [id(1)]);
+        assert_eq!(outbox.renew(floor(99), at(9)), [], "one after another");
+        outbox.confirmed(&id(1), floor(20));
         assert_eq!(outbox.len(), 2, "the store does not yet know it by its new time");
         assert!(outbox.renewed(&id(1), Some(wall(50))));
         assert_eq!(outbox.take_delivered(), [key(2), SyncKey { published: wall(50), id: id(1) }]);
-        assert_eq!(outbox.renew(wall(40), at(9)), [id(3)]);
+        assert_eq!(outbox.renew(floor(40), at(9)), [id(3)]);
         assert!(outbox.renewed(&id(3), None), "it could not be");
-        assert_eq!(outbox.renew(wall(40), at(9)), [id(3)]);
+        assert_eq!(outbox.renew(floor(40), at(9)), [id(3)]);
         assert!(!outbox.renewed(&id(9), None));
     }
 
@@ -454,9 +515,9 @@ mod tests {
         let mut renewed = Vec::new();
         for question in 1..=100 {
             let now = at(question * 10_000);
-            outbox.asked(Some(peer), &[id(1)], now);
+            outbox.asked([(peer, vec![id(1)])].into(), now);
             outbox.denied(&peer, &[]);
-            if outbox.renew(wall(0), now) == [id(1)] {
+            if outbox.renew(floor(0), now) == [id(1)] {
                 renewed.push(question);
                 outbox.renewed(&id(1), Some(wall(question * 10_000)));
             }
@@ -471,10 +532,34 @@ mod tests {
         assert!(outbox.wants_list() && !outbox.wants_list(), "it is asked once");
         outbox.listed(None, at(1));
         assert!(outbox.wants_list(), "it could not be read");
-        outbox.listed(Some(OutboxList { oldest: (1..=3).map(key).collect(), len: 3 }), at(2));
+        outbox.listed(Some(OutboxList { oldest: (1..=3).map(item).collect(), len: 3 }), at(2));
         assert_eq!((outbox.len(), outbox.wants_list()), (3, false));
-        outbox.covered(at(3), wall(0), &[id(2)]);
+        outbox.covered(at(3), floor(0), &[id(2)]);
         assert_eq!(outbox.len(), 1);
+    }
+
+    #[test]
+    fn nothing_of_a_removed_writer_is_confirmed_before_the_store_has_said_what_returns() {
+        let (mut outbox, register) = (Outbox::new(1), RegisterId::MAX);
+        let list = |returned: u64| {
+            let private = |number| OutboxItem {
+                private: Some(register),
+                is_returned: number == returned,
+                ..item(number)
+            };
+            Some(OutboxList { oldest: vec![private(1), private(2)], len: 2 })
+        };
+        outbox.stop_confirming(register);
+        outbox.accepted(key(2), Some(register), at(1));
+        assert!(outbox.wants_list());
+        outbox.list_again(register);
+        outbox.listed(list(0), at(2));
+        outbox.covered(at(3), floor(0), &[]);
+        assert_eq!(outbox.len(), 2, "that list is from before the declaration was saved");
+        assert!(outbox.wants_list());
+        outbox.listed(list(2), at(4));
+        outbox.covered(at(5), floor(0), &[]);
+        assert_eq!(outbox.take_delivered(), [key(1)]);
     }
 
     #[test]
@@ -483,12 +568,12 @@ mod tests {
         let mut outbox = outbox(count);
         assert_eq!((outbox.followed.len(), outbox.len()), (FOLLOWED_MAX, count));
         assert!(!outbox.wants_list(), "enough are followed");
-        outbox.covered(at(count + 1), wall(0), &[]);
+        outbox.covered(at(count + 1), floor(0), &[]);
         assert_eq!((outbox.len(), outbox.take_delivered().len()), (10, FOLLOWED_MAX));
         assert!(outbox.wants_list());
-        let oldest = (count - 9..=count).map(key).collect();
+        let oldest = (count - 9..=count).map(item).collect();
         outbox.listed(Some(OutboxList { oldest, len: 10 }), at(count + 2));
-        outbox.covered(at(count + 3), wall(0), &[]);
+        outbox.covered(at(count + 3), floor(0), &[]);
         assert_eq!(outbox.len(), 0);
         assert!(outbox.by_age.is_empty());
     }
@@ -497,13 +582,15 @@ mod tests {
     fn what_linked_peers_keep_denying_is_called_undeliverable_until_it_is_retried() {
         let (mut outbox, peer) = (outbox(2), PeerId::of_uri("spiffe://test/test/other"));
         for round in 1..=u64::from(DENIED_MIN) {
-            outbox.asked(Some(peer), &[id(1)], at(round * 2_000));
+            outbox.asked([(peer, vec![id(1)])].into(), at(round * 2_000));
             outbox.denied(&PeerId::of_uri("spiffe://test/test/another"), &[]);
             outbox.denied(&peer, &[]);
             outbox.denied(&peer, &[]);
         }
+        let store = StoreStatus { held: 0, floor: wall(0), fault: None };
+        let ctx = Context::new(Config::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
         let stuck = |outbox: &Outbox, ms: u64| -> Vec<bool> {
-            let mut views = outbox.views(9, Now { time: at(ms), wall: wall(ms) });
+            let mut views = outbox.views(9, Now { time: at(ms), wall: wall(ms) }, &ctx);
             views.sort_by_key(|view| view.id != id(1));
             views.iter().map(|view| !view.undeliverable.is_empty()).collect()
         };

@@ -46,6 +46,8 @@ pub(crate) enum Item {
     Envelope(TxId),
     /// An envelope requested after an announcement: urgent.
     Fetched(TxId),
+    /// The same by short id. The remote peer may not be entitled to the whole id.
+    Announced(TxId),
     /// An envelope with its full certificate, because the remote peer could not resolve the reference.
     Whole(TxId),
     /// A chunk.

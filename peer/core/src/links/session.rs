@@ -63,6 +63,8 @@ const REFUSED_MAX: usize = 64;
 
 /// How long a private register whose declaration the remote peer has refused is left out. Guess: its trust may change.
 const REGISTER_REFUSED_FOR: Duration = Duration::from_secs(60);
+/// Shortest time between two notices of one removal. Guess: longer than a round trip, shorter than the periodic exchange.
+const REMOVAL_TOLD_FOR: Duration = Duration::from_secs(3);
 
 /// The lifecycle phase of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -193,6 +195,8 @@ pub(crate) struct Session {
     pub(crate) holds: OpenRegisters,
     /// Shared private registers whose declarations the remote peer has refused, each with the time until which it is left out.
     pub(crate) refused_registers: BTreeMap<RegisterId, Time>,
+    /// Private registers of whose removal the remote peer was told, each with the time until which it is not told again.
+    pub(crate) told_removals: BTreeMap<RegisterId, Time>,
     /// Compressions that both peers support; none until the hello arrives.
     pub(crate) codings: Codings,
     /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported, or no hello has arrived.
@@ -281,6 +285,16 @@ impl Session {
     /// Records that the remote peer has refused the declaration of a shared register.
     pub(crate) fn refuse_register(&mut self, id: RegisterId, now: Time) {
         self.refused_registers.insert(id, now + REGISTER_REFUSED_FOR);
+    }
+
+    /// Whether to tell the remote peer of its removal from a register now. Two peers that take each other for removed would
+    /// otherwise answer each other for ever.
+    pub(crate) fn may_tell_of_removal(&mut self, id: RegisterId, now: Time) -> bool {
+        let is_due = self.told_removals.get(&id).is_none_or(|until| *until <= now);
+        if is_due {
+            self.told_removals.insert(id, now + REMOVAL_TOLD_FOR);
+        }
+        is_due
     }
 
     /// Numbers a message and piggybacks the acknowledgements. Bodies are sent in a coding that the remote peer supports.

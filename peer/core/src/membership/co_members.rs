@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::directory::Directory;
 use crate::backoff::Retry;
 use crate::context::{Context, Operations};
-use crate::event::{Output, TransportKind};
+use crate::event::{DialError, Output, TransportKind};
 use crate::grid;
 use crate::links::{Links, Session};
 use crate::timers::Timer;
@@ -33,6 +33,7 @@ struct Target {
     /// Incarnation of its record at the last attempt. A peer that has started again is dialled at once.
     incarnation: Option<u64>,
     is_dialled: bool,
+    last_error: Option<String>,
 }
 
 /// The wanted links and their dials.
@@ -91,10 +92,15 @@ impl CoMembers {
         self.targets.contains_key(peer)
     }
 
-    /// Ends a dial, whatever its result. If it has failed, the backoff that was set at its start applies.
-    pub(crate) fn dial_ended(&mut self, op: OpId) {
+    /// Why the last dial to a wanted peer has failed.
+    pub(super) fn last_error(&self, peer: &PeerId) -> Option<String> {
+        self.targets.get(peer)?.last_error.clone()
+    }
+
+    /// Ends a dial. If it has failed, the backoff that was set at its start applies.
+    pub(super) fn dial_ended(&mut self, op: OpId, error: Option<&DialError>) {
         if let Some(target) = self.operations.end(op).and_then(|peer| self.targets.get_mut(&peer)) {
-            target.is_dialled = false;
+            (target.is_dialled, target.last_error) = (false, error.map(ToString::to_string));
         }
     }
 

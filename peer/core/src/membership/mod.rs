@@ -165,7 +165,7 @@ impl Membership {
 
     /// Handles a dial that opened a link. Returns whether it is a visit, which the grid does not need.
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
-        self.co_members.dial_ended(op);
+        self.co_members.dial_ended(op, None);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
         let (now, dialer) = (ctx.now.time, &mut self.dialer);
         match dialer.end(op) {
@@ -184,7 +184,7 @@ impl Membership {
     }
 
     pub(crate) fn dial_failed(&mut self, op: OpId, error: DialError, links: &Links, ctx: &mut Context) {
-        self.co_members.dial_ended(op);
+        self.co_members.dial_ended(op, Some(&error));
         let now = ctx.now.time;
         let is_unfinished = matches!(error, DialError::Unfinished(_));
         let (address, peer, failures) = match self.dialer.end(op) {
@@ -417,7 +417,9 @@ impl Membership {
                 last_seen: session
                     .map(|session| session.heard.wall)
                     .or(contact.and_then(|contact| contact.last_seen)),
-                last_error: contact.and_then(|contact| contact.last_error.clone()),
+                last_error: contact
+                    .and_then(|contact| contact.last_error.clone())
+                    .or_else(|| self.co_members.last_error(id).filter(|_| session.is_none())),
                 points: ctx.reputation.of(id, now).round() as u32,
                 is_banned: self.dialer.banned.contains(id),
             }

@@ -18,6 +18,7 @@ use crate::message::{
 };
 use crate::payload::Codings;
 use crate::peer::Start;
+use crate::register::Scope;
 use crate::testing;
 use crate::types::bounds::ROSTER_MEMBERS_MAX;
 use crate::types::{Address, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -67,6 +68,7 @@ fn hello(network: &str) -> Message {
         keeps_nothing: false,
         codings: Codings::NONE,
         references: false,
+        holds: None,
     })
 }
 
@@ -90,7 +92,7 @@ fn first_dial(peer: &mut Peer) -> Option<OpId> {
 /// A `Sync` message of a reconciliation round.
 fn sync(round: u64, ranges: Vec<SyncRange>, want: Vec<TxId>, opening: bool) -> Message {
     let floor = WallTime::default();
-    Message::Sync(Sync { round, ranges, floor, want, opening, partial: false, lists: 0 })
+    Message::Sync(Sync { round, scope: Scope::Open, ranges, floor, want, opening, partial: false, lists: 0 })
 }
 
 /// A peer that is linked to `names` other peers and has received a hello from each; effects are not answered.
@@ -295,7 +297,7 @@ fn a_round_that_only_sent_is_not_opened_again_at_once() {
     let now = now_at(0);
     let mut peer = linked_to("other", Config::default(), now);
     let id = PeerId::of_uri("spiffe://test/test/other");
-    peer.sync.schedule.enqueue_first(id);
+    peer.sync.schedule.enqueue_first(id, false);
     peer.reconcile();
     let round = inspect(&mut peer, now).expect("the round opens").round;
     let wanted = vec![testing::envelope(1, 10).id()];
@@ -308,7 +310,7 @@ fn a_round_that_only_sent_is_not_opened_again_at_once() {
 /// Answers the store queries of a round as an empty store; returns the `Sync` message that the peer then sends.
 fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
     for output in outputs(peer) {
-        if let Output::SummarizeRanges { op, queries } = output {
+        if let Output::SummarizeRanges { op, queries, .. } = output {
             let detail = RangeDetail::Ids(Vec::<TxId>::new());
             let view = RangeView { fingerprint: Fingerprint::default(), detail };
             peer.handle(now, Input::RangesSummarized { op, views: vec![view; queries.len()] });
@@ -325,7 +327,7 @@ fn a_round_whose_frame_was_lost_is_tried_with_somebody_soon() {
     let now = now_at(0);
     let config = Config { sync_interval: Duration::from_secs(3600), ..Config::default() };
     let mut peer = linked_to("other", config, now);
-    peer.sync.schedule.enqueue_first(PeerId::of_uri("spiffe://test/test/other"));
+    peer.sync.schedule.enqueue_first(PeerId::of_uri("spiffe://test/test/other"), false);
     peer.reconcile();
     let first = inspect(&mut peer, now).expect("the round opens").round;
     let later = now_at(2_000);

@@ -268,8 +268,12 @@ impl Peer {
 
     /// Says goodbye on every link; nothing is dialled or accepted from here on.
     pub(super) fn disconnect(&mut self) {
-        let Self { context: ctx, links, dissemination, .. } = self;
+        let Self { context: ctx, links, dissemination, durability, .. } = self;
         ctx.lifecycle.phase = Phase::Disconnected;
+        if !ctx.registers.is_empty() {
+            // No member answers questions about them if this peer is removed from a register while it is stopped.
+            durability.tell_delivered(ctx);
+        }
         dissemination.send_announcements(links, ctx);
         links.close_all(ctx);
     }

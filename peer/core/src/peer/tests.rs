@@ -19,6 +19,7 @@ use crate::message::{
 };
 use crate::payload::Codings;
 use crate::peer::Start;
+use crate::register::{OpenRegisters, Presence, RegisterId, Scope};
 use crate::testing;
 use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -30,8 +31,11 @@ fn id() -> impl Strategy<Value = TxId> {
 }
 
 fn bound() -> impl Strategy<Value = SyncBound> {
-    (any::<u64>(), any::<[u8; 32]>())
-        .prop_map(|(published, id)| SyncBound { published: WallTime::from_unix_ms(published), id })
+    any::<([u8; 16], u64, [u8; 32])>().prop_map(|(register, published, id)| SyncBound {
+        register: RegisterId(register),
+        published: WallTime::from_unix_ms(published),
+        id,
+    })
 }
 
 fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
@@ -55,6 +59,8 @@ fn push() -> impl Strategy<Value = Push> {
                 incarnation: 1,
                 sequence: number,
                 register: String::new(),
+                private: None,
+                register_sequence: 0,
                 published: WallTime::from_unix_ms(published),
                 body_bytes,
                 body_root: body.root(),
@@ -106,6 +112,7 @@ fn message() -> impl Strategy<Value = Message> {
                 keeps_nothing: false,
                 codings: Codings::ALL,
                 references: true,
+                holds: Some(OpenRegisters::All),
             })
         },
     );
@@ -164,6 +171,7 @@ fn message() -> impl Strategy<Value = Message> {
         )
             .prop_map(|(round, ranges, want, opening)| Message::Sync(Sync {
                 round,
+                scope: Scope::Open,
                 ranges,
                 floor: WallTime::default(),
                 want,
@@ -209,7 +217,9 @@ fn step() -> impl Strategy<Value = Step> {
 fn answer(output: Output, good: bool) -> Option<Input> {
     let failed = || "it failed".to_owned();
     Some(match output {
-        Output::Dial { op, .. } => Input::DialFailed { op, error: DialError::Unreachable(failed()) },
+        Output::Dial { op, .. } | Output::DialThrough { op, .. } => {
+            Input::DialFailed { op, error: DialError::Unreachable(failed()) }
+        }
         Output::Sign { op, header } => {
             let signed = Bytes::from(format!("{header:?}"));
             let envelope = Arc::new(Envelope::new(header, signed, Bytes::new(), Bytes::new()));
@@ -234,8 +244,11 @@ fn answer(output: Output, good: bool) -> Option<Input> {
             let found = Loaded::Envelope { envelope: testing::envelope(1, 3), body: None };
             Input::Loaded { op, found: good.then_some(found) }
         }
-        Output::Lookup { op, ids } => Input::LookedUp { op, held: vec![!good; ids.len()] },
-        Output::SummarizeRanges { op, queries } => {
+        Output::Lookup { op, ids } => Input::LookedUp {
+            op,
+            held: vec![if good { Presence::Absent } else { Presence::Open }; ids.len()],
+        },
+        Output::SummarizeRanges { op, queries, .. } => {
             let detail = RangeDetail::Ids(vec![testing::envelope(2, 10).id()]);
             let view = RangeView { fingerprint: Fingerprint::default(), detail };
             Input::RangesSummarized { op, views: if good { vec![view; queries.len()] } else { Vec::new() } }
@@ -278,6 +291,7 @@ fn hello() -> Message {
         keeps_nothing: false,
         codings: Codings::ALL,
         references: true,
+        holds: Some(OpenRegisters::All),
     })
 }
 
@@ -479,6 +493,7 @@ proptest! {
                     register: String::new(),
                     body: Arc::new(Body::new(Bytes::from(vec![0; bytes]))),
                     idempotency_key: String::new(),
+                    holders_wanted: 0,
                 })),
                 Step::Shutdown(leaving) => peer.handle(now, Input::Shutdown { leaving }),
             }

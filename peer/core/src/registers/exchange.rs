@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::Message;
-use crate::register::{RegisterId, SignedDeclaration};
+use crate::register::{Declaration, RegisterId, SignedDeclaration};
 use crate::types::bounds::{FRAME_BYTES_MAX, REGISTER_SUMS_MAX, REGISTERS_PER_FRAME_MAX};
 use crate::types::{LinkId, PeerId};
 
@@ -79,17 +79,28 @@ impl Outgoing {
     }
 }
 
-/// Sends the remote peer of a link the declarations that removed it from any of these registers.
+/// Sends the remote peer of a link the declarations that removed it from any of these registers. A member is sent those
+/// that removed this peer: if this peer has removed itself, no other may have them.
 pub(super) fn tell_if_removed(
     link: LinkId,
     ids: impl IntoIterator<Item = RegisterId>,
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    let Some(session) = links.get(link).filter(|session| session.knows_registers) else { return };
-    let registers = ids.into_iter().filter_map(|id| ctx.registers.get(&id));
-    let removals = registers.filter_map(|register| register.declarations.removal_of(&session.peer.uri));
-    let declarations = removals.take(ANSWER_REGISTERS_MAX).cloned().collect();
+    let Some(session) = links.get_mut(link).filter(|session| session.knows_registers) else { return };
+    let mut declarations = Vec::new();
+    for id in ids {
+        let notice = ctx.registers.get(&id).map(|register| {
+            let is_member = register.members.binary_search(&session.peer.id).is_ok();
+            register.declarations.notice_of_removal(if is_member { &ctx.uri } else { &session.peer.uri })
+        });
+        if let Some(notice) = notice.filter(|notice| !notice.is_empty())
+            && declarations.len() < ANSWER_REGISTERS_MAX
+            && session.may_tell_of_removal(id, ctx.now.time)
+        {
+            declarations.extend(notice);
+        }
+    }
     Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
 }
 
@@ -159,4 +170,14 @@ pub(crate) fn answer_list(
     answer.wanted = other.iter().copied().take(ANSWER_REGISTERS_MAX).collect();
     answer.send(link, links, ctx);
     tell_if_removed(link, other, links, ctx);
+}
+
+/// Tells the remote peer of a link that it is no member, if the declaration that it has sent says otherwise and does not count.
+pub(super) fn tell_if_void(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
+    let id = sent.id();
+    let (Some(session), Some(register)) = (links.get_mut(link), ctx.registers.get(&id)) else { return };
+    let declarations = register.declarations.notice_of_void(sent, &session.peer.uri);
+    if !declarations.is_empty() && session.may_tell_of_removal(id, ctx.now.time) {
+        Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
+    }
 }

@@ -4,7 +4,7 @@
 
 mod exchange;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use sorcha_registers::{REGISTERS_MAX, trust_domain_of};
 use self::exchange::Outgoing;
 use crate::context::{Context, Operations, Signal};
 use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
-use crate::links::Links;
+use crate::links::{Links, Session};
 use crate::register::{RegisterId, Role, SignedDeclaration};
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
@@ -54,6 +54,8 @@ pub(crate) enum Operation {
 pub(crate) struct Registers {
     /// Registers whose last change could not be written.
     unsaved: BTreeSet<RegisterId>,
+    /// The last write of each register that has one under way.
+    saving: BTreeMap<RegisterId, OpId>,
     /// Linked members that are sent a digest when the timer fires.
     to_tell: BTreeSet<PeerId>,
     pub(crate) operations: Operations<Operation>,
@@ -91,9 +93,13 @@ impl Registers {
         let is_known = ctx.registers.get(&id).is_some_and(|register| register.declarations.knows(&signed));
         match source {
             Source::Link(link, _) if is_known => {
-                // A peer that sends a declaration by which it is a member may not know of its removal.
-                if links.get(link).is_some_and(|session| declaration.has(&session.peer.uri, Role::Member)) {
+                // A peer that sends a declaration by which both are members may not know that one was removed.
+                let are_members = |session: &Session| {
+                    [&session.peer.uri, &ctx.uri].iter().all(|uri| declaration.has(uri, Role::Member))
+                };
+                if links.get(link).is_some_and(are_members) {
                     exchange::tell_if_removed(link, [id], links, ctx);
+                    exchange::tell_if_void(link, declaration, links, ctx);
                 }
             }
             Source::Link(..) if self.operations.len() >= PENDING_MAX => {}
@@ -157,6 +163,7 @@ impl Registers {
                 continue;
             };
             session.refused_registers.remove(&id);
+            session.told_removals.remove(&id);
             let link = session.link;
             if removed.contains(peer) {
                 exchange::tell_if_removed(link, [id], links, ctx);
@@ -172,10 +179,11 @@ impl Registers {
     fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {
         self.unsaved.remove(&id);
         let op = self.operations.begin(Operation::Save { id, token }, ctx);
+        self.saving.insert(id, op);
         ctx.output(Output::SaveRegister { op, update: Arc::new(ctx.registers.update(id)) });
     }
 
-    /// Handles the store's answer to [`Output::SaveRegister`]. Returns the register if the change is durable.
+    /// Handles the store's answer to [`Output::SaveRegister`]. Returns the register if all its changes are durable.
     pub(crate) fn saved(
         &mut self,
         op: OpId,
@@ -183,11 +191,16 @@ impl Registers {
         ctx: &mut Context,
     ) -> Option<RegisterId> {
         let Some(Operation::Save { id, token }) = self.operations.end(op) else { return None };
-        if result.is_err() {
+        // Each write has the whole register, so only the last one counts.
+        let is_last = self.saving.get(&id) == Some(&op);
+        if is_last {
+            self.saving.remove(&id);
+        }
+        if is_last && result.is_err() {
             self.unsaved.insert(id);
             ctx.wake_in(Timer::Registers, SAVE_AGAIN_AFTER);
         }
-        let saved = result.is_ok().then_some(id);
+        let saved = (is_last && result.is_ok()).then_some(id);
         if let Some(token) = token {
             let result = result.map_err(|fault| format!("it applies, but is not stored yet: {fault}"));
             ctx.output(Output::DeclareReply { token, result });
@@ -242,6 +255,8 @@ fn refuse(signed: &SignedDeclaration, source: Source, reason: String, links: &mu
             // The same answer for an unknown register and for one that is none of the sender's business.
             if !ctx.registers.may_tell(Some(id), &from) {
                 Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
+                exchange::tell_if_removed(link, [id], links, ctx);
+                exchange::tell_if_void(link, &signed.declaration, links, ctx);
             }
             ctx.event(Event::DeclarationRefused { register, from, reason });
         }

@@ -226,7 +226,7 @@ mod tests {
 
     fn submit(token: u64, register: &str, bytes: usize, key: &str) -> Submit {
         let body = Arc::new(Body::new(Bytes::from(vec![0; bytes])));
-        Submit { token, register: register.into(), body, idempotency_key: key.into() }
+        Submit { token, register: register.into(), body, idempotency_key: key.into(), holders_wanted: 0 }
     }
 
     fn context(body_bytes_max: u64, submissions_max: usize) -> Context {

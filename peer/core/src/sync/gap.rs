@@ -183,7 +183,7 @@ mod tests {
     }
 
     fn bound(ms: u64) -> SyncBound {
-        SyncBound { published: WallTime::from_unix_ms(ms), id: [0; 32] }
+        SyncBound::open(WallTime::from_unix_ms(ms), [0; 32])
     }
 
     const MOST: usize = 1024;

@@ -189,7 +189,7 @@ mod tests {
     type Set = BTreeSet<(u64, [u8; 32])>;
 
     fn bound((published, id): (u64, [u8; 32])) -> SyncBound {
-        SyncBound { published: WallTime::from_unix_ms(published), id }
+        SyncBound::open(WallTime::from_unix_ms(published), id)
     }
 
     /// What a store answers.

@@ -485,11 +485,11 @@ mod tests {
     fn a_round_ends_when_all_that_was_wanted_has_come() {
         let mut schedule = Schedule::default();
         let (peer, id) = (PeerId::of_uri("a"), TxId::from_bytes([1; 32]));
-        schedule.enqueue(peer);
-        schedule.enqueue(peer);
-        assert_eq!(schedule.next(), Some(peer));
+        schedule.enqueue(peer, false);
+        schedule.enqueue(peer, false);
+        assert_eq!(schedule.next(), Some((peer, false)));
         assert!(schedule.start(LinkId(1), Side::Own, peer, 9, Time::ZERO));
-        schedule.enqueue(peer);
+        schedule.enqueue(peer, false);
         assert_eq!(schedule.next(), None, "one at a time");
         schedule.want(LinkId(1), Side::Own, &[id]);
         assert!(!schedule.may_want(&id));
@@ -497,7 +497,7 @@ mod tests {
         assert!(schedule.finished(Time::ZERO).is_empty());
         assert!(schedule.arrived(&id, true, Time::ZERO));
         assert_eq!(schedule.finished(Time::ZERO)[0].1.received, 1);
-        assert_eq!(schedule.next(), Some(peer));
+        assert_eq!(schedule.next(), Some((peer, false)));
     }
 
     #[test]

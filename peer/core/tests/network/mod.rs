@@ -11,12 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{
-    Accepted, DialError, Event, LinkOrigin, LinkUp, LoadWhat, Loaded, OutboxList, RangeDetail, RangeQuery,
-    RangeView, RetentionLimits, RetentionStep, StoreFault, Submit, SubmitRefused, TransportKind, Verdict,
-    Verifiable,
+    Accepted, DialError, Event, LinkOrigin, LinkUp, LoadWhat, Loaded, OutboxItem, OutboxList, RangeDetail,
+    RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault, Submit, SubmitRefused, TransportKind,
+    Verdict, Verifiable,
 };
 use sorcha_peer_core::message::{Fingerprint, Frame, LinkPeer, Message, SyncBound};
 use sorcha_peer_core::payload::Payload;
+use sorcha_peer_core::register::Presence;
 use sorcha_peer_core::tree::{Body, proof};
 use sorcha_peer_core::types::bounds::{CHUNK_BYTES, PUSH_BODY_BYTES_MAX};
 use sorcha_peer_core::types::{Address, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -91,7 +92,7 @@ impl Disk {
     }
 
     pub(crate) fn inspect(&self, query: &RangeQuery) -> RangeView {
-        let bound = |key: &SyncKey| SyncBound { published: key.published, id: *key.id.as_bytes() };
+        let bound = |key: &SyncKey| SyncBound::open(key.published, *key.id.as_bytes());
         let keys: Vec<&SyncKey> =
             self.held.keys().filter(|key| bound(key) >= query.lower && bound(key) < query.upper).collect();
         let sum = |keys: &[&SyncKey]| {
@@ -277,7 +278,8 @@ impl Network {
 
     pub(crate) fn submit_with(&mut self, at: usize, token: u64, body: Vec<u8>, key: &str) {
         let body = Arc::new(Body::of((self.packs)(Bytes::from(body))));
-        let submit = Submit { token, register: "r".into(), body, idempotency_key: key.into() };
+        let submit =
+            Submit { token, register: "r".into(), body, idempotency_key: key.into(), holders_wanted: 0 };
         self.input(at, Input::Submit(submit));
     }
 
@@ -518,7 +520,9 @@ impl Network {
                 None
             }
             Output::ListOutbox { op, limit } => {
-                let oldest = disk.outbox.iter().take(limit).copied().collect();
+                let oldest = disk.outbox.iter().take(limit);
+                let oldest =
+                    oldest.map(|key| OutboxItem { key: *key, private: None, is_returned: false }).collect();
                 let list = OutboxList { oldest, len: disk.outbox.len() as u64 };
                 Some(Input::OutboxListed { op, list: Some(list) })
             }
@@ -532,20 +536,30 @@ impl Network {
                         let start = index as usize * CHUNK_BYTES;
                         let end = (start + CHUNK_BYTES).min(body.bytes().len());
                         let proof = proof(body.leaves(), index as usize)?;
-                        Some(Loaded::Chunk { data: (self.packs)(body.bytes().slice(start..end)), proof })
+                        Some(Loaded::Chunk {
+                            data: (self.packs)(body.bytes().slice(start..end)),
+                            proof,
+                            private: None,
+                        })
                     }
                 });
                 Some(Input::Loaded { op, found })
             }
             Output::Lookup { op, ids } => {
                 disk.looked_up += ids.len();
-                Some(Input::LookedUp { op, held: ids.iter().map(|id| disk.holds(id)).collect() })
+                let presence = |id| if disk.holds(id) { Presence::Open } else { Presence::Absent };
+                Some(Input::LookedUp { op, held: ids.iter().map(presence).collect() })
             }
-            Output::SummarizeRanges { op, queries } => Some(Input::RangesSummarized {
+            Output::SummarizeRanges { op, queries, .. } => Some(Input::RangesSummarized {
                 op,
                 views: queries.iter().map(|query| disk.inspect(query)).collect(),
             }),
-            Output::Expire { op, limits } => Some(Input::Expired { op, result: Some(disk.expire(&limits)) }),
+            Output::Expire { op, limits, .. } => {
+                Some(Input::Expired { op, result: Some(disk.expire(&limits)) })
+            }
+            Output::DialThrough { .. } | Output::SaveRegister { .. } | Output::DeclareReply { .. } => {
+                unreachable!("registers are tested in the simulator")
+            }
             Output::SaveBans(_) | Output::RenewLink { .. } => None,
             Output::SaveRecord { record } => {
                 disk.records.insert(record.peer, record);
