@@ -5,19 +5,26 @@
 
 mod convergence;
 mod delivery;
+mod registers;
+mod secrecy;
 mod sequence;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
+use sorcha_peer_core::envelope::{Envelope, Header};
 use sorcha_peer_core::event::{EvidenceKind, Verdict, Verifiable};
 use sorcha_peer_core::message::{Frame, Message, short_id};
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{LinkId, PeerId, TxId};
 
 pub use self::convergence::{EFFECT_MAX, counts, floor};
 use self::delivery::Delivery;
+pub use self::secrecy::Secrecy;
 use crate::disk::{Disk, Store};
+use crate::peers::Machine;
 use crate::property::Property;
 use crate::queue::Micros;
 use crate::seal;
@@ -61,7 +68,15 @@ pub struct Checker {
     promised: BTreeMap<usize, BTreeSet<TxId>>,
     deliveries: BTreeMap<usize, Delivery>,
     keys: BTreeMap<(usize, String), TxId>,
-    sequences: BTreeMap<(PeerId, u64, u64), TxId>,
+    sequences: BTreeMap<(PeerId, Option<RegisterId>, u64, u64), TxId>,
+    /// How many headers were signed, by origin, incarnation and private register.
+    signed: BTreeMap<(PeerId, u64, Option<RegisterId>), u64>,
+    /// Acknowledged private transactions that their origin must still have, with that peer.
+    private: BTreeMap<TxId, (usize, Arc<Envelope>)>,
+    /// The peers that have ever stored each private transaction.
+    private_holders: BTreeMap<TxId, BTreeSet<usize>>,
+    /// Inspects frames for leaks.
+    pub secrecy: Secrecy,
     /// Complete transactions received and not yet acknowledged, by receiving link end and frame number.
     arrived: BTreeMap<LinkId, BTreeMap<u64, TxId>>,
     /// The violations so far.
@@ -83,6 +98,9 @@ impl Checker {
             self.promises(at, peer, id, (Property::AcknowledgedIsDurable, "acknowledged"), disk);
         }
         self.acknowledged.entry(id).or_insert(peer);
+        if let Some(envelope) = disk.store.find(&id).filter(|envelope| envelope.header().private.is_some()) {
+            self.private.insert(id, (peer, envelope.clone()));
+        }
         if key.is_empty() {
             return;
         }
@@ -160,12 +178,44 @@ impl Checker {
         (property, how): (Property, &str),
         disk: &Disk,
     ) {
-        if disk.store.holds(&id) {
+        if disk.store.find(&id).is_some() {
             self.promised.entry(peer).or_default().insert(id);
         } else {
             let detail = format!("peer {peer} {how} {id}, which is not on its disk");
             self.violated(at, property, &[peer], detail);
         }
+    }
+
+    /// A peer has signed a header.
+    pub fn on_signed(&mut self, at: Micros, peer: usize, envelope: &Envelope) {
+        let Header { origin, incarnation, sequence, register, private, .. } = envelope.header();
+        let count = self.signed.entry((*origin, *incarnation, *private)).or_default();
+        *count += 1;
+        if *sequence > *count || private.is_some() && envelope.header().register_sequence > 0 {
+            let detail = format!(
+                "peer {peer} gave number {sequence} to transaction {count} of the series of {register}"
+            );
+            self.violated(at, Property::OwnSeries, &[peer], detail);
+        }
+        if let Some(private) = private {
+            self.secrecy.add(envelope.id(), *private);
+        } else if register.contains('/') {
+            let detail = format!("peer {peer} published {} of {register} to all peers", envelope.id());
+            self.violated(at, Property::OnlyMembersLearn, &[peer], detail);
+        }
+    }
+
+    /// A peer hands a transaction to its disk.
+    pub fn on_written(&mut self, at: Micros, machine: &Machine, envelope: &Envelope) {
+        let header = envelope.header();
+        let property = match &header.private {
+            None if !machine.holds.contains(&header.register) => Property::HoldsChosen,
+            Some(id) if !machine.counts_as_member(machine, id) => Property::OnlyMembersLearn,
+            Some(id) if !registers::allows(&machine.registers[id], header) => Property::OnlyWritersPublish,
+            _ => return,
+        };
+        let detail = format!("peer {} stores {} of {}", machine.number, envelope.id(), header.register);
+        self.violated(at, property, &[machine.number], detail);
     }
 
     /// A transaction has become durable at an honest peer.
@@ -174,13 +224,16 @@ impl Checker {
         let (first, is_elsewhere) = self.held.entry(*id).or_insert((peer, false));
         *is_elsewhere |= *first != peer;
         let header = envelope.header();
+        if header.private.is_some() {
+            self.private_holders.entry(*id).or_default().insert(peer);
+        }
         let signed = seal::verdict(&Verifiable::Envelope(envelope.clone())) == Verdict::Valid;
         if !signed || Body::new(body.bytes().clone()).root() != header.body_root {
             let what = if signed { "with a body that is not its own" } else { "with a forged signature" };
             let detail = format!("peer {peer} stored {id} {what}");
             self.violated(at, Property::NothingForgedStored, &[peer], detail);
         }
-        let number = (header.origin, header.incarnation, header.sequence);
+        let number = (header.origin, header.private, header.incarnation, header.sequence);
         let first = *self.sequences.entry(number).or_insert(*id);
         if first != *id && signed {
             let detail = format!(
@@ -211,10 +264,15 @@ impl Checker {
 
     /// A peer has crashed; this is what its disk still has.
     pub fn on_crash(&mut self, at: Micros, peer: usize, store: &Store) {
-        let lost = self.promised.get(&peer).and_then(|ids| ids.iter().find(|id| !store.holds(id))).copied();
+        let lost =
+            self.promised.get(&peer).and_then(|ids| ids.iter().find(|id| store.find(id).is_none())).copied();
         if let Some(id) = lost {
             let detail = format!("peer {peer} said that it holds {id}; after a crash it is not on its disk");
             self.violated(at, Property::SurvivesCrash, &[peer], detail);
+        }
+        // The group that was being committed may have reached the disk.
+        for (id, _) in self.secrecy.transactions().iter().filter(|(id, _)| store.find(id).is_some()) {
+            self.private_holders.entry(*id).or_default().insert(peer);
         }
         if let Some(delivery) = self.deliveries.get_mut(&peer) {
             delivery.peer_stopped();
@@ -224,6 +282,7 @@ impl Checker {
     /// A peer's disk was replaced by one with less data. Transactions in `nowhere_else` had no other copy, so their loss is excused.
     pub fn on_other_disk(&mut self, peer: usize, store: &Store, nowhere_else: Vec<TxId>) {
         self.excused.extend(nowhere_else);
+        self.private.retain(|id, (origin, _)| *origin != peer || store.find(id).is_some());
         if let Some(ids) = self.promised.get_mut(&peer) {
             ids.retain(|id| store.holds(id));
         }
@@ -238,6 +297,16 @@ impl Checker {
 
     /// The subscriber at a peer receives an event.
     pub fn on_told(&mut self, at: Micros, peer: usize, told: SubscriberEvent, store: &Store) {
+        // What arrived after the last save was checked by `on_written`, against a declaration that the disk may have refused.
+        if let SubscriberEvent::Delivered { position, id, .. } = told
+            && let Some(header) = store.find(&id).map(|envelope| envelope.header())
+            && let Some(saved) = header.private.and_then(|register| store.registers.get(&register))
+            && position <= saved.saved_at
+            && !registers::allows(saved.declarations.merged(), header)
+        {
+            let detail = format!("peer {peer} delivered {id}, which its saved declaration makes invalid");
+            self.violated(at, Property::OnlyWritersPublish, &[peer], detail);
+        }
         let found = self.deliveries.entry(peer).or_default().check_event(at, told, store);
         if let Some((property, what)) = found {
             self.violated(at, property, &[peer], format!("peer {peer}: {what}"));

@@ -238,6 +238,7 @@ impl PlantsArgs {
             seed: self.seed,
             peers: None,
             malicious: None,
+            registers: false,
             seconds: 60,
             mix: None,
             trace: None,

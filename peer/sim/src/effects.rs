@@ -3,6 +3,7 @@
 use sorcha_peer_core::ban::Subject;
 use sorcha_peer_core::event::{DialError, Event, Input, Output, SendPriority, StoreFault};
 use sorcha_peer_core::message::{Frame, Message};
+use sorcha_peer_core::register::Presence;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId, TxId};
 
@@ -26,10 +27,14 @@ impl World {
         match output {
             Output::Send { link, class, frame } => self.send(peer, link, class, frame),
             Output::Dial { op, address, expect } => self.dial(peer, op, address, expect),
+            Output::DialThrough { op, relay, peer: target } => self.dial_through(peer, op, relay, target),
             Output::Close { link, reason } => self.close(peer, link, reason),
             Output::Sign { op, header } => {
                 let envelope = seal::envelope(header, &self.machines[peer].certificate);
                 self.ledger.on_sealed(peer, envelope.id(), envelope.header());
+                if let Some(checker) = &mut self.checker {
+                    checker.on_signed(self.now, peer, &envelope);
+                }
                 if !self.springs(peer, Moment::Sealed) {
                     self.after_signature(peer, Input::Signed { op, result: Ok(envelope) });
                 }
@@ -46,9 +51,13 @@ impl World {
                 self.after_signature(peer, Input::Signed { op, result: Ok(envelope) });
             }
             Output::Persist { op, envelope, body, submitted } => {
+                if let Some(checker) = &mut self.checker {
+                    checker.on_written(self.now, &self.machines[peer], &envelope);
+                }
                 self.persist(peer, op, Write::Transaction { op, envelope, body, submitted });
             }
             Output::Replace { op, envelope } => self.persist(peer, op, Write::Replace { op, envelope }),
+            Output::SaveRegister { op, update } => self.persist(peer, op, Write::Register { op, update }),
             Output::RemoveFromOutbox(keys) => self.write_record(peer, Write::Delivered(keys)),
             Output::ListOutbox { op, limit } => {
                 let list = (!trouble.reads_fail).then(|| disk.outbox(limit));
@@ -67,16 +76,21 @@ impl World {
                 self.answer(peer, read, Input::Loaded { op, found });
             }
             Output::Lookup { op, ids } => {
-                let held = ids.iter().map(|id| !trouble.reads_fail && store.holds(id)).collect();
+                let presence = |id| if trouble.reads_fail { Presence::Absent } else { store.presence(id) };
+                let held = ids.iter().map(presence).collect();
                 self.answer(peer, read, Input::LookedUp { op, held });
             }
-            Output::SummarizeRanges { op, queries } => {
-                let views = if trouble.reads_fail { Vec::new() } else { store.inspect(&queries) };
+            Output::SummarizeRanges { op, queries, selection } => {
+                let views =
+                    if trouble.reads_fail { Vec::new() } else { store.inspect(&queries, selection.as_ref()) };
+                if let Some(checker) = &mut self.checker {
+                    checker.secrecy.on_summarized(peer, op, selection);
+                }
                 self.answer(peer, read, Input::RangesSummarized { op, views });
                 self.springs(peer, Moment::Inspected);
             }
-            Output::Expire { op, limits } => {
-                let (expired, removed) = self.machines[peer].disk.expire(&limits);
+            Output::Expire { op, limits, private } => {
+                let (expired, removed) = self.machines[peer].disk.expire(&limits, &private);
                 if let Some(checker) = self.checker_of(peer) {
                     checker.on_expired(peer, &removed);
                 }
@@ -87,8 +101,12 @@ impl World {
             Output::PingReply { rtt, .. } => {
                 self.ledger.pings.extend(rtt.map(|rtt| rtt.as_micros() as Micros));
             }
-            // Not simulated: no caller waits for holders, no peer gets a new certificate, and bans do not survive a restart.
-            Output::HoldersReply { .. } | Output::SaveBans(_) | Output::RenewLink { .. } => {}
+            // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, and bans do not survive
+            // a restart.
+            Output::HoldersReply { .. }
+            | Output::DeclareReply { .. }
+            | Output::SaveBans(_)
+            | Output::RenewLink { .. } => {}
             Output::SubmitReply { token, result } => {
                 let reply = result.map(|accepted| accepted.id).map_err(|refused| refused.to_string());
                 let accepted = reply.is_ok();
@@ -114,6 +132,12 @@ impl World {
         if machine.clique.as_ref().is_some_and(|clique| !clique.censor(&mut frame.message)) {
             return;
         }
+        if let Message::Hello(hello) = &mut frame.message
+            && machine.is_old
+        {
+            hello.holds = None;
+        }
+        self.misdirect(peer, &frame.message);
         let machine = &mut self.machines[peer];
         let Some(adversary) = &mut machine.adversary else {
             return self.send_frame(peer, link, class, frame);
@@ -128,7 +152,7 @@ impl World {
         }
     }
 
-    fn send_frame(&mut self, peer: usize, link: LinkId, class: SendPriority, frame: Frame) {
+    pub(crate) fn send_frame(&mut self, peer: usize, link: LinkId, class: SendPriority, frame: Frame) {
         let (frame, bytes) = if self.settings.through_wire {
             let bytes = sorcha_peer_wire::encode_frame(&frame);
             self.trace.add_frame(&bytes);
@@ -139,8 +163,15 @@ impl World {
             (frame, bytes)
         };
         self.ledger.on_sent(peer, &frame.message, bytes);
+        let to = self.network.other(link);
+        self.ledger.on_traffic([peer, to], bytes);
         if let Some(checker) = self.checker.as_mut().filter(|_| self.machines[peer].adversary.is_none()) {
             checker.on_sent(self.now, peer, link, &frame, &self.machines[peer].disk);
+            if let Some(detail) =
+                checker.secrecy.inspect(link, &self.machines[peer], &self.machines[to], &frame.message)
+            {
+                checker.violated(self.now, Property::OnlyMembersLearn, &[peer, to], detail);
+            }
         }
         let is_push = class == SendPriority::Push;
         self.put(peer, link, Urgency::Frame(class), Item::Frame(Box::new(frame), bytes), bytes);
@@ -162,7 +193,7 @@ impl World {
     }
 
     /// Queues an item on a machine's uplink, or sends it at once if bandwidth is unlimited.
-    fn put(&mut self, peer: usize, link: LinkId, urgency: Urgency, item: Item, bytes: u32) {
+    pub(crate) fn put(&mut self, peer: usize, link: LinkId, urgency: Urgency, item: Item, bytes: u32) {
         let conditions = &self.network.conditions;
         if conditions.bandwidth_bps == 0 {
             return self.wire(link, item);
@@ -334,6 +365,7 @@ impl World {
     fn told(&mut self, peer: usize, event: &Event) {
         match event {
             Event::Received { id, hops, .. } => self.ledger.on_received(id, *hops),
+            Event::RegisterChanged { .. } => self.machines[peer].read_registers(),
             Event::DuplicateIdentity { detail, .. } => {
                 self.ledger.doubles.push((self.now, peer, detail.clone()));
                 // No scenario with a checker has a duplicate identity, so this report is false.

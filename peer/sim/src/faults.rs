@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_peer_core::event::Input;
+use sorcha_peer_core::register::Declaration;
 use sorcha_peer_core::types::{LinkId, TxId};
 
 use crate::adversary::Adversary;
@@ -14,6 +15,7 @@ use crate::injected_fault::InjectedFault;
 use crate::network::partition::Partition;
 use crate::peers::{Moment, Withholding};
 use crate::property::Property;
+use crate::seal;
 use crate::trace::Mark;
 use crate::world::World;
 
@@ -39,7 +41,8 @@ impl World {
         let old = self.machines[peer].disk.replace(by_backup);
         let elsewhere =
             |id: &TxId| self.machines.iter().any(|other| counts(other) && other.disk.store.holds(id));
-        let nowhere_else = old.transactions.into_keys().filter(|id| !elsewhere(id)).collect();
+        let nowhere_else = old.transactions.into_keys().chain(old.set_aside.into_keys());
+        let nowhere_else = nowhere_else.filter(|id| !elsewhere(id)).collect();
         if let Some(checker) = &mut self.checker {
             checker.on_other_disk(peer, &self.machines[peer].disk.store, nowhere_else);
         }
@@ -55,6 +58,23 @@ impl World {
     pub fn put_behind_nat(&mut self, peer: usize) {
         self.trace.add(self.now, Mark::Weather, peer, 6);
         self.machines[peer].behind_nat = true;
+    }
+
+    /// Moves a machine into another trust domain, before its peer is started.
+    pub fn set_trust_domain(&mut self, peer: usize, domain: &str) {
+        let machine = &mut self.machines[peer];
+        machine.identity.uri = format!("spiffe://{domain}/sim/peer-{peer:05}");
+        machine.id = machine.identity.peer();
+        machine.certificate = seal::certificate(self.settings.seed, peer, &machine.identity.uri);
+    }
+
+    /// Signs a declaration as its signer, and hands it to a peer.
+    pub fn declare(&mut self, peer: usize, declaration: Declaration) {
+        let certificate = seal::certificate(self.settings.seed, peer, &declaration.signer);
+        self.tell(
+            peer,
+            Input::Declare { token: 0, declaration: seal::declaration(declaration, &certificate) },
+        );
     }
 
     /// Makes a peer receive transactions but relay none.

@@ -3,10 +3,13 @@
 //! Each alters, drops or repeats a value on its way between core, disk and application, as a bug in the driver, the store or the core
 //! would.
 
+use std::sync::Arc;
+
 use clap::ValueEnum;
 use serde::Serialize;
 use sorcha_peer_core::event::{Input, Output, RangeDetail, Verdict};
 use sorcha_peer_core::message::Message;
+use sorcha_peer_core::register::{Presence, TransactionNumber};
 
 use crate::property::Property;
 
@@ -64,6 +67,20 @@ pub enum InjectedFault {
     OutboxForgotten,
     /// Transactions that are too old for other peers to accept are not republished
     PublishedOnce,
+    /// Transactions of private registers are pushed on all links
+    PushedToAll,
+    /// The fetch of a removed member is served
+    RemovedServed,
+    /// The store ignores the last valid number of a removed writer
+    LastValidIgnored,
+    /// Of two concurrent declarations, one that removes a member is dropped, so a grant wins over a removal
+    GrantWins,
+    /// A peer without the declaration publishes to a private name as to an open register
+    UndeclaredPublished,
+    /// The invalid transactions of a removed writer do not return to its outbox
+    NotReturned,
+    /// The numbers of a private register also count the origin's other transactions
+    SeriesShared,
 }
 
 /// With `SwallowedLoads`, one in this many answers is lost.
@@ -78,6 +95,11 @@ impl InjectedFault {
     /// Whether the fault shows only when retention is enabled.
     pub fn shows_with_retention(self) -> bool {
         matches!(self, Self::OutboxForgotten | Self::PublishedOnce)
+    }
+
+    /// Whether the fault shows only with private registers.
+    pub fn shows_with_registers(self) -> bool {
+        self >= Self::PushedToAll
     }
 
     /// The properties that may catch this fault; at least one of them must.
@@ -102,6 +124,13 @@ impl InjectedFault {
             Self::StaleClock => &[Property::NoWakeLoop],
             Self::DrainDoneAtOnce => &[Property::DrainedIsElsewhere],
             Self::OutboxForgotten => &[Property::NothingLost],
+            Self::PushedToAll | Self::RemovedServed | Self::UndeclaredPublished => {
+                &[Property::OnlyMembersLearn]
+            }
+            Self::LastValidIgnored => &[Property::OnlyWritersPublish],
+            Self::GrantWins => &[Property::MembersAgree],
+            Self::NotReturned => &[Property::ReturnedToOutbox],
+            Self::SeriesShared => &[Property::OwnSeries],
         }
     }
 
@@ -119,7 +148,7 @@ impl InjectedFault {
             {
                 *result = Err("planted".to_owned());
             }
-            (Self::HoldsUnread, Input::LookedUp { held, .. }) => held.fill(true),
+            (Self::HoldsUnread, Input::LookedUp { held, .. }) => held.fill(Presence::Open),
             (Self::LastIdIgnored, Input::RangesSummarized { views, .. }) => {
                 for view in views {
                     if let RangeDetail::Ids(ids) = &mut view.detail {
@@ -148,6 +177,17 @@ impl InjectedFault {
                 (Self::OutboxNeverAsks, Message::Sync(sync)) => sync.partial = true,
                 _ => {}
             }
+        }
+        match (injected, &mut output) {
+            (Some(Self::LastValidIgnored), Output::SaveRegister { update, .. }) => {
+                for (_, last) in &mut Arc::make_mut(update).last_valid {
+                    *last = TransactionNumber::MAX;
+                }
+            }
+            (Some(Self::SeriesShared), Output::Sign { op, header }) if header.private.is_some() => {
+                header.sequence = op.0;
+            }
+            _ => {}
         }
         Some(output)
     }

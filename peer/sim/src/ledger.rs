@@ -34,6 +34,8 @@ pub enum Kind {
     Records,
     /// Reconciliation.
     Sync,
+    /// Declarations of private registers, and their comparison.
+    Declarations,
 }
 
 /// The kinds of frames that a transaction causes directly. Excludes reconciliation, which also runs without new transactions.
@@ -54,6 +56,9 @@ impl Kind {
                 Self::Records
             }
             Message::Sync(_) | Message::HoldsRequest { .. } | Message::Holds { .. } => Self::Sync,
+            Message::RegisterDigest { .. }
+            | Message::RegisterList { .. }
+            | Message::RegisterDeclarations { .. } => Self::Declarations,
         }
     }
 
@@ -149,6 +154,8 @@ pub struct Ledger {
     pub doubles: Vec<(Micros, usize, String)>,
     /// Round trips of the pings that were asked for and answered.
     pub pings: Vec<Micros>,
+    /// Bytes of the frames that each peer sent and received; counted only if a scenario sets it to `Some`.
+    pub traffic: Option<BTreeMap<usize, u64>>,
     /// Chunks that arrived at each peer.
     pub chunks: BTreeMap<usize, u64>,
 }
@@ -175,6 +182,15 @@ impl Ledger {
         }
         if let Some((journey, bytes)) = self.carried(message) {
             journey.payload_sent += bytes;
+        }
+    }
+
+    /// A frame is on its way between these two peers.
+    pub fn on_traffic(&mut self, peers: [usize; 2], bytes: u32) {
+        if let Some(traffic) = &mut self.traffic {
+            for peer in peers {
+                *traffic.entry(peer).or_default() += u64::from(bytes);
+            }
         }
     }
 

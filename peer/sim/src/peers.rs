@@ -9,6 +9,7 @@ use sorcha_peer_core::config::Identity;
 use sorcha_peer_core::event::{Input, LinkOrigin, LinkUp, TransportKind};
 use sorcha_peer_core::message::{LinkPeer, Message};
 use sorcha_peer_core::peer::Peer;
+use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId, Role};
 use sorcha_peer_core::types::{Address, LinkId, Now, OpId, PeerId, Time, WallTime};
 
 use crate::adversary::Adversary;
@@ -95,6 +96,12 @@ pub struct Machine {
     pub behind_nat: bool,
     /// If set, it receives transactions but relays none.
     pub withholds: Option<Withholding>,
+    /// The open registers that it holds.
+    pub holds: OpenRegisters,
+    /// It acts as a version without private registers, chosen ones and relays.
+    pub is_old: bool,
+    /// The private registers as its running peer knows them.
+    pub registers: BTreeMap<RegisterId, Arc<Declaration>>,
     /// Overrides its row count; `None`: derived from the members that it knows.
     pub rows: Option<u32>,
     /// When its peer was last started.
@@ -152,6 +159,17 @@ impl Machine {
             monotonic_start: 3_600_000_000 + number as u64 * 1_000_003,
             ..Self::default()
         }
+    }
+
+    /// Reads anew what its peer knows of private registers.
+    pub(crate) fn read_registers(&mut self) {
+        let views = self.core.iter().flat_map(Peer::registers);
+        self.registers = views.map(|view| (view.id, view.declaration)).collect();
+    }
+
+    /// Whether its peer takes `peer` for a member of a private register.
+    pub fn counts_as_member(&self, peer: &Self, register: &RegisterId) -> bool {
+        self.registers.get(register).is_some_and(|known| known.has(&peer.identity.uri, Role::Member))
     }
 
     /// The addresses that it advertises.

@@ -64,6 +64,23 @@ pub enum Property {
     ///
     /// Without faults, both happen within a time limit.
     LeaverForgotten,
+    /// only members learn anything of a private register
+    ///
+    /// No frame tells a peer that is no member in the sender's knowledge about the register or its transactions, and no such peer stores
+    /// them. Excepted are the declaration that removed it with the earlier ones that prove its signer, and what it has sent itself.
+    OnlyMembersLearn,
+    /// each private register has its own series of numbers
+    OwnSeries,
+    /// no peer stores or delivers a transaction that its declaration makes invalid
+    OnlyWritersPublish,
+    /// the transactions that a removed writer could not hand over are in its outbox, with the reason
+    ReturnedToOutbox,
+    /// the members of a register agree on its declaration, and no removal is lost
+    MembersAgree,
+    /// on a healthy network all members are linked, and know of a removal within 10 s
+    RemovalSpreads,
+    /// a partial peer holds exactly its open registers
+    HoldsChosen,
     /// every effect is answered
     ///
     /// The core does not keep waiting for an effect that was answered.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use rand::RngCore;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord, signed_message};
 use sorcha_peer_core::event::{Verdict, Verifiable};
+use sorcha_peer_core::register::{Declaration, SignedDeclaration};
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::random;
@@ -52,11 +53,19 @@ pub fn record(record: Record, certificate: &Bytes) -> Arc<SignedRecord> {
     Arc::new(SignedRecord { peer, record, signed, signature, certificate: certificate.clone() })
 }
 
+/// Signs a declaration.
+pub fn declaration(declaration: Declaration, certificate: &Bytes) -> Arc<SignedDeclaration> {
+    let signed = sorcha_proto::declaration::encode(&declaration);
+    let (declaration, signature) = (Arc::new(declaration), signature(&signed, certificate));
+    Arc::new(SignedDeclaration { declaration, signed, signature, certificate: certificate.clone() })
+}
+
 /// Verifies a fake signature.
 pub fn verdict(item: &Verifiable) -> Verdict {
     let (signature, certificate) = match item {
         Verifiable::Envelope(envelope) => (envelope.signature(), envelope.certificate()),
         Verifiable::Record(record) => (&record.signature, &record.certificate),
+        Verifiable::Declaration(signed) => (&signed.signature, &signed.certificate),
     };
     if holds(signature) && signature.ends_with(key(certificate)) {
         Verdict::Valid

@@ -11,7 +11,7 @@ use sorcha_peer_core::delivery::{
 };
 use sorcha_peer_core::types::{Now, PeerId, Time, TxId};
 
-use crate::disk::Store;
+use crate::disk::{Store, stream_of};
 use crate::injected_fault::InjectedFault;
 use crate::random::{self, Purpose};
 
@@ -73,14 +73,18 @@ pub struct Subscriber {
     injected: Option<InjectedFault>,
 }
 
-/// Reads up to `limit` positions after `after`: transactions as `Ok`, and ranges that retention has emptied as `Err`.
+/// Reads up to `limit` positions after `after`: transactions as `Ok`, and ranges that retention has emptied as `Err`. A transaction that
+/// is set aside is a range of its own.
 fn arrivals(store: &Store, after: u64, limit: usize) -> Vec<Result<Arrival<'_>, Run>> {
     let mut found: Vec<Result<Arrival<'_>, Run>> = Vec::new();
     for (position, arrived) in (after + 1..).zip(store.log.iter().skip(after as usize)).take(limit) {
         let held = store.transactions.get(&arrived.id).filter(|_| store.is_at(position));
         if let Some((envelope, _)) = held {
             found.push(Ok(Arrival { position, header: envelope.header(), received: arrived.at }));
-        } else if let Some(Err(run)) = found.last_mut() {
+        } else if let Some(Err(run)) = found.last_mut()
+            && !store.hidden.contains(&run.1)
+            && !store.hidden.contains(&position)
+        {
             run.1 = position;
         } else {
             found.push(Err((position, position)));
@@ -98,7 +102,8 @@ impl Subscriber {
         injected: Option<InjectedFault>,
     ) -> Self {
         let (state, held) = (store.cursor.clone(), store.log.len() as u64);
-        let mut feed = Feed::new(state.clone(), held);
+        let feed = Feed::new(state.clone(), held);
+        let mut feed = if store.is_partial { feed.by_register() } else { feed };
         let StartWindow { position, before, after } = feed.start_window();
         let from = position.saturating_sub(before as u64);
         let around = arrivals(store, from, (position - from) as usize + after);
@@ -156,6 +161,10 @@ impl Subscriber {
                     }
                     self.deliver(items, store);
                 }
+                Err(run) if store.hidden.contains(&run.0) => {
+                    self.feed.skip_unassigned(*run);
+                    self.progress.add_skipped(*run).expect(FEW);
+                }
                 Err(run) => {
                     self.feed.skip_removed(*run);
                     self.miss(*run);
@@ -167,8 +176,12 @@ impl Subscriber {
     fn deliver(&mut self, items: Vec<FeedItem>, store: &Store) {
         for item in items {
             match item {
-                FeedItem::Gap { origin, incarnation, from, to } => {
+                FeedItem::Gap { origin, incarnation, from, to, register } => {
+                    let origin = stream_of(origin, register.as_deref());
                     self.told.push(SubscriberEvent::OriginGap { origin, incarnation, missing: (from, to) });
+                }
+                FeedItem::Transaction { position, .. } if store.hidden.contains(&position) => {
+                    self.progress.add_skipped((position, position)).expect(FEW);
                 }
                 FeedItem::Transaction { position, .. } if !store.is_at(position) => {
                     self.miss((position, position));
@@ -316,6 +329,8 @@ mod tests {
                 incarnation,
                 sequence,
                 register: String::new(),
+                private: None,
+                register_sequence: 0,
                 published: at,
                 body_bytes: 0,
                 body_root: Hash::from_bytes([0; 32]),
@@ -379,12 +394,10 @@ mod tests {
                 let ago = rng.random_range(60_000..90_000);
                 let before = WallTime::from_unix_ms(bench.now().wall.as_unix_ms() - ago);
                 let keep_from = WallTime::from_unix_ms(u64::MAX);
-                bench.disk.expire(&RetentionLimits {
-                    before,
-                    bytes_max: u64::MAX,
-                    keep_from,
-                    floor_max: keep_from,
-                });
+                bench.disk.expire(
+                    &RetentionLimits { before, bytes_max: u64::MAX, keep_from, floor_max: keep_from },
+                    &[],
+                );
             }
             if rng.random_bool(crashes) {
                 bench.crash(rng.random_bool(0.5));

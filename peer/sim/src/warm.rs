@@ -185,8 +185,8 @@ impl World {
             Output::Verify { op, item } => {
                 return Some(Input::Verified { op, verdict: seal::verdict(&item) });
             }
-            Output::SummarizeRanges { op, queries } => {
-                let views = self.machines[peer].disk.store.inspect(&queries);
+            Output::SummarizeRanges { op, queries, selection } => {
+                let views = self.machines[peer].disk.store.inspect(&queries, selection.as_ref());
                 return Some(Input::RangesSummarized { op, views });
             }
             other => self.effect(peer, other),

@@ -3,6 +3,7 @@
 //! All randomness comes from the seed and all timing from the queue. The real core implements the protocol; this module does not interpret
 //! frames.
 
+mod links;
 mod subscriptions;
 
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sorcha_peer_core::config::{Config, next_incarnation};
 use sorcha_peer_core::envelope::{Record, SignedRecord};
-use sorcha_peer_core::event::{DialError, Input, LinkOrigin, Submit};
+use sorcha_peer_core::event::{Input, Submit};
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::sha256;
@@ -23,11 +24,11 @@ use crate::acquaintance::Acquaintance;
 use crate::check::{Checker, counts};
 use crate::disk::Latency;
 use crate::injected_fault::InjectedFault;
-use crate::ledger::{Kind, Ledger, Submission};
+use crate::ledger::{Ledger, Submission};
 use crate::network::egress::Egress;
 use crate::network::partition::Partition;
-use crate::network::{Conditions, Item, Network, opposite};
-use crate::peers::{Machine, Moment, Power, address_of};
+use crate::network::{Conditions, Item, Network};
+use crate::peers::{Machine, Power, address_of};
 use crate::property::Property;
 use crate::queue::{Micros, Queue};
 use crate::random::{self, Purpose};
@@ -94,6 +95,8 @@ impl Default for Settings {
 pub(crate) enum Happening {
     /// What was sent at this end arrives at the other.
     Arrive(LinkId),
+    /// The relayed link with this end has lost one of the links that carry it.
+    RelayLost(LinkId),
     /// A peer's deadline may be due.
     Wake { peer: usize },
     /// An event at a peer. It is dropped if the peer has ended since, even if it runs again.
@@ -109,6 +112,8 @@ pub(crate) enum LifeEvent {
     Commit,
     /// A handshake completes, if both sides are still running.
     Dialled(Box<Dial>),
+    /// A handshake through the remote peer of this link completes, if that is linked to the target.
+    DialledThrough { op: OpId, relay: LinkId, target: usize },
     /// Its uplink is free again.
     LineFree,
     /// The subscriber's wait for missing predecessors may have timed out.
@@ -200,6 +205,7 @@ impl World {
             site: self.settings.config.site.clone(),
             leaving: false,
             software: self.settings.config.software.clone(),
+            is_partial: machine.holds.is_partial(),
         };
         crate::seal::record(record, &machine.certificate)
     }
@@ -246,6 +252,7 @@ impl World {
         machine.wake = None;
         machine.verifying_until = self.now;
         let incarnation = machine.disk.begin_incarnation(now.wall, machine.is_steady, entropy);
+        (machine.disk.store.peer, machine.disk.store.is_partial) = (machine.id, machine.holds.is_partial());
         let store = &machine.disk.store;
         let known = if store.records.is_empty() {
             known.clone()
@@ -257,6 +264,7 @@ impl World {
             advertise: machine.advertised(),
             bootstrap: machine.bootstrap.iter().map(|number| address_of(*number)).collect(),
             rows: machine.rows,
+            holds: machine.holds.clone(),
             codings: if is_plain { Codings::NONE } else { self.settings.config.codings },
             references_after: self.settings.config.references_after.filter(|_| !is_plain),
             ..self.settings.config.clone()
@@ -269,8 +277,10 @@ impl World {
             outbox: machine.disk.outbox(0).len,
             floor: store.floor,
             bans: Vec::new(),
+            registers: store.stored_registers(),
         };
         machine.core = Some(Peer::new(config, machine.identity.clone(), start, now));
+        machine.read_registers();
         if let Some(acquaintance) = &mut self.acquaintance {
             acquaintance.started(self.now, peer, machine.id, machine.withholds.is_none());
         }
@@ -289,6 +299,7 @@ impl World {
         machine.subscriber = None;
         machine.egress = Egress::default();
         machine.core = None;
+        machine.registers.clear();
         machine.epoch += 1;
         machine.power = if silent { Power::Dead } else { Power::Stopped };
         self.trace.add(self.now, Mark::Stop, peer, u64::from(silent));
@@ -316,6 +327,17 @@ impl World {
 
     /// Submits a transaction. Returns the token of the submission, or `None` if the peer is not running.
     pub fn submit(&mut self, peer: usize, body: Bytes, idempotency_key: &str) -> Option<u64> {
+        self.submit_to(peer, "sim", body, idempotency_key)
+    }
+
+    /// As [`World::submit`], to the register with this label or full name.
+    pub fn submit_to(
+        &mut self,
+        peer: usize,
+        register: &str,
+        body: Bytes,
+        idempotency_key: &str,
+    ) -> Option<u64> {
         let machine = &self.machines[peer];
         if !machine.runs() {
             return None;
@@ -333,7 +355,8 @@ impl World {
         };
         let token = self.ledger.on_submit(submission, body.root());
         self.trace.add(self.now, Mark::Submit, peer, token);
-        self.handle(peer, Input::Submit(Submit { token, register: "sim".into(), body, idempotency_key }));
+        let submit = Submit { token, register: register.into(), body, idempotency_key, holders_wanted: 0 };
+        self.handle(peer, Input::Submit(submit));
         Some(token)
     }
 
@@ -386,10 +409,9 @@ impl World {
         let now = machine.now(self.now.saturating_sub(u64::from(is_late)));
         let Some(core) = &mut machine.core else { return };
         let Some(input) = InjectedFault::input(self.settings.injected, input) else { return };
-        if self.checker.is_some()
-            && let Some(op) = input.op()
-        {
-            machine.asked.remove(&op);
+        if let Some(checker) = &mut self.checker {
+            checker.secrecy.on_input(peer, &input);
+            input.op().and_then(|op| machine.asked.remove(&op));
         }
         core.handle(now, input);
         self.drain(peer);
@@ -428,6 +450,7 @@ impl World {
     fn happen(&mut self, happening: Happening) {
         let (peer, event) = match happening {
             Happening::Arrive(end) => return self.arrive(end),
+            Happening::RelayLost(end) => return self.lose_relay(end),
             Happening::Wake { peer } => return self.wake(peer),
             Happening::InLife { peer, epoch, .. } if self.machines[peer].epoch != epoch => return,
             Happening::InLife { peer, event, .. } => (peer, event),
@@ -439,6 +462,7 @@ impl World {
             }
             LifeEvent::Commit => self.commit(peer),
             LifeEvent::Dialled(dial) => self.dialled(peer, *dial),
+            LifeEvent::DialledThrough { op, relay, target } => self.dialled_through(peer, op, relay, target),
             LifeEvent::LineFree => self.depart(peer),
             LifeEvent::Overdue => self.deliver(peer),
         }
@@ -467,70 +491,5 @@ impl World {
         self.trace.add(self.now, Mark::Wake, peer, why as u64);
         *self.ledger.wakes.entry(why).or_default() += 1;
         self.handle(peer, Input::Tick);
-    }
-
-    /// Delivers the next item sent from this link end to the other end.
-    fn arrive(&mut self, sent_at: LinkId) {
-        let Some(item) = self.network.arrive(sent_at) else { return };
-        let link = opposite(sent_at);
-        let (sender, peer) = (self.network.other(link), self.network.other(sent_at));
-        match item {
-            Item::Up => match self.machines[peer].power {
-                Power::Running => {
-                    self.network.set_open(link, true);
-                    let address = self.machines[sender].source_address();
-                    self.link_up(peer, link, LinkOrigin::Accepted, sender, address);
-                }
-                Power::Stopped => self.wire(link, Item::Down("connection reset".into())),
-                Power::Dead => {}
-            },
-            _ if !self.network.is_open(link) => {}
-            Item::Frame(frame, bytes) => {
-                let detail = link.0 << 20 ^ (Kind::of(&frame.message) as u64) << 17 ^ u64::from(bytes);
-                self.trace.add(self.now, Mark::Frame, peer, detail);
-                self.ledger.on_arrived(peer, &frame.message);
-                let honest = self.machines[sender].adversary.is_none();
-                if let Some(checker) = self.checker.as_mut().filter(|_| honest) {
-                    checker.on_frame(link, &frame);
-                }
-                self.handle(peer, Input::Frame { link, frame: *frame, bytes });
-            }
-            Item::Garbage(bytes) => self.garbage(peer, link, bytes),
-            Item::Down(reason) => {
-                self.close_end(link);
-                self.trace.add(self.now, Mark::Link, peer, link.0 << 1);
-                self.handle(peer, Input::LinkDown { link, reason });
-            }
-        }
-    }
-
-    /// A link has ended at this end.
-    pub(crate) fn close_end(&mut self, end: LinkId) {
-        self.network.set_open(end, false);
-        if let Some(checker) = &mut self.checker {
-            checker.on_link_down(end);
-        }
-    }
-
-    fn dialled(&mut self, peer: usize, dial: Dial) {
-        let Dial { op, address, target, expect } = dial;
-        if !self.machines[target].runs() || self.network.is_cut(peer, target) {
-            let error = DialError::Unreachable(format!("{address}: the connection broke while it was made"));
-            return self.answer_dial(peer, self.now, op, error);
-        }
-        if expect.is_some_and(|expected| expected != self.machines[target].id) {
-            let found = self.machines[target].identity.uri.clone();
-            let error = DialError::OtherPeer { address: address.as_str().to_owned(), found };
-            return self.answer_dial(peer, self.now, op, error);
-        }
-        let link = self.network.link(peer, target);
-        self.wire(link, Item::Up);
-        self.link_up(peer, link, LinkOrigin::Dialled(op), target, address);
-    }
-
-    fn link_up(&mut self, peer: usize, link: LinkId, opened: LinkOrigin, other: usize, address: Address) {
-        self.trace.add(self.now, Mark::Link, peer, link.0 << 1 | 1);
-        self.handle(peer, self.machines[other].link_up(link, opened, address));
-        self.springs(peer, Moment::Linked);
     }
 }

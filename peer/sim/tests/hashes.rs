@@ -22,24 +22,36 @@ fn settings() -> Settings {
     Settings { through_wire: true, ..Settings::default() }
 }
 
-#[test]
-fn random_faults() {
+/// The trace hash of each seed of `soak`.
+fn soak_hashes(seeds: u64, registers: bool) -> String {
     let soak = Soak {
         seed: 1,
-        seeds: 30,
+        seeds,
         peers: None,
         seconds: 15,
         malicious: None,
+        registers,
         mix: None,
         injected: None,
         trace: None,
         settings: settings(),
     };
     let report = soak.run().expect("no file is written");
-    let hashes = report.runs.iter().fold(String::new(), |mut text, run| {
+    report.runs.iter().fold(String::new(), |mut text, run| {
         writeln!(text, "{} {}", run.seed, run.trace).expect("a text takes everything");
         text
-    });
+    })
+}
+
+#[test]
+fn random_faults() {
+    let hashes = soak_hashes(30, false);
+    insta::assert_snapshot!(hashes);
+}
+
+#[test]
+fn random_faults_with_registers() {
+    let hashes = soak_hashes(5, true);
     insta::assert_snapshot!(hashes);
 }
 
@@ -59,6 +71,7 @@ fn transactions_in_a_grid() {
         heartbeat: true,
         cold,
         warm_start: false,
+        members: 0,
         seed: 1,
         settings: settings(),
     };

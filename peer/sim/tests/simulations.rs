@@ -25,6 +25,7 @@ fn reach(peers: usize) -> Reach {
         heartbeat: true,
         cold: false,
         warm_start: false,
+        members: 0,
         seed: 1,
         settings: Settings::default(),
     }
@@ -37,6 +38,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         peers: Some(8),
         seconds: 20,
         malicious: None,
+        registers: false,
         mix: None,
         injected,
         trace: None,

@@ -3,6 +3,7 @@
 use sorcha_peer_core::types::{TxId, WallTime};
 
 use super::Checker;
+use super::registers::{Finding, Settlement, allows};
 use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::peers::Machine;
@@ -22,18 +23,55 @@ fn counted(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
     machines.iter().filter(|machine| counts(machine))
 }
 
+/// Those of them that hold all open registers.
+fn full(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
+    counted(machines).filter(|machine| !machine.holds.is_partial())
+}
+
 /// The highest retention floor: transactions published before it may have been removed at some peer.
 pub fn floor(machines: &[Machine]) -> WallTime {
     counted(machines).map(|machine| machine.disk.store.floor).max().unwrap_or_default()
 }
 
-/// Number of transactions that no other peer is known to hold; 0 if the peer is not running.
-fn outbox(machine: &Machine) -> u64 {
-    machine.core.as_ref().map_or(0, |core| core.status().outbox)
-}
-
 impl Checker {
-    /// Acknowledged transactions that must be at every peer, each with the peer that acknowledged it. Excludes those whose only copy was on
+    /// Number of open transactions that no other peer is known to hold; 0 if the peer is not running.
+    fn outbox(&self, machine: &Machine) -> u64 {
+        let Some(core) = &machine.core else { return 0 };
+        let entries = core.outbox(machine.now(0), usize::MAX);
+        core.status().outbox
+            - entries.iter().filter(|entry| self.secrecy.register_of(&entry.id).is_some()).count() as u64
+    }
+
+    /// The first thing that does not hold yet of private registers and partial peers.
+    fn find_unsettled(&self, at: Micros, machines: &[Machine]) -> Option<Finding> {
+        let settlement = Settlement { at, machines: counted(machines).collect() };
+        let find_loss = || {
+            let mut staying = self.private.iter().filter(|(_, (origin, _))| counts(&machines[*origin]));
+            staying.find_map(|(id, (origin, envelope))| {
+                settlement.find_loss(&machines[*origin], envelope, self.private_holders.get(id)?)
+            })
+        };
+        let find_invalid = || {
+            counted(machines).find_map(|machine| {
+                let (peer, store) = (machine.number, &machine.disk.store);
+                let mut held = machine
+                    .registers
+                    .iter()
+                    .flat_map(|(id, known)| store.of_register(*id).map(move |held| (known, held)));
+                let (known, invalid) = held.find(|(known, held)| !allows(known, held.header()))?;
+                let detail = format!("peer {peer} has not set aside {} of {}", invalid.id(), known.name);
+                Some((Property::OnlyWritersPublish, vec![peer], detail))
+            })
+        };
+        (settlement.find_unequal_part(floor(machines)))
+            .or_else(find_invalid)
+            .or_else(|| settlement.find_difference())
+            .or_else(|| settlement.find_lost_change())
+            .or_else(|| settlement.find_stuck())
+            .or_else(find_loss)
+    }
+
+    /// Acknowledged open transactions that must be at every full peer, each with the peer that acknowledged it. Excludes those whose only copy was on
     /// a lost disk, and those that retention removed after a second peer had held them.
     fn owed(&self, machines: &[Machine]) -> Vec<(TxId, usize)> {
         let floor = floor(machines);
@@ -47,7 +85,7 @@ impl Checker {
                 && !is_due(id)
         };
         let owed = self.acknowledged.iter().filter(|(id, _)| !self.excused.contains(id) && !has_expired(id));
-        owed.map(|(id, peer)| (*id, *peer)).collect()
+        owed.filter(|(id, _)| self.secrecy.register_of(id).is_none()).map(|(id, peer)| (*id, *peer)).collect()
     }
 
     /// Number of transactions that an honest peer has ever held.
@@ -56,17 +94,26 @@ impl Checker {
     }
 
     /// Whether all stores are equal and hold all that was acknowledged, and all outboxes are empty.
-    pub fn has_converged(&self, machines: &[Machine]) -> bool {
-        let Some(first) = counted(machines).next() else { return true };
+    pub fn has_converged(&self, at: Micros, machines: &[Machine]) -> bool {
+        let Some(first) = full(machines).next() else { return true };
         let (store, floor) = (&first.disk.store, floor(machines));
-        counted(machines).all(|machine| outbox(machine) == 0 && machine.disk.store.is_equal(store, floor))
+        counted(machines).all(|machine| self.outbox(machine) == 0)
+            && full(machines).all(|machine| machine.disk.store.is_equal(store, floor))
             && self.owed(machines).iter().all(|(id, _)| store.holds(id))
+            && self.find_unsettled(at, machines).is_none()
+    }
+
+    /// Checks private registers and partial peers, after they have had enough time to converge.
+    pub fn expect_settled(&mut self, at: Micros, machines: &[Machine]) {
+        if let Some((property, peers, detail)) = self.find_unsettled(at, machines) {
+            self.violated(at, property, &peers, detail);
+        }
     }
 
     /// Runs the final checks, after all faults have ended and enough time has passed.
     pub fn finish(&mut self, at: Micros, machines: &[Machine], network: &Network, ledger: &Ledger) {
         for (id, by) in self.owed(machines) {
-            let lacking = counted(machines).filter(|machine| !machine.disk.store.holds(&id));
+            let lacking = full(machines).filter(|machine| !machine.disk.store.holds(&id));
             let missing: Vec<usize> = lacking.map(|machine| machine.number).collect();
             if !missing.is_empty() {
                 let detail = format!("{id}, acknowledged by peer {by}, is missing at peers {missing:?}");
@@ -76,6 +123,7 @@ impl Checker {
         for machine in counted(machines) {
             self.finish_peer(at, machine, machines);
         }
+        self.expect_settled(at, machines);
         for (token, submission) in ledger.submissions.iter().enumerate() {
             let machine = &machines[submission.peer];
             if submission.reply.is_none() && machine.runs() && machine.epoch == submission.epoch {
@@ -92,7 +140,7 @@ impl Checker {
 
     fn finish_peer(&mut self, at: Micros, machine: &Machine, machines: &[Machine]) {
         let (peer, store) = (machine.number, &machine.disk.store);
-        if let Some(first) = counted(machines).next()
+        if let Some(first) = full(machines).next().filter(|_| !machine.holds.is_partial())
             && !store.is_equal(&first.disk.store, floor(machines))
         {
             let (number, held) = (first.number, first.disk.store.transactions.len());
@@ -100,8 +148,8 @@ impl Checker {
             let detail = format!("peer {number} holds {held} transactions, peer {peer} holds {here}");
             self.violated(at, Property::StoresEqual, &[number, peer], detail);
         }
-        if outbox(machine) > 0 {
-            let detail = format!("peer {peer} still has {} in its outbox", outbox(machine));
+        if self.outbox(machine) > 0 {
+            let detail = format!("peer {peer} still has {} in its outbox", self.outbox(machine));
             self.violated(at, Property::OutboxEmpties, &[peer], detail);
         }
         let delivery = self.deliveries.entry(peer).or_default();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::types::{PeerId, TxId};
 
 use super::sequence::OrderChecker;
 use crate::disk::Store;
@@ -22,6 +22,8 @@ pub(super) struct Delivery {
     /// Position of the durable cursor.
     cursor: u64,
     order: OrderChecker,
+    /// The positions that are known to be set aside.
+    hidden: BTreeSet<u64>,
 }
 
 impl Delivery {
@@ -31,6 +33,7 @@ impl Delivery {
         self.acknowledged = covered(store, 0).map(|(_, id)| id).collect();
         self.cursor = store.cursor.position;
         self.accounted_for = self.acknowledged.clone();
+        self.hidden.clone_from(&store.hidden);
     }
 
     /// The peer has stopped. What was not acknowledged may be delivered again.
@@ -40,6 +43,7 @@ impl Delivery {
 
     /// The peer has started, and the subscriber continues after what is acknowledged durably.
     pub(super) fn peer_started(&mut self, store: &Store) {
+        self.note_set_aside(store);
         self.order.peer_started(store, covered(store, 0).map(|(position, _)| position));
     }
 
@@ -56,7 +60,7 @@ impl Delivery {
                 let is_delivered = |id: &TxId| self.delivered.contains(id);
                 let start = (origin, incarnation);
                 let wrong = self.order.report_missing(at, start, missing, store, is_delivered);
-                wrong.map(|what| (Property::GapsAreTrue, what))
+                wrong.filter(|_| is_whole(origin, store)).map(|what| (Property::GapsAreTrue, what))
             }
             SubscriberEvent::Gap((from, to)) => {
                 self.order.report_removed((from, to), store);
@@ -91,11 +95,13 @@ impl Delivery {
             return Some((Property::DeliveredOnce, format!("{id} was delivered a second time")));
         }
         let wrong = self.order.deliver(position, late, store);
+        let wrong = wrong.filter(|_| is_whole(store.log[position as usize - 1].origin, store));
         wrong.map(|what| (Property::DeliveredInOrder, format!("{id}, number {position}, {what}")))
     }
 
     /// Checks the cursor after the store has committed a batch of writes. Returns a transaction that it skipped.
     pub(super) fn check_commit(&mut self, at: Micros, store: &Store) -> Option<String> {
+        self.note_set_aside(store);
         self.order.committed(at, store);
         let mut skipped = None;
         for (_, id) in covered(store, self.cursor) {
@@ -105,6 +111,15 @@ impl Delivery {
         }
         self.cursor = self.cursor.max(store.cursor.position);
         skipped.map(|id| format!("the cursor has passed {id}, which was never delivered"))
+    }
+
+    /// A transaction that was set aside is delivered again when it is restored.
+    fn note_set_aside(&mut self, store: &Store) {
+        for position in &store.hidden {
+            if self.hidden.insert(*position) {
+                self.expired(&[store.log[*position as usize - 1].id]);
+            }
+        }
     }
 
     /// Retention has removed these transactions. If they are published again, they may be delivered again.
@@ -120,6 +135,11 @@ impl Delivery {
         let held = (1..).zip(&store.log).take(position).filter(|(position, _)| store.is_at(*position));
         held.map(|(_, arrived)| arrived.id).find(|id| !self.accounted_for.contains(id))
     }
+}
+
+/// Whether no transaction of a stream was ever set aside. Restored ones arrive a second time, which the check of the order does not model.
+fn is_whole(stream: PeerId, store: &Store) -> bool {
+    store.hidden.iter().all(|position| store.log[*position as usize - 1].origin != stream)
 }
 
 /// The held transactions that the durable cursor covers: those after position `beyond`, and those acknowledged out of order.

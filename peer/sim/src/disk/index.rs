@@ -3,7 +3,7 @@
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
 use sorcha_peer_core::message::{Fingerprint, SyncBound};
-use sorcha_peer_core::types::WallTime;
+use sorcha_peer_core::types::{TxId, WallTime};
 
 /// Keys in order.
 #[derive(Debug, Clone, Default)]
@@ -48,28 +48,7 @@ impl Index {
 
     /// Answers one query as the real store would.
     pub fn view(&self, query: &RangeQuery) -> RangeView {
-        let rank = |bound: &SyncBound| self.keys.partition_point(|key| bound_of(key) < *bound);
-        let (from, to) = (rank(&query.lower), rank(&query.upper));
-        let held = &self.keys[from..to.max(from)];
-        let fingerprint = self.sum(held);
-        let ids_max = query.ids_max as usize;
-        let ids = |keys: &[SyncKey]| keys.iter().map(|key| key.id).collect();
-        let detail = if query.unless == Some(fingerprint) {
-            RangeDetail::Parts(Vec::new())
-        } else if held.len() <= ids_max {
-            RangeDetail::Ids(ids(held))
-        } else if query.parts == 0 {
-            RangeDetail::First { ids: ids(&held[..ids_max]), until: bound_of(&held[ids_max]) }
-        } else {
-            let parts = held.len().min(query.parts as usize);
-            let start = |part: usize| held.len() * part / parts;
-            let part = |part: usize| {
-                let bound = held.get(start(part + 1)).map_or(query.upper, bound_of);
-                (bound, self.sum(&held[start(part)..start(part + 1)]))
-            };
-            RangeDetail::Parts((0..parts).map(part).collect())
-        };
-        RangeView { fingerprint, detail }
+        view(&self.keys, bound_of, |keys| self.sum(keys), query)
     }
 
     fn sum(&self, keys: &[SyncKey]) -> Fingerprint {
@@ -84,14 +63,55 @@ impl Index {
     }
 }
 
-fn bound_of(key: &SyncKey) -> SyncBound {
-    SyncBound { published: key.published, id: *key.id.as_bytes() }
+/// Answers one query about the transactions at these sorted places.
+pub(super) fn view_of_places(places: &[SyncBound], query: &RangeQuery) -> RangeView {
+    let sum = |places: &[SyncBound]| {
+        let mut sum = Fingerprint::default();
+        for place in places {
+            sum.add(&TxId::from_bytes(place.id));
+        }
+        sum
+    };
+    view(places, |place| *place, sum, query)
+}
+
+fn view<K>(
+    keys: &[K],
+    bound_of: fn(&K) -> SyncBound,
+    sum: impl Fn(&[K]) -> Fingerprint,
+    query: &RangeQuery,
+) -> RangeView {
+    let rank = |bound: &SyncBound| keys.partition_point(|key| bound_of(key) < *bound);
+    let (from, to) = (rank(&query.lower), rank(&query.upper));
+    let held = &keys[from..to.max(from)];
+    let fingerprint = sum(held);
+    let ids_max = query.ids_max as usize;
+    let ids = |keys: &[K]| keys.iter().map(|key| TxId::from_bytes(bound_of(key).id)).collect();
+    let detail = if query.unless == Some(fingerprint) {
+        RangeDetail::Parts(Vec::new())
+    } else if held.len() <= ids_max {
+        RangeDetail::Ids(ids(held))
+    } else if query.parts == 0 {
+        RangeDetail::First { ids: ids(&held[..ids_max]), until: bound_of(&held[ids_max]) }
+    } else {
+        let parts = held.len().min(query.parts as usize);
+        let start = |part: usize| held.len() * part / parts;
+        let part = |part: usize| {
+            let bound = held.get(start(part + 1)).map_or(query.upper, bound_of);
+            (bound, sum(&held[start(part)..start(part + 1)]))
+        };
+        RangeDetail::Parts((0..parts).map(part).collect())
+    };
+    RangeView { fingerprint, detail }
+}
+
+pub(super) fn bound_of(key: &SyncKey) -> SyncBound {
+    SyncBound::open(key.published, *key.id.as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use sorcha_peer_core::types::TxId;
 
     use super::*;
 
@@ -111,7 +131,7 @@ mod tests {
                 prop_assert!(index.insert(*key));
             }
             plain.sort_unstable();
-            let bound = |ms| SyncBound { published: WallTime::from_unix_ms(ms), id: [0; 32] };
+            let bound = |ms| SyncBound::open(WallTime::from_unix_ms(ms), [0; 32]);
             let query = RangeQuery { lower: bound(lower), upper: bound(upper), ids_max, parts, unless: None };
             let view = index.view(&query);
             let within: Vec<TxId> = plain

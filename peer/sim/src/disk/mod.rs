@@ -5,21 +5,16 @@
 //! network.
 
 pub mod index;
+mod store;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
-use bytes::Bytes;
 use sorcha_peer_core::config::next_incarnation;
-use sorcha_peer_core::delivery::CursorState;
-use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
-use sorcha_peer_core::event::{
-    Input, LoadWhat, Loaded, OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
-};
-use sorcha_peer_core::tree::{self, Body};
-use sorcha_peer_core::types::{OpId, PeerId, TxId, WallTime, bounds};
+use sorcha_peer_core::envelope::SyncKey;
+use sorcha_peer_core::event::{Input, OutboxItem, OutboxList, RetentionLimits, RetentionStep, StoreFault};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{TxId, WallTime};
 
-use self::index::Index;
+use self::store::replace;
+pub use self::store::{Arrived, SavedRegister, Store, Write, stream_of};
 use crate::injected_fault::InjectedFault;
 use crate::queue::Micros;
 
@@ -39,77 +34,6 @@ impl Default for Latency {
     fn default() -> Self {
         Self { sync: 2_000, read: 100 }
     }
-}
-
-/// One write on its way to the disk.
-#[derive(Debug, Clone)]
-pub enum Write {
-    /// A transaction; the core gets an answer when it is committed.
-    Transaction {
-        /// The id of the effect.
-        op: OpId,
-        /// Header and proof.
-        envelope: Arc<Envelope>,
-        /// The whole body.
-        body: Arc<Body>,
-        /// For a transaction submitted at this peer: its idempotency key, which may be empty.
-        submitted: Option<String>,
-    },
-    /// Replaces the envelope of a republished transaction; the core gets an answer when it is committed.
-    Replace {
-        /// The id of the effect.
-        op: OpId,
-        /// The envelope with its new signature.
-        envelope: Arc<Envelope>,
-    },
-    /// Removes these transactions from the outbox.
-    Delivered(Vec<SyncKey>),
-    /// Saves a peer's record.
-    Remember(Arc<SignedRecord>),
-    /// Deletes a peer's record.
-    Forget(PeerId),
-    /// Saves what the subscriber has acknowledged.
-    Cursor(CursorState),
-}
-
-/// An entry in the order of arrival. It remains after retention has removed the transaction.
-#[derive(Debug, Clone, Copy)]
-pub struct Arrived {
-    /// The id of the transaction.
-    pub id: TxId,
-    /// The peer that published it.
-    pub origin: PeerId,
-    /// Its incarnation and sequence.
-    pub number: (u64, u64),
-    /// When it arrived, by the machine's own clock.
-    pub at: WallTime,
-}
-
-/// The durable content of a disk.
-#[derive(Debug, Clone, Default)]
-pub struct Store {
-    /// Everything held, by id.
-    pub transactions: BTreeMap<TxId, (Arc<Envelope>, Arc<Body>)>,
-    /// The same in the order of reconciliation.
-    pub index: Index,
-    /// Submitted here and not known to be held elsewhere.
-    outbox: BTreeSet<SyncKey>,
-    /// Transactions accepted here, by idempotency key.
-    pub accepted: BTreeMap<String, TxId>,
-    /// Records kept over restarts.
-    pub records: BTreeMap<PeerId, Arc<SignedRecord>>,
-    /// The retention floor: transactions published before it are removed, except those in the outbox.
-    pub floor: WallTime,
-    /// Transactions in the order of arrival; index 0 is position 1.
-    pub log: Vec<Arrived>,
-    /// Positions in `log` whose transactions retention has removed. Such a transaction may arrive again at a later position.
-    removed: BTreeSet<u64>,
-    /// The machine's wall clock, used as the arrival time of the next commits.
-    pub now: WallTime,
-    /// What the subscriber has acknowledged; positions count from 1.
-    pub cursor: CursorState,
-    /// The incarnation of the last start.
-    incarnation: u64,
 }
 
 /// The current faults of a disk.
@@ -192,7 +116,7 @@ impl Disk {
                         StoreFault::Refused(format!("transaction {} is not held any more", envelope.id()));
                     done.push(Input::Persisted { op: *op, result: Err(fault) });
                 }
-                Write::Transaction { op, .. } | Write::Replace { op, .. } => {
+                Write::Transaction { op, .. } | Write::Replace { op, .. } | Write::Register { op, .. } => {
                     done.push(Input::Persisted { op: *op, result: Ok(()) });
                 }
                 _ => {}
@@ -241,27 +165,38 @@ impl Disk {
     }
 
     /// Applies retention like the real store, but in one step. Returns the result and the removed ids.
-    pub fn expire(&mut self, limits: &RetentionLimits) -> (RetentionStep, Vec<TxId>) {
+    pub fn expire(
+        &mut self,
+        limits: &RetentionLimits,
+        private: &[(RegisterId, WallTime)],
+    ) -> (RetentionStep, Vec<TxId>) {
         if self.injected == Some(InjectedFault::OutboxForgotten) {
             self.store.outbox.clear();
         }
-        self.store.expire(limits)
+        self.store.expire(limits, private)
     }
 
     /// The outbox, including pending writes; lists at most `limit` entries.
     pub fn outbox(&self, limit: usize) -> OutboxList {
-        let mut outbox = self.store.outbox.clone();
+        let (mut outbox, mut pending) = (self.store.outbox.clone(), Vec::new());
         for write in self.syncing.iter().chain(&self.waiting) {
             match write {
                 Write::Transaction { envelope, submitted: Some(_), .. } => {
                     outbox.insert(envelope.key());
+                    pending.push(envelope);
                 }
                 Write::Replace { envelope, .. } => replace(&mut outbox, envelope),
                 Write::Delivered(keys) => outbox.retain(|key| !keys.contains(key)),
                 _ => {}
             }
         }
-        OutboxList { oldest: outbox.iter().take(limit).copied().collect(), len: outbox.len() as u64 }
+        let item = |key: &SyncKey| {
+            let envelope =
+                self.store.find(&key.id).or_else(|| pending.iter().copied().find(|one| one.id() == key.id));
+            let private = envelope.and_then(|envelope| envelope.header().private);
+            OutboxItem { key: *key, private, is_returned: self.store.set_aside.contains_key(&key.id) }
+        };
+        OutboxList { oldest: outbox.iter().take(limit).map(item).collect(), len: outbox.len() as u64 }
     }
 
     /// Ids that were written and are not durable yet.
@@ -273,138 +208,15 @@ impl Disk {
     }
 }
 
-impl Store {
-    /// Applies a write. Returns the id if it added a transaction that was not held before.
-    fn apply(&mut self, write: Write, injected: Option<InjectedFault>) -> Option<TxId> {
-        match write {
-            Write::Transaction { envelope, body, submitted, .. } => {
-                let (id, header) = (envelope.id(), envelope.header());
-                let number = (header.incarnation, header.sequence);
-                let arrived = Arrived { id, origin: header.origin, number, at: self.now };
-                let new = !self.holds(&id);
-                if new {
-                    self.index.insert(envelope.key());
-                    self.outbox.extend(submitted.is_some().then(|| envelope.key()));
-                    self.transactions.insert(id, (envelope, body));
-                } else {
-                    self.replace(envelope);
-                }
-                if let Some(key) = submitted.filter(|key| !key.is_empty()) {
-                    self.accepted.entry(key).or_insert(id);
-                }
-                if new || injected == Some(InjectedFault::DeliveredTwice) {
-                    self.log.push(arrived);
-                }
-                return new.then_some(id);
-            }
-            Write::Replace { envelope, .. } => self.replace(envelope),
-            Write::Delivered(keys) => self.outbox.retain(|key| !keys.contains(key)),
-            Write::Remember(record) => drop(self.records.insert(record.peer, record)),
-            Write::Forget(peer) => drop(self.records.remove(&peer)),
-            Write::Cursor(state) => self.cursor.merge(&state),
-        }
-        None
-    }
-
-    /// Replaces the stored envelope if this one was published later.
-    fn replace(&mut self, envelope: Arc<Envelope>) {
-        let Some((held, _)) = self.transactions.get_mut(&envelope.id()) else { return };
-        if envelope.key() > held.key() {
-            self.index.remove(&held.key());
-            self.index.insert(envelope.key());
-            replace(&mut self.outbox, &envelope);
-            *held = envelope;
-        }
-    }
-
-    fn expire(&mut self, limits: &RetentionLimits) -> (RetentionStep, Vec<TxId>) {
-        let mut bytes = if limits.bytes_max == u64::MAX {
-            0
-        } else {
-            self.transactions.values().map(|(_, body)| body.bytes().len() as u64).sum()
-        };
-        self.floor = limits.floor(self.floor);
-        let (mut removed, mut passed_over) = (Vec::new(), 0);
-        while let Some(key) = self.index.keys().get(passed_over).copied() {
-            if !limits.removes(key.published, self.floor, bytes) {
-                break;
-            }
-            if self.outbox.contains(&key) {
-                passed_over += 1;
-                continue;
-            }
-            self.floor = self.floor.max(WallTime::from_unix_ms(key.published.as_unix_ms() + 1));
-            self.index.remove(&key);
-            if let Some((_, body)) = self.transactions.remove(&key.id) {
-                bytes = bytes.saturating_sub(body.bytes().len() as u64);
-            }
-            removed.push(key.id);
-        }
-        let places = (1..).zip(&self.log).filter(|(_, arrived)| removed.contains(&arrived.id));
-        self.removed.extend(places.map(|(position, _)| position));
-        (RetentionStep { floor: self.floor, removed: removed.len() as u64, more: false }, removed)
-    }
-
-    /// Whether the transaction at a position (from 1) is still stored.
-    pub fn is_at(&self, position: u64) -> bool {
-        position <= self.log.len() as u64 && !self.removed.contains(&position)
-    }
-
-    /// The last position that retention has emptied; 0: none.
-    pub fn removed_to(&self) -> u64 {
-        self.removed.last().copied().unwrap_or(0)
-    }
-
-    /// Whether a transaction is held.
-    pub fn holds(&self, id: &TxId) -> bool {
-        self.transactions.contains_key(id)
-    }
-
-    /// Reads as `Output::Load` asks.
-    pub fn load(&self, id: &TxId, what: &LoadWhat) -> Option<Loaded> {
-        let (envelope, body) = self.transactions.get(id)?;
-        match what {
-            LoadWhat::Envelope => {
-                let small = body.bytes().len() <= bounds::PUSH_BODY_BYTES_MAX;
-                let body = small.then(|| body.payload().clone());
-                Some(Loaded::Envelope { envelope: envelope.clone(), body })
-            }
-            LoadWhat::Chunk { index } => {
-                let proof = tree::proof(body.leaves(), *index as usize)?;
-                let data = sorcha_peer_wire::pack(chunk(body.bytes(), *index as usize));
-                Some(Loaded::Chunk { data, proof })
-            }
-        }
-    }
-
-    /// Answers range queries.
-    pub fn inspect(&self, queries: &[RangeQuery]) -> Vec<RangeView> {
-        queries.iter().map(|query| self.index.view(query)).collect()
-    }
-
-    /// Whether two stores hold the same transactions published at or after `since`.
-    pub fn is_equal(&self, other: &Self, since: WallTime) -> bool {
-        self.index.sum_since(since) == other.index.sum_since(since)
-    }
-}
-
-/// Moves a republished transaction to its new time in the outbox, if it is in the outbox.
-fn replace(outbox: &mut BTreeSet<SyncKey>, envelope: &Envelope) {
-    let old = outbox.iter().find(|key| key.id == envelope.id()).copied();
-    if old.is_some_and(|old| outbox.remove(&old)) {
-        outbox.insert(envelope.key());
-    }
-}
-
-fn chunk(body: &Bytes, index: usize) -> Bytes {
-    let start = (index * bounds::CHUNK_BYTES).min(body.len());
-    body.slice(start..(start + bounds::CHUNK_BYTES).min(body.len()))
-}
-
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::envelope::Header;
-    use sorcha_peer_core::types::Hash;
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use sorcha_peer_core::envelope::{Envelope, Header};
+    use sorcha_peer_core::event::{LoadWhat, Loaded};
+    use sorcha_peer_core::tree::{self, Body};
+    use sorcha_peer_core::types::{Hash, OpId, PeerId, bounds};
 
     use super::*;
 
@@ -416,6 +228,8 @@ mod tests {
             incarnation: 1,
             sequence: n,
             register: String::new(),
+            private: None,
+            register_sequence: 0,
             published: WallTime::from_unix_ms(n),
             body_bytes: bytes as u64,
             body_root: Hash::from_bytes([0; 32]),
@@ -473,7 +287,8 @@ mod tests {
         };
         let root = Body::new(Bytes::from(vec![7; bytes])).root();
         for index in 0..3_u32 {
-            let Some(Loaded::Chunk { data, proof }) = disk.store.load(&id, &LoadWhat::Chunk { index }) else {
+            let Some(Loaded::Chunk { data, proof, .. }) = disk.store.load(&id, &LoadWhat::Chunk { index })
+            else {
                 panic!("chunk {index} is missing");
             };
             assert!(tree::verify(tree::leaf(data.plain()), u64::from(index), 3, &proof, &root));

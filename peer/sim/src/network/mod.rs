@@ -7,7 +7,7 @@ pub mod egress;
 pub mod loss;
 pub mod partition;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use sorcha_peer_core::message::Frame;
@@ -80,6 +80,14 @@ struct End {
     stalled: u32,
 }
 
+/// The two links that carry a relayed one.
+#[derive(Debug)]
+struct Carriers {
+    /// The ends at the dialler and at the acceptor; their opposites are at the relay.
+    ends: [LinkId; 2],
+    is_broken: bool,
+}
+
 /// All links of a run, including closed ones.
 #[derive(Debug)]
 pub struct Network {
@@ -89,6 +97,8 @@ pub struct Network {
     partition: Partition,
     /// Indexed by `LinkId`: for each link the dialler's end, then the acceptor's.
     ends: Vec<End>,
+    /// The relayed links, by the dialler's end.
+    relayed: BTreeMap<LinkId, Carriers>,
     /// All ends that a peer ever had.
     of_peer: Vec<Vec<LinkId>>,
     /// Frames shed so far.
@@ -104,7 +114,15 @@ impl Network {
     /// A network without links.
     pub fn new(seed: u64, conditions: Conditions) -> Self {
         let partition = Partition::none();
-        Self { seed, conditions, partition, ends: Vec::new(), of_peer: Vec::new(), shed: 0 }
+        Self {
+            seed,
+            conditions,
+            partition,
+            ends: Vec::new(),
+            relayed: BTreeMap::new(),
+            of_peer: Vec::new(),
+            shed: 0,
+        }
     }
 
     /// Whether a dial between the two fails.
@@ -137,6 +155,62 @@ impl Network {
             });
         }
         LinkId(number)
+    }
+
+    /// The end at `peer` of a direct link to `relay` that is open at both ends.
+    pub fn carrier(&self, peer: usize, relay: usize) -> Option<LinkId> {
+        self.ends_of(peer).find(|end| self.other(*end) == relay && self.can_carry(*end))
+    }
+
+    /// Whether a link is direct and open at both ends.
+    pub fn can_carry(&self, end: LinkId) -> bool {
+        self.is_open(end) && self.is_open(opposite(end)) && !self.is_relayed(end)
+    }
+
+    /// Creates a link over two links to one relay, given by their ends at the dialler and at the acceptor. See [`Network::link`].
+    pub fn link_through(&mut self, ends: [LinkId; 2]) -> LinkId {
+        let link = self.link(self.other(opposite(ends[0])), self.other(opposite(ends[1])));
+        for (end, up, down) in [(link, ends[0], ends[1]), (opposite(link), ends[1], ends[0])] {
+            let delay = self.ends[up.0 as usize].delay + self.ends[opposite(down).0 as usize].delay;
+            self.ends[end.0 as usize].delay = delay;
+        }
+        self.relayed.insert(link, Carriers { ends, is_broken: false });
+        link
+    }
+
+    /// Whether a link goes through a relay.
+    pub fn is_relayed(&self, end: LinkId) -> bool {
+        self.carriers(end).is_some()
+    }
+
+    fn carriers(&self, end: LinkId) -> Option<&Carriers> {
+        self.relayed.get(&LinkId(end.0 & !1))
+    }
+
+    /// Breaks the relayed links that a link has carried until it was closed at this end. Returns their ends that learn of it, each
+    /// with the delay: the one at the same peer, or the far one if that peer is the relay and `is_running`.
+    pub fn break_carried(&mut self, closed: LinkId, is_running: bool) -> Vec<(Micros, LinkId)> {
+        let mut told = Vec::new();
+        for (link, Carriers { ends, is_broken }) in &mut self.relayed {
+            for (end, own, far) in [(*link, ends[0], ends[1]), (opposite(*link), ends[1], ends[0])] {
+                if closed == own {
+                    told.push((0, end));
+                } else if closed == opposite(far) && is_running {
+                    told.push((self.ends[opposite(own).0 as usize].delay, end));
+                }
+                *is_broken |= closed == own || closed == opposite(own);
+            }
+        }
+        told
+    }
+
+    /// Whether the partition holds back what is sent at this end.
+    fn is_blocked(&self, end: LinkId) -> bool {
+        let (from, to) = (self.other(opposite(end)), self.other(end));
+        match self.carriers(end).map(|carriers| self.other(carriers.ends[0])) {
+            Some(relay) => self.partition.blocks(from, relay) || self.partition.blocks(relay, to),
+            None => self.partition.blocks(from, to),
+        }
     }
 
     /// Whether this end is open.
@@ -189,15 +263,18 @@ impl Network {
         Some(from.last_arrival)
     }
 
-    /// Takes the next item sent from `end` at its scheduled arrival. Returns `None` if a partition holds it back.
+    /// Takes the next item sent from `end` at its scheduled arrival. Returns `None` if a partition holds it back, or its relay
+    /// no longer forwards it.
     pub fn arrive(&mut self, end: LinkId) -> Option<Item> {
-        let to = self.other(end);
+        let (is_blocked, is_broken) =
+            (self.is_blocked(end), self.carriers(end).is_some_and(|it| it.is_broken));
         let from = &mut self.ends[end.0 as usize];
-        if self.partition.blocks(from.peer, to) {
+        if is_blocked {
             from.stalled += 1;
             return None;
         }
         Some(from.flight.pop_front().expect("one arrival is planned for each item in flight"))
+            .filter(|_| !is_broken)
     }
 
     /// Sets or heals a partition. Returns the arrivals that the caller must schedule, as (time, link end).
@@ -205,11 +282,10 @@ impl Network {
         self.partition = partition;
         let mut planned = Vec::new();
         for end in (0..self.ends.len() as u64).map(LinkId) {
-            let to = self.other(end);
-            let from = &mut self.ends[end.0 as usize];
-            if from.stalled == 0 || self.partition.blocks(from.peer, to) {
+            if self.ends[end.0 as usize].stalled == 0 || self.is_blocked(end) {
                 continue;
             }
+            let from = &mut self.ends[end.0 as usize];
             let draw = unit(self.seed, Purpose::Wake, end.0, 0, from.sent);
             let at = now + (draw * WAKE_AFTER_PARTITION_MAX as f64) as Micros;
             from.last_arrival = from.last_arrival.max(at);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::files::{self, BadInput, default, within};
-use super::reach::{Faults, Reach};
+use super::reach::{Faults, MEMBERS_MAX, Reach};
 use crate::world::Settings;
 
 /// One file.
@@ -47,6 +47,9 @@ pub struct File {
     /// Rounds of reconciliation waited for at the end.
     #[serde(default = "default::<_, 1>")]
     pub repair_rounds: u32,
+    /// Members of the private register that the transactions go to; 0: an open register.
+    #[serde(default)]
+    pub members: usize,
     /// The faults to inject.
     #[serde(default)]
     pub faults: Faults,
@@ -130,6 +133,7 @@ impl File {
         within("spacingMs", self.spacing_ms as f64, 10.0, 600_000.0)?;
         within("seeds", self.seeds as f64, 1.0, 1_000.0)?;
         within("repairRounds", f64::from(self.repair_rounds), 0.0, 1_000.0)?;
+        within("members", self.members as f64, 0.0, MEMBERS_MAX as f64)?;
         let faults = &self.faults;
         within("faults.drop", faults.drop, 0.0, 0.9)?;
         within("faults.tcpLoss", faults.tcp_loss, 0.0, 0.9)?;
@@ -196,6 +200,7 @@ impl File {
             heartbeat: self.heartbeat,
             cold: false,
             warm_start: self.warm_start,
+            members: self.members,
             seed: 1,
             settings: Settings::without_records(),
         };

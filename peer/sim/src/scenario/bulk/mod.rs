@@ -264,6 +264,8 @@ fn store_transactions(
         incarnation: 1,
         sequence: number + 1,
         register: "sim".into(),
+        private: None,
+        register_sequence: number + 1,
         published: WallTime::from_unix_ms(published),
         body_bytes: body_bytes as u64,
         body_root: body.root(),

@@ -8,9 +8,11 @@ use std::time::{Duration, Instant};
 
 use clap::builder::TypedValueParser;
 use clap::{Args, ValueEnum};
+use rand::seq::SliceRandom;
 use rand::{Rng, RngCore};
 use serde::Serialize;
 use sorcha_peer_core::KnownRecords;
+use sorcha_registers::{Declaration, Edit, Roles};
 
 pub use self::faults::Faults;
 use self::report::{KindReport, ReachReport};
@@ -37,6 +39,12 @@ const WARM_UP_SPACING: Micros = 50_000;
 const REST: Micros = 3_000_000;
 /// Newcomers join this long before the first transaction: just enough for a dial and a hello.
 const NEWCOMERS_BEFORE: Micros = 1_000_000;
+/// Most members of the private register; their declaration fits into a frame.
+pub const MEMBERS_MAX: usize = 250;
+/// The full name of the private register.
+const PRIVATE: &str = "sim.test/private";
+/// Time for the members to get the declaration and to link, also through relays.
+const DECLARED_AFTER: Micros = 20_000_000;
 
 /// What to measure, and under which conditions.
 #[derive(Debug, Clone, Args, Serialize)]
@@ -82,6 +90,9 @@ pub struct Reach {
     /// Begin with all grid links already established (not with --cold or --views)
     #[arg(long, conflicts_with_all = ["cold", "views"])]
     pub warm_start: bool,
+    /// Submit to a private register with this many members, and measure at them (0 to 250); 0: an open register
+    #[arg(long, value_name = "N", default_value_t = 0, value_parser = count(0..=MEMBERS_MAX as i64))]
+    pub members: usize,
     /// Everything random follows from it
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
@@ -119,7 +130,10 @@ impl Reach {
         self.start(&mut world);
         let linked_after = if self.warm_start { world.now } else { settle(&mut world) };
 
-        let live = self.faults.kill(&mut world, self.seed);
+        let members = self.declare(&mut world);
+        let is_member = |peer: &usize| self.members == 0 || members.contains(peer);
+        let mut live = self.faults.kill(&mut world, self.seed);
+        live.retain(is_member);
         world.set_conditions(Conditions { drop: self.faults.drop, tcp_loss: self.faults.tcp_loss, ..calm });
         let mut turnover =
             Turnover::new(self.faults.churn_per_minute, self.peers, BOOTSTRAP_PEERS, self.seed);
@@ -130,8 +144,12 @@ impl Reach {
 
         let journeys: Vec<&Journey> =
             tokens.iter().filter_map(|token| world.ledger.journey(*token)).collect();
-        let samples: Vec<(&Journey, Vec<usize>)> =
-            journeys.iter().map(|journey| (*journey, audience(&world, journey.submitted))).collect();
+        let samples: Vec<(&Journey, Vec<usize>)> = journeys
+            .iter()
+            .map(|journey| {
+                (*journey, audience(&world, journey.submitted).into_iter().filter(is_member).collect())
+            })
+            .collect();
         let spread = Spread::of(&samples);
         let peers = live.len() as f64;
         let sum =
@@ -197,7 +215,8 @@ impl Reach {
         let mut submit = |world: &mut World, from: &[usize]| {
             let body = random::bytes(&mut bodies, self.body_bytes);
             let origin = from[(origins.next_u32() as usize) % from.len()];
-            (origin, world.submit(origin, body, "").expect("live peers run"))
+            let register = if self.members == 0 { "sim" } else { PRIVATE };
+            (origin, world.submit_to(origin, register, body, "").expect("live peers run"))
         };
         for _ in 0..self.warm_up {
             submit(world, live);
@@ -216,7 +235,7 @@ impl Reach {
         let (mut tokens, mut stretches) = (Vec::new(), Stretches::default());
         for _ in 0..self.transactions {
             world.ledger.begin_stretch();
-            let is_newcomers = !newcomers.is_empty() && lots.random_bool(0.5);
+            let is_newcomers = self.members == 0 && !newcomers.is_empty() && lots.random_bool(0.5);
             let mut from = if is_newcomers { newcomers.clone() } else { live.to_vec() };
             from.retain(|peer| world.machines[*peer].runs());
             let (origin, token) = submit(world, &from);
@@ -227,6 +246,27 @@ impl Reach {
             stretches.add(&world.ledger);
         }
         (tokens, stretches, links)
+    }
+
+    /// Creates the private register, if there is to be one. Returns its members, which are drawn at random.
+    fn declare(&self, world: &mut World) -> Vec<usize> {
+        let mut members: Vec<usize> = (0..self.peers).collect();
+        members.shuffle(&mut random::child(self.seed, "members", 0));
+        members.truncate(self.members);
+        let Some(founder) = members.first().map(|founder| &world.machines[*founder]) else { return members };
+        let member = |peer: &usize| {
+            (
+                world.machines[*peer].identity.uri.clone(),
+                Roles { is_writer: true, is_owner: *peer == founder.number },
+            )
+        };
+        let edit = Edit { members: members.iter().map(member).collect(), ..Edit::default() };
+        let (uri, now) = (&founder.identity.uri, founder.now(world.now).wall.as_unix_ms());
+        let first = Declaration::founded(&world.settings.config.network, PRIVATE, uri, [0; 16])
+            .edited(&edit, uri, now);
+        world.declare(founder.number, first.expect("the founder may, and the members fit"));
+        world.run_until(world.now + DECLARED_AFTER);
+        members
     }
 
     fn start(&self, world: &mut World) {

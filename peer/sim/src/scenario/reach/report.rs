@@ -106,6 +106,9 @@ impl fmt::Display for ReachReport {
             percent(c.faults.newcomers),
             c.seed,
         )?;
+        if c.members > 0 {
+            writeln!(f, "in a private register; the figures are of its {} members\n", c.members)?;
+        }
         writeln!(f, "{:<44}{:>9}{:>9}{:>9}{:>9}", "", "p50", "p95", "p99", "max")?;
         writeln!(f, "{:<44}{}", "to 90 % of live peers, ms", self.reach_90_ms)?;
         writeln!(f, "{:<44}{}\n", "to the last live peer, ms", self.reach_last_ms)?;

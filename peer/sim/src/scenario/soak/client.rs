@@ -16,12 +16,15 @@ pub(super) struct Draft {
     pub(super) number: u64,
     pub(super) bytes: usize,
     pub(super) keyed: bool,
+    pub(super) register: &'static str,
 }
 
 /// Submissions with a key, and their latest tokens.
 #[derive(Debug, Default)]
 pub(super) struct Client {
     keyed: Vec<(Draft, u64)>,
+    /// The private registers that peers have created.
+    pub(super) founded: Vec<&'static str>,
 }
 
 impl Client {
@@ -35,7 +38,7 @@ impl Client {
         for at in pattern..draft.bytes {
             body[at] = body[at - pattern];
         }
-        let token = world.submit(draft.peer, body.into(), &key);
+        let token = world.submit_to(draft.peer, draft.register, body.into(), &key);
         self.keyed.extend(token.filter(|_| draft.keyed).map(|token| (draft, token)));
     }
 

@@ -10,6 +10,8 @@ use crate::random;
 
 /// Range of the number of peers, if the seed chooses it.
 const PEERS: std::ops::RangeInclusive<usize> = 8..=30;
+/// The same with private registers: two or three of each organisation.
+pub(super) const PEERS_WITH_REGISTERS: std::ops::RangeInclusive<usize> = 6..=9;
 
 /// What fails, and how often. Every `...EverySeconds` is the mean time between two faults of the kind anywhere in the
 /// network; 0: never.
@@ -68,6 +70,23 @@ pub struct Mix {
     pub malicious: Vec<Vec<Malice>>,
     /// At the end one peer is drained and leaves.
     pub leave: bool,
+    /// Private registers and partial peers; by default there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registers: Option<RegisterMix>,
+}
+
+/// Three organisations with the private registers AB, BC and ABC.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct RegisterMix {
+    /// Owners change a register.
+    pub change_every_seconds: f64,
+    /// A peer asks for everything of the registers that it is no member of.
+    pub pry_every_seconds: f64,
+    /// Share of the peers that hold only some open registers.
+    pub partial: f64,
+    /// Share of the peers whose hello offers no registers.
+    pub old: f64,
 }
 
 impl Mix {
@@ -122,6 +141,19 @@ impl Mix {
             mix.forget(seed);
         }
         mix
+    }
+
+    /// Adds private registers. Malicious peers are left out: a register may have a single other member, and has no promise then.
+    #[must_use]
+    pub fn with_registers(self, seed: u64) -> Self {
+        let rng = &mut random::child(seed, "soak registers", 0);
+        let mut share =
+            |of_seeds: f64| if rng.random_bool(of_seeds) { rng.random_range(0.2..0.6) } else { 0.0 };
+        let (partial, old, nat) = (share(0.5), share(0.3) / 2.0, share(0.6));
+        let change_every_seconds =
+            rng.random_range(1.0..4.0) * if self.retention_seconds > 0 { 4.0 } else { 1.0 };
+        let registers = Some(RegisterMix { change_every_seconds, pry_every_seconds: 1.0, partial, old });
+        Self { registers, nat, malicious: Vec::new(), ..self }
     }
 
     /// Enables retention, and absences longer than the retention age. Such a run takes minutes, so other faults are made rarer.
@@ -180,7 +212,16 @@ impl Mix {
         if !(1..=86_400).contains(&self.seconds) {
             return Err(format!("seconds is {}; write 1 to 86400", self.seconds));
         }
-        for (name, share) in [("late", self.late), ("nat", self.nat)] {
+        if self.registers.is_some() && !self.malicious.is_empty() {
+            return Err("malicious peers and registers cannot be combined; remove one of them".to_owned());
+        }
+        let registers = self.registers.unwrap_or_default();
+        for (name, share) in [
+            ("late", self.late),
+            ("nat", self.nat),
+            ("registers.partial", registers.partial),
+            ("registers.old", registers.old),
+        ] {
             if !(0.0..=0.9).contains(&share) {
                 return Err(format!("{name} is {share}; write a share from 0 to 0.9"));
             }
@@ -192,7 +233,11 @@ impl Mix {
                 self.peers
             ));
         }
-        for (name, seconds) in self.rates() {
+        let of_registers = [
+            ("registers.changeEverySeconds".to_owned(), registers.change_every_seconds),
+            ("registers.pryEverySeconds".to_owned(), registers.pry_every_seconds),
+        ];
+        for (name, seconds) in self.rates().into_iter().chain(of_registers) {
             if seconds != 0.0 && !(0.01..=86_400.0).contains(&seconds) {
                 return Err(format!("{name} is {seconds}; write 0 for never, or 0.01 to 86400"));
             }
@@ -220,6 +265,7 @@ mod tests {
     fn a_mix_is_read_as_it_was_written() {
         for seed in 0..50 {
             let mix = Mix::of_seed(seed, None, 60);
+            let mix = if seed % 2 == 0 { mix } else { mix.with_registers(seed) };
             assert_eq!(Mix::read(&mix.write()), Ok(mix.clone()), "{}", mix.write());
         }
     }

@@ -7,6 +7,7 @@ mod client;
 pub mod mix;
 mod plan;
 mod play;
+mod registers;
 pub mod report;
 
 use std::collections::BTreeMap;
@@ -16,14 +17,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use rand::Rng;
 use sorcha_peer_core::config::Config;
 
-use self::mix::Mix;
+use self::mix::{Mix, PEERS_WITH_REGISTERS};
 use self::report::{SoakReport, SoakRun, ViolationReport};
 use crate::check::Violation;
 use crate::injected_fault::InjectedFault;
 use crate::network::Conditions;
 use crate::property::Property;
+use crate::random;
 use crate::report::memory_peak_bytes;
 use crate::scenario::files::{count, number};
 use crate::trace::Trace;
@@ -50,6 +53,9 @@ pub struct Soak {
     /// Share of the peers that are malicious (0 to 0.33); by default each seed chooses
     #[arg(long, value_name = "SHARE", value_parser = number(0.0, 0.33), conflicts_with = "mix")]
     pub malicious: Option<f64>,
+    /// Add private registers of three organisations, changing members and partial peers; each seed chooses 6 to 9 peers
+    #[arg(long, conflicts_with_all = ["mix", "malicious"])]
+    pub registers: bool,
     /// How long faults are injected, virtual seconds (1 to 86400)
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
@@ -88,11 +94,15 @@ impl Soak {
         if let Some((_, mix)) = &self.mix {
             return mix.clone();
         }
-        let mut mix = Mix::of_seed(seed, self.peers, self.seconds);
+        let has_registers = self.registers || self.injected.is_some_and(InjectedFault::shows_with_registers);
+        let few =
+            has_registers.then(|| random::child(seed, "soak peers", 0).random_range(PEERS_WITH_REGISTERS));
+        let mut mix = Mix::of_seed(seed, self.peers.or(few), self.seconds);
         if mix.retention_seconds == 0 && self.injected.is_some_and(InjectedFault::shows_with_retention) {
             mix.forget(seed);
         }
         match self.malicious {
+            _ if has_registers => mix.with_registers(seed),
             Some(share) => mix.with_malicious(seed, share),
             None => mix,
         }
@@ -104,8 +114,13 @@ impl Soak {
         let bandwidth_bps = mix.bandwidth_mbps * 1_000_000;
         let references_after = Some(REFERENCES_AFTER);
         let retention_age = (mix.retention_seconds > 0).then(|| Duration::from_secs(mix.retention_seconds));
+        let mut config = Config { references_after, retention_age, ..self.settings.config.clone() };
+        config.trust_domains.extend(registers::DOMAINS.map(str::to_owned));
+        if self.injected == Some(InjectedFault::UndeclaredPublished) {
+            config.open_labels.extend(registers::PRIVATE.map(|register| register.name.to_owned()));
+        }
         let settings = Settings {
-            config: Config { references_after, retention_age, ..self.settings.config.clone() },
+            config,
             seed,
             injected: self.injected,
             checked: true,
@@ -166,6 +181,7 @@ impl Soak {
         if let (Some(peers), None) = (self.peers, &self.mix) {
             words.push(format!("--peers {peers}"));
         }
+        words.extend(self.registers.then(|| "--registers".to_owned()));
         words.extend(self.malicious.map(|share| format!("--malicious {share}")));
         words.extend(self.injected.map(|injected| format!("--plant {}", injected.name())));
         words.join(" ")

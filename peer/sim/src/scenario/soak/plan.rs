@@ -10,6 +10,7 @@ use sorcha_peer_core::types::Address;
 
 use super::client::{Client, Draft};
 use super::mix::Mix;
+use super::registers;
 use crate::disk::Trouble;
 use crate::network::Conditions;
 use crate::network::partition::Partition;
@@ -22,6 +23,8 @@ use crate::world::World;
 pub(super) const BOOTSTRAP_PEERS: usize = 3;
 /// A supervisor kills a peer this long after telling it to stop.
 pub(super) const STOP_AFTER: Micros = 500_000;
+/// Bodies in runs with private registers have at most five chunks, which keeps a run short.
+const BYTES_WITH_REGISTERS_MAX: usize = 80_000;
 
 /// The kind of fault, for reports; `None` if the action is not a fault.
 type Fault = Option<&'static str>;
@@ -54,6 +57,7 @@ pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
     plan.network(mix);
     plan.disks(mix);
     plan.clocks_and_operators(mix);
+    plan.registers(mix);
     plan.acts.sort_by_key(|act| act.at);
     plan.acts
 }
@@ -117,8 +121,40 @@ impl Plan {
                 _ => rng.random_range(1..3_000),
             };
             number += 1;
-            let draft = Draft { peer, number, bytes, keyed: rng.random_bool(0.4) };
+            let draft = Draft { peer, number, bytes, keyed: rng.random_bool(0.4), register: "sim" };
+            let draft = if mix.registers.is_some() {
+                Draft {
+                    register: registers::choose_register(rng),
+                    bytes: bytes % BYTES_WITH_REGISTERS_MAX,
+                    ..draft
+                }
+            } else {
+                draft
+            };
             plan.act(at, None, move |world, client| client.submit(world, draft));
+        });
+    }
+
+    fn registers(&mut self, mix: &Mix) {
+        let Some(rates) = mix.registers else { return };
+        let retention_age_ms = (mix.retention_seconds > 0).then(|| mix.retention_seconds.max(60) * 1000);
+        for register in registers::PRIVATE {
+            // Repeated, because the founder may be down.
+            for at in [500_000, self.length / 4, self.length / 2] {
+                self.act(at, None, move |world, client| register.found(world, client, retention_age_ms));
+            }
+        }
+        self.each("soak change", rates.change_every_seconds, |plan, rng, at, _| {
+            let register = *registers::PRIVATE.choose(rng).expect("there are some");
+            // Half of the changes coincide with another one.
+            for _ in 0..rng.random_range(1..=2) {
+                let (at, draw) = (at + rng.random_range(0..50_000), rng.random());
+                plan.act(at, Some("changes of registers"), move |world, _| register.change(world, draw));
+            }
+        });
+        self.each("soak pry", rates.pry_every_seconds, |plan, rng, at, peer| {
+            let draw = rng.random();
+            plan.act(at, Some("questions of non-members"), move |world, _| world.pry(peer, draw));
         });
     }
 

@@ -8,6 +8,7 @@ use sorcha_peer_core::event::Input;
 use super::client::{Client, Draft};
 use super::mix::Mix;
 use super::plan::{Act, BOOTSTRAP_PEERS, STOP_AFTER, late};
+use super::registers;
 use crate::adversary::Adversary;
 use crate::check::{Checker, EFFECT_MAX, counts, floor};
 use crate::disk::Trouble;
@@ -33,6 +34,8 @@ const HELD_BACK_MS: u64 = 300_000;
 const DRAINED_MAX: Micros = 60_000_000;
 /// After healing, all peers must forget a departed peer within this time: record updates are pushed.
 const FORGOTTEN_MAX: Micros = 20_000_000;
+/// On a healthy network all members know of a removal within this time (docs/guides/private-registers.md).
+const REMOVAL_KNOWN_MAX: Micros = 10_000_000;
 
 /// Runs the whole plan. Returns the time of healing and the time of convergence.
 pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Micros, Micros) {
@@ -51,6 +54,9 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
     heal(world, client);
     let healed = world.now;
     let converged = converge(world);
+    if mix.registers.is_some() {
+        remove_member(world, seed);
+    }
     if mix.leave {
         leave(world, client, seed);
     }
@@ -70,6 +76,9 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
 fn begin(world: &mut World, mix: &Mix, seed: u64) {
     for number in 0..mix.peers {
         world.add((0..BOOTSTRAP_PEERS.min(mix.peers)).filter(|other| *other != number).collect());
+    }
+    if let Some(shares) = mix.registers {
+        registers::cast(world, shares, BOOTSTRAP_PEERS, seed);
     }
     let first_late = late(mix).start;
     let hidden = ((mix.peers as f64 * mix.nat) as usize).min(first_late.saturating_sub(BOOTSTRAP_PEERS));
@@ -109,7 +118,9 @@ fn heal(world: &mut World, client: &mut Client) {
 
 /// How much longer the transaction with the latest publication time is held back at some peer.
 fn held_back(world: &World) -> Micros {
-    let last = |machine: &Machine| machine.disk.store.index.keys().last().map(|key| key.published);
+    let last = |machine: &Machine| {
+        machine.disk.store.transactions.values().map(|(held, _)| held.key().published).max()
+    };
     let latest = world.machines.iter().filter_map(last).max();
     // The clock that is furthest behind releases last.
     let now = world.machines.iter().map(|machine| machine.now(world.now).wall).min();
@@ -132,9 +143,14 @@ fn converge(world: &mut World) -> Micros {
         let idle = world.ledger.submissions.iter().all(|submission| {
             submission.reply.is_some() || world.machines[submission.peer].epoch != submission.epoch
         });
-        if idle && world.checker.as_ref().is_some_and(|checker| checker.has_converged(&world.machines)) {
-            break;
+        if idle
+            && world.checker.as_ref().is_some_and(|checker| checker.has_converged(world.now, &world.machines))
+        {
+            return world.now;
         }
+    }
+    if let Some(checker) = &mut world.checker {
+        checker.expect_settled(world.now, &world.machines);
     }
     world.now
 }
@@ -142,6 +158,33 @@ fn converge(world: &mut World) -> Micros {
 fn step(world: &mut World) {
     world.run_until(world.now + LOOK_EVERY);
     world.watch();
+}
+
+/// On the healed network an owner removes a member, and all members must learn of it in time.
+fn remove_member(world: &mut World, seed: u64) {
+    let until = world.now + CONVERGENCE_MAX;
+    while let Some(peers) = registers::find_unlinked(&world.machines) {
+        if world.now >= until {
+            return world.violated(
+                Property::RemovalSpreads,
+                &peers,
+                format!("members {peers:?} have no link"),
+            );
+        }
+        step(world);
+    }
+    let register = registers::PRIVATE[(seed % 3) as usize];
+    let Some((id, removed, members)) = register.remove_member(world) else { return };
+    world.run_until(world.now + REMOVAL_KNOWN_MAX);
+    let machines = &world.machines;
+    if let Some(peer) =
+        members.into_iter().find(|peer| machines[*peer].counts_as_member(&machines[removed], &id))
+    {
+        let detail =
+            format!("peer {peer} does not know that peer {removed} was removed from {}", register.name);
+        world.violated(Property::RemovalSpreads, &[peer, removed], detail);
+    }
+    converge(world);
 }
 
 /// One peer is cut off, accepts transactions, starts to drain, is reconnected, and leaves.
@@ -156,12 +199,16 @@ fn leave(world: &mut World, client: &mut Client, seed: u64) {
     }
     let mut rng = random::child(seed, "soak leave", 0);
     let staying = world.machines.iter().filter(|machine| counts(machine) && machine.runs());
+    // The last member of a register that could take its transactions cannot drain.
+    let staying = staying.filter(|machine| registers::can_hand_over(machine, &world.machines));
     let staying: Vec<usize> = staying.map(|machine| machine.number).collect();
     let Some(leaver) = staying.choose(&mut rng).copied().filter(|_| staying.len() > 2) else { return };
     world.cut_off(leaver);
     for number in 0..3 {
         let (number, bytes) = (u64::MAX - number, rng.random_range(1..2_000));
-        client.submit(world, Draft { peer: leaver, number, bytes, keyed: false });
+        let has_registers = !world.machines[leaver].registers.is_empty();
+        let register = if has_registers { registers::choose_register(&mut rng) } else { "sim" };
+        client.submit(world, Draft { peer: leaver, number, bytes, keyed: false, register });
     }
     step(world);
     world.tell(leaver, Input::Drain { leaving: Vec::new(), leave: true });
@@ -195,7 +242,12 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
     let machines = &world.machines;
     let others: Vec<&Machine> =
         machines.iter().filter(|other| !other.gone && other.number != leaver).collect();
-    let kept = machines[leaver].disk.store.index.since(floor(machines));
+    let (machine, mut kept) =
+        (&machines[leaver], machines[leaver].disk.store.index.since(floor(machines)).to_vec());
+    for (id, known) in machine.registers.iter().filter(|(id, _)| machine.counts_as_member(machine, id)) {
+        let held = machine.disk.store.of_register(*id).map(|held| held.key());
+        kept.extend(held.filter(|key| known.retention.age_ms.is_none() || key.published >= floor(machines)));
+    }
     let mut left_behind =
         kept.iter().filter(|key| !others.iter().any(|other| other.disk.store.holds(&key.id)));
     if let Some(key) = left_behind.next().filter(|_| !others.is_empty()) {

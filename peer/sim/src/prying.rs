@@ -1,0 +1,82 @@
+//! A peer that asks for everything of the private registers that it is no member of, as if it had learned all ids.
+
+use sorcha_peer_core::event::SendPriority;
+use sorcha_peer_core::message::{Frame, Message, Sync, SyncBound, SyncContent, SyncRange, short_id};
+use sorcha_peer_core::register::{RegisterId, Scope};
+use sorcha_peer_core::types::{TxId, WallTime};
+
+use crate::network::Item;
+use crate::network::egress::Urgency;
+use crate::world::World;
+
+/// Transactions asked for at a time: the latest ones.
+const ASKED_MAX: usize = 12;
+
+impl World {
+    /// Lets a peer ask one of its linked peers, chosen by `draw`, in every way that the protocol has.
+    pub fn pry(&mut self, peer: usize, draw: u64) {
+        let (machine, Some(checker)) = (&self.machines[peer], &mut self.checker) else { return };
+        let mut links = self.network.open_ends(peer);
+        links.retain(|link| {
+            checker.secrecy.is_greeted(*link) && !self.machines[self.network.other(*link)].is_old
+        });
+        let Some(&link) = links.get(draw as usize % links.len().max(1)) else { return };
+        let foreign = checker
+            .secrecy
+            .transactions()
+            .iter()
+            .rev()
+            .filter(|(_, of)| !machine.counts_as_member(machine, of));
+        let (asked, mut registers): (Vec<TxId>, Vec<RegisterId>) = foreign.take(ASKED_MAX).copied().unzip();
+        registers.sort_unstable();
+        registers.dedup();
+        // Of half of them it knows only the short id, so that an answer with the whole id tells it something.
+        let (ids, short): (Vec<TxId>, Vec<TxId>) = asked.iter().partition(|id| id.as_bytes()[0] < 128);
+        let salt = sorcha_peer_core::rules::salt(&self.settings.config.network, machine.now(self.now).wall);
+        let short_ids = short.iter().map(|id| short_id(salt, id)).collect();
+        let everything =
+            SyncRange { lower: SyncBound::MIN, upper: SyncBound::MAX, content: SyncContent::Ids(Vec::new()) };
+        let sync = |scope, ranges, want| {
+            let floor = WallTime::default();
+            Message::Sync(Sync {
+                round: draw,
+                scope,
+                ranges,
+                floor,
+                want,
+                opening: true,
+                partial: true,
+                lists: 0,
+            })
+        };
+        let entries = registers.iter().map(|id| (*id, draw)).collect();
+        let mut questions = vec![
+            Message::Fetch { ids: ids.clone(), salt, short_ids, whole: draw & 1 << 32 == 0 },
+            Message::HoldsRequest { ids: ids.clone() },
+            sync(Scope::Private, vec![everything], Vec::new()),
+            sync(Scope::Open, Vec::new(), ids.clone()),
+            Message::RegisterDigest { sums: vec![draw] },
+            Message::RegisterList { ids: RegisterId::MIN..=RegisterId::MAX, entries },
+            Message::RegisterDeclarations {
+                declarations: Vec::new(),
+                wanted: registers,
+                refused: Vec::new(),
+            },
+        ];
+        questions.extend(ids.iter().map(|id| Message::ChunkRequest { id: *id, first: 0, count: 2 }));
+        for message in &questions {
+            checker.secrecy.note_said(peer, self.network.other(link), message);
+        }
+        for message in questions {
+            let frame = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
+            let bytes = sorcha_peer_wire::frame_len(&frame) as u32;
+            self.put(
+                peer,
+                link,
+                Urgency::Frame(SendPriority::Bulk),
+                Item::Frame(Box::new(frame), bytes),
+                bytes,
+            );
+        }
+    }
+}

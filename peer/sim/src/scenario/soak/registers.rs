@@ -1,0 +1,186 @@
+//! Three organisations with their private registers, and the owners that create and change them.
+
+use rand::Rng;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use rand_chacha::ChaCha8Rng;
+use sorcha_peer_core::register::{Declaration, OpenRegisters, RegisterId, Role};
+use sorcha_registers::{Edit, Roles, operator_uri, trust_domain_of};
+
+use super::client::Client;
+use super::mix::RegisterMix;
+use crate::peers::Machine;
+use crate::random;
+use crate::world::World;
+
+/// The trust domains of the organisations; machines belong to them in turn.
+pub(super) const DOMAINS: [&str; 3] = ["a.test", "b.test", "c.test"];
+/// The labels of the open registers.
+const OPEN: [&str; 3] = ["sim", "news", "prices"];
+/// The private registers.
+pub(super) const PRIVATE: [Register; 3] = [
+    Register { name: "a.test/ab", organisations: &[0, 1], founder: Some(0) },
+    Register { name: "b.test/bc", organisations: &[1, 2], founder: Some(1) },
+    Register { name: "a.test/abc", organisations: &[0, 1, 2], founder: None },
+];
+
+/// A private register of the scenario.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Register {
+    pub(super) name: &'static str,
+    /// Only their peers are ever members.
+    organisations: &'static [usize],
+    /// The peer that creates it; `None`: the operator.
+    founder: Option<usize>,
+}
+
+/// Assigns machines to organisations, and makes some of those after the first `full` ones partial or old. Call before any is started.
+pub(super) fn cast(world: &mut World, shares: RegisterMix, full: usize, seed: u64) {
+    let rng = &mut random::child(seed, "soak organisations", 0);
+    for peer in 0..world.machines.len() {
+        world.set_trust_domain(peer, DOMAINS[peer % DOMAINS.len()]);
+        let machine = &mut world.machines[peer];
+        if peer >= full && rng.random_bool(shares.old) {
+            machine.is_old = true;
+        } else if peer >= full && rng.random_bool(shares.partial) {
+            let chosen = OPEN.into_iter().filter(|_| rng.random_bool(0.5));
+            machine.holds = OpenRegisters::chosen(chosen.map(RegisterId::of_open));
+        }
+    }
+}
+
+/// The register of a submission: a private one in three of four cases. Peers that may not publish there try it too.
+pub(super) fn choose_register(rng: &mut ChaCha8Rng) -> &'static str {
+    let at = rng.random_range(0..3);
+    if rng.random_bool(0.75) { PRIVATE[at].name } else { OPEN[at] }
+}
+
+fn shares(one: &Machine, other: &Machine, id: &RegisterId) -> bool {
+    one.number != other.number
+        && !other.is_old
+        && !other.gone
+        && one.counts_as_member(one, id)
+        && one.counts_as_member(other, id)
+}
+
+/// Whether each private register of a peer has another member.
+pub(super) fn can_hand_over(machine: &Machine, machines: &[Machine]) -> bool {
+    let mut held = machine.registers.keys().filter(|id| machine.counts_as_member(machine, id));
+    held.all(|id| machines.iter().any(|other| shares(machine, other, id)))
+}
+
+/// Two members of a register that have no link.
+pub(super) fn find_unlinked(machines: &[Machine]) -> Option<[usize; 2]> {
+    machines.iter().find_map(|machine| {
+        let views = machine.core.as_ref()?.registers();
+        let is_unlinked = |other: &&Machine| {
+            views.iter().any(|view| shares(machine, other, &view.id) && !view.linked.contains(&other.id))
+        };
+        machines.iter().find(is_unlinked).map(|other| [machine.number, other.number])
+    })
+}
+
+impl Register {
+    fn may_join(self, machine: &Machine) -> bool {
+        self.organisations.contains(&(machine.number % DOMAINS.len()))
+    }
+
+    fn signer(self, at: &Machine, world: &World) -> String {
+        match self.founder {
+            Some(_) => at.identity.uri.clone(),
+            None => operator_uri(trust_domain_of(self.name), &world.settings.config.network),
+        }
+    }
+
+    fn known_to(self, machine: &Machine) -> Option<&Declaration> {
+        machine.registers.values().map(|known| &**known).find(|known| known.name == self.name)
+    }
+
+    /// Creates the register, unless that was done before. Most peers of its organisations become members and writers.
+    pub(super) fn found(self, world: &mut World, client: &mut Client, retention_age_ms: Option<u64>) {
+        let at = &world.machines[self.founder.unwrap_or(0)];
+        if !at.runs() || client.founded.contains(&self.name) {
+            return;
+        }
+        client.founded.push(self.name);
+        let rng = &mut random::child(world.settings.seed, self.name, 0);
+        let mut edit = Edit { retention_age_ms, ..Edit::default() };
+        for machine in world.machines.iter().filter(|machine| self.may_join(machine)) {
+            let is_founder = machine.number == at.number;
+            if is_founder || rng.random_bool(0.8) {
+                let is_owner = self.may_own(&machine.identity.uri) && (is_founder || rng.random_bool(0.7));
+                edit.members.insert(
+                    machine.identity.uri.clone(),
+                    Roles { is_writer: rng.random_bool(0.9), is_owner },
+                );
+            }
+        }
+        let empty = Declaration::founded(
+            &world.settings.config.network,
+            self.name,
+            &self.signer(at, world),
+            rng.random(),
+        );
+        self.sign(world, at.number, &empty, edit);
+    }
+
+    fn may_own(self, peer: &str) -> bool {
+        self.founder.is_some() && trust_domain_of(peer) == trust_domain_of(self.name)
+    }
+
+    /// The running peers at which the register can be changed, each with what it knows.
+    fn editors(self, world: &World) -> Vec<(usize, Declaration)> {
+        let role = if self.founder.is_some() { Role::Owner } else { Role::Member };
+        let known = world.machines.iter().filter_map(|machine| Some((machine, self.known_to(machine)?)));
+        let editors = known.filter(|(machine, known)| known.has(&machine.identity.uri, role));
+        editors.map(|(machine, known)| (machine.number, known.clone())).collect()
+    }
+
+    /// A random owner adds, removes, demotes or promotes a random peer. The operator acts on what one random member knows.
+    pub(super) fn change(self, world: &mut World, draw: u64) {
+        let rng = &mut random::child(draw, "change", 0);
+        let Some((at, known)) = self.editors(world).choose(rng).cloned() else { return };
+        let Some(machine) = world.machines.iter().filter(|machine| self.may_join(machine)).choose(rng) else {
+            return;
+        };
+        let (peer, mut edit) = (machine.identity.uri.clone(), Edit::of(&known));
+        // Two owners that remove each other at the same time split the register (docs/internals/registers.md), so they have ranks.
+        let rank = |peer: usize| (peer as u64 / 3 + world.settings.seed / 3) % 3;
+        if known.has(&peer, Role::Owner) && rank(machine.number) < rank(at) {
+            return;
+        }
+        match (edit.members.get_mut(&peer), rng.random_range(0..10)) {
+            (None, _) => drop(edit.members.insert(peer, Roles { is_writer: true, is_owner: false })),
+            (Some(roles), 0..3) if self.may_own(&peer) => roles.is_owner ^= true,
+            (Some(roles), 0..6) => roles.is_writer ^= true,
+            (Some(_), _) => drop(edit.members.remove(&peer)),
+        }
+        self.sign(world, at, &known, edit);
+    }
+
+    /// An owner removes a member that is no owner. Returns the register's id, that member, and all members before.
+    pub(super) fn remove_member(self, world: &mut World) -> Option<(RegisterId, usize, Vec<usize>)> {
+        let (at, known) = self.editors(world).pop()?;
+        let members =
+            world.machines.iter().filter(|machine| shares(&world.machines[at], machine, &known.id()));
+        let removed = members.clone().find(|machine| !known.has(&machine.identity.uri, Role::Owner))?;
+        let mut edit = Edit::of(&known);
+        edit.members.remove(&removed.identity.uri);
+        let result = (known.id(), removed.number, members.map(|machine| machine.number).collect());
+        self.sign(world, at, &known, edit);
+        Some(result)
+    }
+
+    /// Hands the next declaration to a peer, unless the edit is not allowed.
+    fn sign(self, world: &mut World, at: usize, known: &Declaration, mut edit: Edit) {
+        let (machine, id) = (&world.machines[at], known.id());
+        let last_of = |writer: &Machine| {
+            Some((writer.identity.uri.clone(), *machine.disk.store.last_numbers.get(&(id, writer.id))?))
+        };
+        edit.last_numbers = world.machines.iter().filter_map(last_of).collect();
+        if let Ok(next) =
+            known.edited(&edit, &self.signer(machine, world), machine.now(world.now).wall.as_unix_ms())
+        {
+            world.declare(at, next);
+        }
+    }
+}

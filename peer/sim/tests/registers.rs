@@ -1,0 +1,215 @@
+//! Private registers and partial peers in whole simulations, small enough for every test run.
+
+use clap::ValueEnum;
+use sorcha_peer_core::KnownRecords;
+use sorcha_peer_core::register::{OpenRegisters, RegisterId};
+use sorcha_peer_sim::injected_fault::InjectedFault;
+use sorcha_peer_sim::network::partition::Partition;
+use sorcha_peer_sim::random;
+use sorcha_peer_sim::scenario::cells;
+use sorcha_peer_sim::scenario::reach::Reach;
+use sorcha_peer_sim::scenario::soak::Soak;
+use sorcha_peer_sim::world::{Settings, World};
+use sorcha_registers::{Declaration, Edit, Role, Roles};
+
+const SECOND: u64 = 1_000_000;
+const NAME: &str = "sim.test/orders";
+const OWNER: Roles = Roles { is_writer: true, is_owner: true };
+const WRITER: Roles = Roles { is_writer: true, is_owner: false };
+
+fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
+    Soak {
+        seed,
+        seeds,
+        peers: None,
+        seconds: 20,
+        malicious: None,
+        registers: true,
+        mix: None,
+        injected,
+        trace: None,
+        settings: Settings::default(),
+    }
+}
+
+/// Linked peers; `prepare` runs before they start.
+fn network(peers: usize, checked: bool, prepare: impl FnOnce(&mut World)) -> World {
+    let mut world = World::new(Settings { checked, ..Settings::default() });
+    for peer in 0..peers {
+        world.add(Vec::from_iter((peer > 0).then_some(0)));
+    }
+    prepare(&mut world);
+    for peer in 0..peers {
+        world.start(peer, &KnownRecords::default());
+    }
+    world.run_until(10 * SECOND);
+    world
+}
+
+fn known(world: &World, peer: usize) -> Option<Declaration> {
+    world.machines[peer].registers.values().next().map(|known| (**known).clone())
+}
+
+/// An owner gives peers roles, or removes them. The first change founds the register.
+fn change(world: &mut World, owner: usize, roles: &[(usize, Option<Roles>)]) {
+    let signer = &world.machines[owner].identity.uri;
+    let known = known(world, owner).unwrap_or_else(|| Declaration::founded("sim", NAME, signer, [1; 16]));
+    let mut edit = Edit::of(&known);
+    for (peer, roles) in roles {
+        let uri = world.machines[*peer].identity.uri.clone();
+        edit.members.remove(&uri);
+        edit.members.extend(roles.map(|roles| (uri, roles)));
+    }
+    let next = known.edited(&edit, signer, world.now / 1000).expect("it is allowed");
+    world.declare(owner, next);
+}
+
+fn wait(world: &mut World, seconds: u64) {
+    world.run_until(world.now + seconds * SECOND);
+}
+
+fn is_member(world: &World, at: usize, peer: usize) -> bool {
+    known(world, at).is_some_and(|known| known.has(&world.machines[peer].identity.uri, Role::Member))
+}
+
+fn assert_no_violation(world: &World) {
+    assert_eq!(world.checker.as_ref().expect("it is checked").violations, []);
+}
+
+#[test]
+fn what_must_hold_holds_while_members_change() {
+    let report = soak(1, 10, None).run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+    assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report}");
+}
+
+#[test]
+fn the_checker_catches_the_faults_injected_into_registers() {
+    for injected in InjectedFault::value_variants().iter().filter(|fault| fault.shows_with_registers()) {
+        let report = soak(1, 20, Some(*injected)).run().expect("no file is written");
+        assert!(report.caught().is_some(), "{report}");
+    }
+}
+
+#[test]
+fn a_member_that_missed_a_new_owner_still_learns_that_this_owner_removed_it() {
+    let mut world = network(3, true, |_| {});
+    change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(WRITER)), (2, Some(WRITER))]);
+    wait(&mut world, 2);
+    world.crash(2, false);
+    for (owner, roles) in
+        [(0, (1, Some(OWNER))), (1, (2, None)), (0, (0, Some(Roles { is_writer: false, ..OWNER })))]
+    {
+        change(&mut world, owner, &[roles]);
+        wait(&mut world, 2);
+    }
+    world.start(2, &KnownRecords::default());
+    wait(&mut world, 10);
+    assert!(!is_member(&world, 2, 2));
+    assert_no_violation(&world);
+}
+
+#[test]
+fn a_peer_whose_grant_is_void_learns_it_and_gets_its_transactions_back() {
+    let mut world = network(3, true, |_| {});
+    change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(OWNER))]);
+    wait(&mut world, 2);
+    world.cut_off(0);
+    change(&mut world, 0, &[(1, None)]);
+    change(&mut world, 1, &[(2, Some(WRITER))]);
+    wait(&mut world, 2);
+    world.submit_to(2, NAME, "too late".into(), "");
+    wait(&mut world, 3);
+    assert!(world.machines[2].disk.store.outbox.is_empty(), "peer 1 holds it");
+    world.set_partition(Partition::none());
+    wait(&mut world, 60);
+    let machine = &world.machines[2];
+    let outbox = machine.core.as_ref().expect("it runs").outbox(machine.now(world.now), 9);
+    assert!(matches!(&outbox[..], [one] if one.undeliverable.contains("removed this peer")), "{outbox:?}");
+    assert_no_violation(&world);
+}
+
+#[test]
+fn members_learn_that_an_owner_left_while_it_was_cut_off() {
+    let mut world = network(2, true, |_| {});
+    change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(OWNER))]);
+    wait(&mut world, 2);
+    world.crash(1, false);
+    change(&mut world, 0, &[(0, None)]);
+    wait(&mut world, 2);
+    world.start(1, &KnownRecords::default());
+    wait(&mut world, 10);
+    assert!(!is_member(&world, 1, 0));
+    assert_no_violation(&world);
+}
+
+#[test]
+fn a_non_member_learns_nothing_by_asking() {
+    let mut world = network(3, true, |_| {});
+    change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(WRITER))]);
+    wait(&mut world, 2);
+    for number in 0..12 {
+        world.submit_to(number % 2, NAME, vec![7; 3_000 * number].into(), "");
+    }
+    for draw in 0..4 {
+        wait(&mut world, 1);
+        world.pry(2, draw);
+    }
+    wait(&mut world, 2);
+    let held: Vec<usize> =
+        world.machines.iter().map(|machine| machine.disk.store.transactions.len()).collect();
+    assert_eq!(held, [12, 12, 0]);
+    assert_no_violation(&world);
+}
+
+#[test]
+fn members_behind_nats_get_everything_through_a_peer_that_is_no_member() {
+    let mut world = network(3, true, |world| (1..3).for_each(|peer| world.put_behind_nat(peer)));
+    change(&mut world, 1, &[(1, Some(OWNER)), (2, Some(WRITER))]);
+    wait(&mut world, 5);
+    world.submit_to(2, NAME, vec![7; 100_000].into(), "");
+    wait(&mut world, 3);
+    let held: Vec<usize> =
+        world.machines.iter().map(|machine| machine.disk.store.transactions.len()).collect();
+    assert_eq!(held, [0, 1, 1]);
+    assert_no_violation(&world);
+}
+
+#[test]
+fn small_and_large_sets_in_a_grid_hold_everything() {
+    for file in ["22-register-small", "23-register-large"] {
+        let cells = cells::read(&[format!("scenarios/reach/{file}.yaml").into()]).expect("it is good");
+        let reach = cells[0].reach.clone();
+        let report =
+            Reach { peers: 40, members: reach.members.min(30), transactions: 5, warm_up: 3, ..reach }.run();
+        assert_eq!((report.accepted, report.incomplete), (5, 0), "{report}");
+        assert!(report.reach_3_s >= 1.0 && report.evidence.is_empty(), "{report}");
+    }
+}
+
+#[test]
+#[expect(clippy::print_stdout, reason = "the figures are the point")]
+fn a_peer_with_one_of_a_hundred_registers_takes_at_most_three_percent_of_disk_and_traffic() {
+    const FULL: usize = 4;
+    let holds = OpenRegisters::chosen([RegisterId::of_open("shop-0")]);
+    let mut world = network(FULL + 1, false, |world| world.machines[FULL].holds = holds);
+    world.ledger.traffic = Some([].into());
+    let bodies = &mut random::child(1, "bodies", 0);
+    // 200 transactions of 1 KiB a second, for 20 s.
+    for number in 0..4_000 {
+        let register = format!("shop-{}", number % 100);
+        world.submit_to((number + number / 100) % FULL, &register, random::bytes(bodies, 1024), "");
+        world.run_until(world.now + SECOND / 200);
+    }
+    wait(&mut world, 2);
+    let held = |peer: usize| world.machines[peer].disk.store.transactions.values();
+    assert_eq!((held(0).len(), held(FULL).len()), (4_000, 40));
+    let disk =
+        |peer| held(peer).map(|(envelope, body)| (envelope.signed().len() + body.bytes().len()) as u64).sum();
+    let traffic = |peer| world.ledger.traffic.as_ref().expect("it is counted")[&peer];
+    for (what, bytes) in [("disk", &disk as &dyn Fn(usize) -> u64), ("traffic", &traffic)] {
+        let (partial, full) = (bytes(FULL), (0..FULL).map(bytes).min().expect("there are some"));
+        println!("{what}: {partial} of {full} bytes, {:.2} %", 100.0 * partial as f64 / full as f64);
+        assert!(partial * 100 <= full * 3, "{what}: {partial} of {full} bytes");
+    }
+}
