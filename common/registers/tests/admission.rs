@@ -68,7 +68,15 @@ fn ownership_passes_along_a_chain() {
     assert_eq!(**member(&[&founded(), &second, &third]).merged(), third);
     // A new member begins with the latest one.
     assert_eq!(**member(&[&third, &second, &founded()]).merged(), third);
-    assert_eq!(**member(&[&third, &founded(), &second]).merged(), third);
+    // Without the link between them, the removed founder's would undo it.
+    assert_refused(&mut member(&[&third]), &founded());
+}
+
+#[test]
+fn a_removed_founder_does_not_take_over_a_later_member() {
+    let without_alice = changed(&founded(), "bob", &[("alice", None), ("carol", Some(READER))]);
+    let takeover = changed(&founded(), "alice", &[("bob", None), ("carol", Some(READER))]);
+    assert_refused(&mut member(&[&without_alice]), &takeover);
 }
 
 #[test]
