@@ -198,6 +198,7 @@ impl Driver {
             Command::Quarantine(sender) => reply(sender, self.core.quarantine()),
             Command::Status(sender) => reply(sender, self.core.status()),
             Command::Peers(sender) => reply(sender, self.peers()),
+            Command::OwnedRegisters(sender) => reply(sender, self.core.owned_registers()),
             Command::Registers(sender) => reply(sender, self.core.registers()),
             Command::Register(name, sender) => reply(sender, self.core.register(&name)),
             Command::Declare(declaration, sender) => {

@@ -92,6 +92,8 @@ pub enum Command {
     Quarantine(oneshot::Sender<Vec<QuarantineView>>),
     /// Lists the private registers that this peer is or was a member of.
     Registers(oneshot::Sender<Vec<RegisterView>>),
+    /// Lists the full names of the private registers that this peer owns.
+    OwnedRegisters(oneshot::Sender<Vec<String>>),
     /// Looks up a private register by its full name.
     Register(String, oneshot::Sender<Option<RegisterView>>),
     /// Hands over a declaration. The reply comes once it is admitted and durable, or says why it is not.
@@ -381,6 +383,11 @@ impl NodeHandle {
     /// The private registers that this peer is or was a member of, by id.
     pub async fn registers(&self) -> Result<Vec<RegisterView>, Stopped> {
         self.ask(Command::Registers).await
+    }
+
+    /// The full names of the private registers that this peer owns.
+    pub(crate) async fn owned_registers(&self) -> Result<Vec<String>, Stopped> {
+        self.ask(Command::OwnedRegisters).await
     }
 
     /// The private register with this full name.

@@ -1,23 +1,25 @@
 //! Private registers: their names, who may read and write them, and how declarations change and merge
 //! (docs/internals/registers.md).
 //!
-//! Pure, and shared by peers and the operator. Signing, encoding and sending happen elsewhere.
+//! Pure, and shared by peers and the operator. Signing and sending happen elsewhere.
 
 mod declaration;
 mod edit;
+mod encoding;
 mod name;
 mod pattern;
 mod signed;
 
 pub use declaration::{Change, Declaration, Retention, Role, TransactionNumber};
 pub use edit::{Edit, EditError, Roles};
+pub use encoding::{decode, encode};
 pub use name::{NAME_BYTES_MAX, NameError, RegisterId, full_name, operator_uri, trust_domain_of};
 pub use pattern::{PatternError, PeerPattern};
 pub use signed::{Admission, DECLARATION_DOMAIN, Declarations, SignedDeclaration};
 
 /// Bytes of one encoded declaration. With its certificate it fits into one frame.
 pub const DECLARATION_BYTES_MAX: usize = 54 * 1024;
-/// Private registers that one peer holds; further declarations are refused. Each takes about 4 KB of memory.
+/// Private registers that one peer holds; further declarations are refused. Each takes about 1.5 KB of memory.
 pub const REGISTERS_MAX: usize = 16_384;
 /// Shortest retention of a register, as for `retention.age`.
 pub const RETENTION_AGE_MS_MIN: u64 = 60_000;

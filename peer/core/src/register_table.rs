@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use sorcha_registers::{Admission, Declarations, REGISTERS_MAX, trust_domain_of};
 
 use crate::envelope::Header;
@@ -20,14 +21,53 @@ const FOREIGN_UP_TO: usize = REGISTERS_MAX / 4 * 3;
 /// The members of a register, by id. Registers with the same members share one.
 pub(crate) type HolderSet = Arc<[PeerId]>;
 
-/// One private register.
+/// Values of one kind that are shared at a time; registers with further ones keep their own copy. Guess: many more than holder sets.
+const SHARED_MAX: usize = 1024;
+
+/// One copy of values that many registers have in common.
+#[derive(Debug)]
+struct SharedValues<T>(BTreeSet<T>);
+
+impl<T> Default for SharedValues<T> {
+    fn default() -> Self {
+        Self(BTreeSet::new())
+    }
+}
+
+impl<T: Ord + Clone> SharedValues<T> {
+    fn share(&mut self, value: T) -> T {
+        if let Some(known) = self.0.get(&value) {
+            return known.clone();
+        }
+        if self.0.len() >= SHARED_MAX {
+            self.0.clear();
+        }
+        self.0.insert(value.clone());
+        value
+    }
+}
+
+/// A verified declaration without its decoded form, which takes three times the memory and is seldom needed.
+#[derive(Debug)]
+struct EncodedDeclaration {
+    signed: Bytes,
+    signature: Bytes,
+    certificate: Bytes,
+}
+
+/// One private register: its encoded declarations, and what they say that is needed for each transaction.
 #[derive(Debug)]
 pub(crate) struct Register {
-    pub(crate) declarations: Declarations,
+    encoded: Box<[EncodedDeclaration]>,
+    pub(crate) name: Arc<str>,
+    pub(crate) retention_age_ms: Option<u64>,
+    pub(crate) is_of_operator: bool,
+    /// Whether this peer is an owner.
+    pub(crate) is_owner: bool,
     pub(crate) digest: u64,
     pub(crate) members: HolderSet,
     /// See [`RegisterUpdate::last_valid`].
-    last_valid: Box<[(PeerId, TransactionNumber)]>,
+    last_valid: Arc<[(PeerId, TransactionNumber)]>,
     /// Whether this peer is a member. A removed member keeps its transactions, and exchanges none.
     pub(crate) is_member: bool,
     /// Since this start this peer was a writer under an earlier declaration.
@@ -40,8 +80,21 @@ pub(crate) struct Register {
 }
 
 impl Register {
-    pub(crate) fn declaration(&self) -> &Arc<Declaration> {
-        self.declarations.merged()
+    /// Decodes the declarations.
+    pub(crate) fn declarations(&self) -> Declarations {
+        let decode = |EncodedDeclaration { signed, signature, certificate }: &EncodedDeclaration| {
+            let declaration =
+                Arc::new(sorcha_registers::decode(signed).expect("it was decoded when it arrived"));
+            let [signed, signature, certificate] = [signed, signature, certificate].map(Bytes::clone);
+            Arc::new(SignedDeclaration { declaration, signed, signature, certificate })
+        };
+        Declarations::restore(self.encoded.iter().map(decode).collect())
+            .expect("a register has a declaration")
+    }
+
+    /// Decodes the declarations, and returns what they say together.
+    pub(crate) fn declaration(&self) -> Arc<Declaration> {
+        self.declarations().merged().clone()
     }
 
     /// Whether both this peer and `peer` are members.
@@ -55,7 +108,7 @@ impl Register {
 
     /// Transactions published before this are neither kept nor accepted.
     pub(crate) fn floor(&self, now: WallTime) -> WallTime {
-        let age_ms = self.declaration().retention.age_ms.unwrap_or(u64::MAX);
+        let age_ms = self.retention_age_ms.unwrap_or(u64::MAX);
         WallTime::from_unix_ms(now.as_unix_ms().saturating_sub(age_ms))
     }
 }
@@ -73,7 +126,9 @@ pub(crate) struct Admitted {
 #[derive(Debug, Default)]
 pub(crate) struct RegisterTable {
     by_id: BTreeMap<RegisterId, Register>,
-    by_name: BTreeMap<String, RegisterId>,
+    by_name: BTreeMap<Arc<str>, RegisterId>,
+    certificates: SharedValues<Bytes>,
+    writers: SharedValues<Arc<[(PeerId, TransactionNumber)]>>,
     /// The registers that this peer is a member of, by their members.
     sets: BTreeMap<HolderSet, BTreeSet<RegisterId>>,
     /// Counts changes of `sets`.
@@ -86,7 +141,7 @@ impl RegisterTable {
         let mut table = Self::default();
         for StoredRegister { declarations, has_transactions } in stored {
             if let Some(declarations) = Declarations::restore(declarations) {
-                table.insert(declarations, me).has_transactions = has_transactions;
+                table.insert(&declarations, me).has_transactions = has_transactions;
             }
         }
         table
@@ -146,7 +201,7 @@ impl RegisterTable {
         let Some(id) = &header.private else { return true };
         self.get(id).is_some_and(|register| {
             register.is_member
-                && register.declaration().name == header.register
+                && *register.name == header.register
                 && is_valid(&register.last_valid, &header.origin, header.number())
         })
     }
@@ -163,7 +218,9 @@ impl RegisterTable {
         let register = self.get(&id);
         RegisterUpdate {
             id,
-            declarations: register.map(|register| register.declarations.kept().to_vec()).unwrap_or_default(),
+            declarations: register
+                .map(|register| register.declarations().kept().to_vec())
+                .unwrap_or_default(),
             last_valid: register.map(|register| register.last_valid.to_vec()).unwrap_or_default(),
         }
     }
@@ -176,14 +233,14 @@ impl RegisterTable {
     ) -> Result<Option<Admitted>, String> {
         let id = signed.declaration.id();
         let Some(known) = self.by_id.get(&id) else { return self.admit_first(signed, me).map(Some) };
-        let mut declarations = known.declarations.clone();
+        let mut declarations = known.declarations();
         match declarations.admit(signed) {
             Admission::Known => return Ok(None),
             Admission::Refused(reason) => return Err(reason),
             Admission::Kept => {}
         }
         let old = self.remove(&id).expect("it was found above");
-        let new = self.insert(declarations, me);
+        let new = self.insert(&declarations, me);
         new.was_writer = old.was_writer || old.declaration().has(me, Role::Writer);
         (new.has_transactions, new.conflict) = (old.has_transactions, old.conflict);
         new.is_caught_up = old.is_caught_up && old.is_member;
@@ -197,9 +254,9 @@ impl RegisterTable {
             return Err("it does not list this peer as a member".to_owned());
         }
         let mut admitted = Admitted::default();
-        if let Some(other) = self.by_name.get(&declaration.name).copied() {
+        if let Some(other) = self.by_name.get(declaration.name.as_str()).copied() {
             let known = self.get_mut(&other).expect("every name has its register");
-            let is_outranked = known.declaration().is_of_operator();
+            let is_outranked = known.is_of_operator;
             if is_outranked || known.is_member && !declaration.is_of_operator() {
                 known.conflict = (!is_outranked).then(|| declaration.signer.clone());
                 return Err(format!(
@@ -217,12 +274,12 @@ impl RegisterTable {
                 self.by_id.len()
             ));
         }
-        self.insert(Declarations::new(signed), me);
+        self.insert(&Declarations::new(signed), me);
         Ok(admitted)
     }
 
-    fn insert(&mut self, declarations: Declarations, me: &str) -> &mut Register {
-        let declaration = declarations.merged().clone();
+    fn insert(&mut self, declarations: &Declarations, me: &str) -> &mut Register {
+        let declaration = declarations.merged();
         let (id, is_member) = (declaration.id(), declaration.has(me, Role::Member));
         let mut members: Vec<PeerId> = declaration.with_role(Role::Member).map(PeerId::of_uri).collect();
         members.sort_unstable();
@@ -234,13 +291,24 @@ impl RegisterTable {
         if is_member {
             self.sets.entry(members.clone()).or_default().insert(id);
         }
-        self.by_name.insert(declaration.name.clone(), id);
+        let name: Arc<str> = declaration.name.as_str().into();
+        self.by_name.insert(name.clone(), id);
+        let encode = |one: &Arc<SignedDeclaration>| EncodedDeclaration {
+            signed: one.signed.clone(),
+            signature: one.signature.clone(),
+            certificate: self.certificates.share(one.certificate.clone()),
+        };
+        let encoded = declarations.kept().iter().map(encode).collect();
         self.version += 1;
         self.by_id.entry(id).or_insert(Register {
-            declarations,
+            encoded,
+            name,
+            retention_age_ms: declaration.retention.age_ms,
+            is_of_operator: declaration.is_of_operator(),
+            is_owner: declaration.has(me, Role::Owner),
             digest: declaration.digest(),
             members,
-            last_valid: last_valid.into(),
+            last_valid: self.writers.share(last_valid.into()),
             is_member,
             was_writer: false,
             has_transactions: false,
@@ -251,7 +319,7 @@ impl RegisterTable {
 
     fn remove(&mut self, id: &RegisterId) -> Option<Register> {
         let register = self.by_id.remove(id)?;
-        self.by_name.remove(&register.declaration().name);
+        self.by_name.remove(&register.name);
         if let Some(ids) = self.sets.get_mut(&register.members) {
             ids.remove(id);
             if ids.is_empty() {

@@ -83,6 +83,8 @@ pub struct StatusView {
 pub struct RegisterCounts {
     /// This peer is a member.
     pub held: usize,
+    /// It is a member, and the operator has founded the register.
+    pub of_operator: usize,
     /// It is the only member, so its disk holds the only copy.
     pub single_holder: usize,
     /// There are other members, and none is linked.

@@ -159,8 +159,7 @@ impl OperateService {
         let status = self.node.status().await.map_err(ApiError::from)?;
         let quarantined_origins =
             if status.quarantined == 0 { Vec::new() } else { self.quarantined_origins().await? };
-        let has_operator_registers = status.registers.held > 0
-            && self.own_registers().await?.iter().any(|it| it.is_member && it.declaration.is_of_operator());
+        let has_operator_registers = status.registers.of_operator > 0;
         let link_root_digests = self.link_roots().await;
         let (identity, tls) = (self.node.identity(), self.tls.current());
         Ok(v1::PeerReport {

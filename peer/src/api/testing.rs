@@ -397,6 +397,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
                 };
                 drop(reply.send(vec![kept]));
             }
+            Command::OwnedRegisters(reply) => drop(reply.send(Vec::new())),
             Command::Registers(reply) => drop(reply.send(Vec::new())),
             Command::Register(_, reply) => drop(reply.send(None)),
             Command::Declare(_, reply) => {

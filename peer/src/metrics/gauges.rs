@@ -225,7 +225,7 @@ impl Gauges {
             for (rung, links) in status.links {
                 self.links.with_label_values(&[rung.as_str()]).set(links as i64);
             }
-            let RegisterCounts { held, single_holder, unlinked, removed, conflicts } = status.registers;
+            let RegisterCounts { held, single_holder, unlinked, removed, conflicts, .. } = status.registers;
             for (condition, count) in [
                 ("held", held),
                 ("single_holder", single_holder),

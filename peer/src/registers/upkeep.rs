@@ -52,20 +52,19 @@ pub(crate) async fn keep_up(node: NodeHandle, tls: Arc<TlsState>) {
 
 /// Signs a declaration for each register that needs one. Returns what has failed.
 async fn update_all(node: &NodeHandle, credentials: Arc<Credentials>) -> Vec<RegisterError> {
-    let views = node.registers().await.unwrap_or_default();
+    let owned = node.owned_registers().await.unwrap_or_default();
     // A new certificate causes the next check.
-    if views.is_empty() || credentials.certificate_fault(Timestamp::now()).is_some() {
+    if owned.is_empty() || credentials.certificate_fault(Timestamp::now()).is_some() {
         return Vec::new();
     }
     let rules = Arc::new(Rules { excluded: credentials.excluded_peers(), credentials });
-    let due = tokio::task::spawn_blocking({
-        let rules = Arc::clone(&rules);
-        move || {
-            let due = views.iter().filter(|view| rules.next_edit(view).is_some());
-            due.map(|view| view.declaration.name.clone()).collect::<Vec<String>>()
+    let mut names = Vec::new();
+    // One at a time: the declarations of all registers would take much memory.
+    for name in owned {
+        if matches!(node.register(name.clone()).await, Ok(Some(view)) if rules.next_edit(&view).is_some()) {
+            names.push(name);
         }
-    });
-    let names = due.await.unwrap_or_default();
+    }
     let updates = stream::iter(names).map(|name: String| update(node.clone(), name, Arc::clone(&rules)));
     let results: Vec<Result<(), RegisterError>> = updates.buffer_unordered(CHANGES_MAX).collect().await;
     results.into_iter().filter_map(Result::err).collect()

@@ -58,7 +58,8 @@ impl Dissemination {
     pub(crate) fn register_changed(&mut self, id: RegisterId, links: &Links, ctx: &Context) {
         let declaration = ctx.registers.get(&id).map(Register::declaration);
         let is_removed = |session: &Session| {
-            let was_member = declaration.is_none_or(|it| it.peers().any(|peer| peer == session.peer.uri));
+            let was_member =
+                declaration.as_ref().is_none_or(|it| it.peers().any(|peer| peer == session.peer.uri));
             was_member && !session.may_know(Some(id), ctx)
         };
         self.announcements.drop_where(|link| links.get(link).is_some_and(is_removed));

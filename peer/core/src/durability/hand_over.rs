@@ -152,7 +152,7 @@ fn obstacle(drain: &Drain, links: &Links, ctx: &Context) -> String {
     {
         "no staying peer that is linked holds all open registers of this one: see their registers.hold"
     } else if let Some(register) = stranded.and_then(|id| ctx.registers.get(id)) {
-        let name = &register.declaration().name;
+        let name = &register.name;
         return format!(
             "no staying member of register {name} with durable storage is linked: start or add one"
         );

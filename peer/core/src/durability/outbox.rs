@@ -102,9 +102,10 @@ impl OutboxEntry {
     /// Why no other peer will take it; empty while it waits for links or is in flight.
     fn problem(&self, now: Time, ctx: &Context) -> String {
         let register = self.private.map(|id| ctx.registers.get(&id));
-        let declaration = register.flatten().map(Register::declaration);
+
         let is_cut_off = self.is_returned || register.flatten().is_some_and(|register| !register.is_member);
-        if let Some(declaration) = declaration.filter(|_| is_cut_off)
+        let declaration = register.flatten().filter(|_| is_cut_off).map(Register::declaration);
+        if let Some(declaration) = &declaration
             && let Some(removal) = declaration.writer_removal(&ctx.uri)
         {
             let advice = if self.is_returned {
@@ -114,9 +115,7 @@ impl OutboxEntry {
             };
             let (by, name, number) = (&removal.by, &declaration.name, removal.number);
             format!("{by} removed this peer as a writer of register {name} in declaration {number}, {advice}")
-        } else if let Some(declaration) =
-            declaration.filter(|it| is_cut_off && !it.has(&ctx.uri, Role::Writer))
-        {
+        } else if let Some(declaration) = declaration.filter(|it| !it.has(&ctx.uri, Role::Writer)) {
             format!(
                 "the owner that made this peer a writer of register {} was removed at the same time, which removed this peer as a writer: have the peer added again, or submit it elsewhere and discard it here",
                 declaration.name
@@ -409,7 +408,7 @@ impl Outbox {
             let in_run = now.time.since(*at);
             let undeliverable = followed.map(|followed| followed.problem(now.time, ctx)).unwrap_or_default();
             let register = followed.and_then(|followed| ctx.registers.get(&followed.private?));
-            let private = register.map(|register| register.declaration().name.clone());
+            let private = register.map(|register| register.name.to_string());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
             OutboxView { id: *id, age: age.max(in_run), denied, undeliverable, private }
         };

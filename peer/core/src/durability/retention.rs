@@ -58,7 +58,7 @@ impl Retention {
         let even_for = self.check_clock(ctx.now);
         let is_believed = even_for >= age.unwrap_or(EVEN_FOR).min(EVEN_FOR);
         let floor_of = |(id, register): (&RegisterId, &Register)| {
-            let age = Duration::from_millis(register.declaration().retention.age_ms?);
+            let age = Duration::from_millis(register.retention_age_ms?);
             (register.has_transactions && even_for >= age.min(EVEN_FOR)).then(|| (*id, register.floor(wall)))
         };
         let private = ctx.registers.iter().filter_map(floor_of).collect();
@@ -95,8 +95,7 @@ impl Retention {
 
 /// Schedules the first run, if a retention limit is configured.
 pub(super) fn start(ctx: &mut Context) {
-    let has_private =
-        ctx.registers.iter().any(|(_, register)| register.declaration().retention.age_ms.is_some());
+    let has_private = ctx.registers.iter().any(|(_, register)| register.retention_age_ms.is_some());
     if ctx.config.retention_age.is_some() || ctx.config.retention_bytes.is_some() || has_private {
         plan(ctx);
     }

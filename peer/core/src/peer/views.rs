@@ -62,6 +62,7 @@ impl Peer {
             counts.conflicts += usize::from(register.conflict.is_some());
             if register.is_member {
                 counts.held += 1;
+                counts.of_operator += usize::from(register.is_of_operator);
                 counts.single_holder += usize::from(is_alone);
                 counts.unlinked +=
                     usize::from(!is_alone && !register.members.iter().any(|peer| self.links.is_linked(peer)));
@@ -72,7 +73,13 @@ impl Peer {
         counts
     }
 
-    /// All private registers that this peer is or was a member of, by id.
+    /// The full names of the private registers that this peer owns.
+    pub fn owned_registers(&self) -> Vec<String> {
+        let owned = self.context.registers.iter().filter(|(_, register)| register.is_owner);
+        owned.map(|(_, register)| register.name.to_string()).collect()
+    }
+
+    /// All private registers that this peer is or was a member of, by id. Decodes every declaration.
     pub fn registers(&self) -> Vec<RegisterView> {
         self.context.registers.iter().map(|(id, register)| self.register_view(*id, register)).collect()
     }
@@ -83,10 +90,11 @@ impl Peer {
     }
 
     fn register_view(&self, id: RegisterId, register: &Register) -> RegisterView {
+        let declarations = register.declarations();
         RegisterView {
             id,
-            declaration: register.declaration().clone(),
-            signed: register.declarations.current(),
+            declaration: declarations.merged().clone(),
+            signed: declarations.current(),
             is_member: register.is_member,
             linked: register.members.iter().filter(|peer| self.links.is_linked(peer)).copied().collect(),
             is_caught_up: register.is_caught_up || register.members.len() == 1,

@@ -43,7 +43,7 @@ impl Outgoing {
             ids.filter_map(|id| ctx.registers.get(&id)).filter(|register| register.is_shared_with(peer));
         let (mut declarations, mut bytes) = (Vec::new(), 0);
         for register in shared.take(ANSWER_REGISTERS_MAX) {
-            let current = register.declarations.current();
+            let current = register.declarations().current();
             bytes += current.iter().map(|signed| bytes_of(signed)).sum::<usize>();
             declarations.extend(current);
             if bytes >= ANSWER_BYTES_MAX {
@@ -92,7 +92,7 @@ pub(super) fn tell_if_removed(
     for id in ids {
         let notice = ctx.registers.get(&id).map(|register| {
             let is_member = register.members.binary_search(&session.peer.id).is_ok();
-            register.declarations.notice_of_removal(if is_member { &ctx.uri } else { &session.peer.uri })
+            register.declarations().notice_of_removal(if is_member { &ctx.uri } else { &session.peer.uri })
         });
         if let Some(notice) = notice.filter(|notice| !notice.is_empty())
             && declarations.len() < ANSWER_REGISTERS_MAX
@@ -176,7 +176,7 @@ pub(crate) fn answer_list(
 pub(super) fn tell_if_void(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get_mut(link), ctx.registers.get(&id)) else { return };
-    let declarations = register.declarations.notice_of_void(sent, &session.peer.uri);
+    let declarations = register.declarations().notice_of_void(sent, &session.peer.uri);
     if !declarations.is_empty() && session.may_tell_of_removal(id, ctx.now.time) {
         Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
     }

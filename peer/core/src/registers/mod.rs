@@ -26,6 +26,8 @@ const PENDING_MAX: usize = 2048;
 /// From a change until the digests go to the members concerned, so that a burst of changes costs one exchange. Guess: a WAN
 /// round trip.
 const TELL_AFTER: Duration = Duration::from_millis(200);
+/// An exchange reads every shared register, so a peer with many waits longer: 2 s with 10,000.
+const TELL_LATER_PER_REGISTER: Duration = Duration::from_micros(200);
 /// From a failed write until the next attempt. Guess.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
@@ -90,7 +92,7 @@ impl Registers {
             let reason = "only the operator declares registers of this trust domain (registers.declaredBy)";
             return refuse(&signed, source, reason.to_owned(), links, ctx);
         }
-        let is_known = ctx.registers.get(&id).is_some_and(|register| register.declarations.knows(&signed));
+        let is_known = ctx.registers.get(&id).is_some_and(|register| register.declarations().knows(&signed));
         match source {
             Source::Link(link, _) if is_known => {
                 // A peer that sends a declaration by which both are members may not know that one was removed.
@@ -153,10 +155,11 @@ impl Registers {
         ctx: &mut Context,
     ) {
         let Some(register) = ctx.registers.get(&id) else { return };
-        let (declaration, members) = (register.declaration(), register.members.clone());
+        let (declarations, members) = (register.declarations(), register.members.clone());
+        let declaration = declarations.merged();
         let (register_name, number, is_member) =
             (declaration.name.clone(), declaration.number, register.is_member);
-        let current = register.declarations.current();
+        let current = declarations.current();
         ctx.event(Event::RegisterChanged { register: register_name, number, is_member });
         for peer in members.iter().chain(removed) {
             let Some(session) = links.of_mut(peer).filter(|session| session.knows_registers) else {
@@ -173,7 +176,7 @@ impl Registers {
             }
             self.to_tell.insert(*peer);
         }
-        ctx.wake_in(Timer::Registers, TELL_AFTER);
+        ctx.wake_in(Timer::Registers, TELL_AFTER + TELL_LATER_PER_REGISTER * ctx.registers.size().len as u32);
     }
 
     fn save(&mut self, id: RegisterId, token: Option<u64>, ctx: &mut Context) {

@@ -1,0 +1,128 @@
+//! The bytes of a declaration: the messages `Declaration` and `RoleChange` of register.proto. They are repeated here so that the core,
+//! which knows no other protobuf, can keep declarations encoded.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use crate::declaration::{Change, Declaration, Retention, Role, TransactionNumber};
+
+#[derive(prost::Message)]
+struct Encoded {
+    #[prost(string, tag = "1")]
+    network: String,
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(string, repeated, tag = "3")]
+    uris: Vec<String>,
+    #[prost(uint32, tag = "4")]
+    founder: u32,
+    #[prost(bytes = "bytes", tag = "5")]
+    nonce: Bytes,
+    #[prost(uint32, tag = "6")]
+    number: u32,
+    #[prost(uint32, tag = "7")]
+    signer: u32,
+    #[prost(uint64, tag = "8")]
+    issued_unix_ms: u64,
+    #[prost(uint64, tag = "9")]
+    retention_age_ms: u64,
+    #[prost(uint32, tag = "10")]
+    retention_number: u32,
+    #[prost(message, repeated, tag = "11")]
+    history: Vec<EncodedChange>,
+}
+
+#[derive(prost::Message)]
+struct EncodedChange {
+    #[prost(uint32, tag = "1")]
+    peer: u32,
+    #[prost(int32, tag = "2")]
+    role: i32,
+    #[prost(bool, tag = "3")]
+    is_removal: bool,
+    #[prost(uint32, tag = "4")]
+    by: u32,
+    #[prost(uint32, tag = "5")]
+    number: u32,
+    #[prost(uint64, tag = "6")]
+    at_unix_ms: u64,
+    #[prost(uint64, tag = "7")]
+    last_incarnation: u64,
+    #[prost(uint64, tag = "8")]
+    last_sequence: u64,
+}
+
+/// A declaration as it is signed.
+pub fn encode(declaration: &Declaration) -> Bytes {
+    let Declaration { founder, signer, history, retention, .. } = declaration;
+    let named = history.iter().flat_map(|change| [&change.peer, &change.by]).chain([founder, signer]);
+    let uris: Vec<&Arc<str>> = named.collect::<BTreeSet<_>>().into_iter().collect();
+    let index = |uri: &Arc<str>| uris.partition_point(|other| *other < uri) as u32;
+    let change = |change: &Change| {
+        let last = change.last_valid.as_deref().copied().unwrap_or_default();
+        EncodedChange {
+            peer: index(&change.peer),
+            role: change.role as i32,
+            is_removal: !change.is_grant,
+            by: index(&change.by),
+            number: change.number,
+            at_unix_ms: change.at_unix_ms,
+            last_incarnation: last.incarnation,
+            last_sequence: last.sequence,
+        }
+    };
+    let encoded = Encoded {
+        network: declaration.network.clone(),
+        name: declaration.name.clone(),
+        uris: uris.iter().map(ToString::to_string).collect(),
+        founder: index(founder),
+        nonce: Bytes::copy_from_slice(&declaration.nonce),
+        number: declaration.number,
+        signer: index(signer),
+        issued_unix_ms: declaration.issued_unix_ms,
+        retention_age_ms: retention.age_ms.unwrap_or(0),
+        retention_number: retention.number,
+        history: history.iter().map(change).collect(),
+    };
+    encoded.encode_to_vec().into()
+}
+
+/// Reads a declaration from the bytes that were signed; see [`Declaration::check`] for its rules. The error is a sentence.
+pub fn decode(signed: &[u8]) -> Result<Declaration, String> {
+    let said = Encoded::decode(signed)
+        .map_err(|error| format!("a declaration is not a valid protobuf message: {error}"))?;
+    let uris: Vec<Arc<str>> = said.uris.into_iter().map(Arc::from).collect();
+    let uri = |index: u32| {
+        let found = uris.get(index as usize).cloned();
+        found.ok_or_else(|| format!("a declaration refers to URI {index}, and lists {}", uris.len()))
+    };
+    let mut history = Vec::with_capacity(said.history.len());
+    for change in &said.history {
+        let role = usize::try_from(change.role).ok().and_then(|role| Role::ALL.get(role));
+        let last = TransactionNumber { incarnation: change.last_incarnation, sequence: change.last_sequence };
+        history.push(Change {
+            peer: uri(change.peer)?,
+            role: *role.ok_or_else(|| format!("a declaration has the unknown role {}", change.role))?,
+            is_grant: !change.is_removal,
+            by: uri(change.by)?,
+            number: change.number,
+            at_unix_ms: change.at_unix_ms,
+            last_valid: (last.sequence > 0).then(|| Box::new(last)),
+        });
+    }
+    let age_ms = (said.retention_age_ms > 0).then_some(said.retention_age_ms);
+    Ok(Declaration {
+        network: said.network,
+        name: said.name,
+        founder: uri(said.founder)?,
+        nonce: said.nonce[..].try_into().map_err(|_| "a declaration's nonce does not have 16 bytes")?,
+        number: said.number,
+        signer: uri(said.signer)?,
+        issued_unix_ms: said.issued_unix_ms,
+        retention: Retention { age_ms, number: said.retention_number },
+        history,
+    })
+}
