@@ -119,6 +119,14 @@ impl RegisterUpdate {
     }
 }
 
+/// What a declaration makes of [`RegisterUpdate::last_valid`].
+pub fn last_valid_by(declaration: &Declaration) -> Vec<(PeerId, TransactionNumber)> {
+    let last_of = |peer| Some((PeerId::of_uri(peer), declaration.last_valid(peer)?));
+    let mut last_valid: Vec<_> = declaration.peers().filter_map(last_of).collect();
+    last_valid.sort_unstable();
+    last_valid
+}
+
 /// `last_valid`: see [`RegisterUpdate::last_valid`].
 pub(crate) fn is_valid(
     last_valid: &[(PeerId, TransactionNumber)],

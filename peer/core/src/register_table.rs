@@ -10,7 +10,7 @@ use sorcha_registers::{Admission, Declarations, REGISTERS_MAX, trust_domain_of};
 use crate::envelope::Header;
 use crate::register::{
     Declaration, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister, TransactionNumber,
-    is_valid,
+    is_valid, last_valid_by,
 };
 use crate::types::{PeerId, WallTime};
 use crate::view::Size;
@@ -285,9 +285,7 @@ impl RegisterTable {
         members.sort_unstable();
         let members =
             self.sets.get_key_value(&members[..]).map_or_else(|| members.into(), |(set, _)| set.clone());
-        let last_of = |peer| Some((PeerId::of_uri(peer), declaration.last_valid(peer)?));
-        let mut last_valid: Vec<_> = declaration.peers().filter_map(last_of).collect();
-        last_valid.sort_unstable();
+
         if is_member {
             self.sets.entry(members.clone()).or_default().insert(id);
         }
@@ -308,7 +306,7 @@ impl RegisterTable {
             is_owner: declaration.has(me, Role::Owner),
             digest: declaration.digest(),
             members,
-            last_valid: self.writers.share(last_valid.into()),
+            last_valid: self.writers.share(last_valid_by(declaration).into()),
             is_member,
             was_writer: false,
             has_transactions: false,

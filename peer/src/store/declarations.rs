@@ -7,7 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use redb::{ReadTransaction, ReadableTable, WriteTransaction};
-use sorcha_peer_core::register::{RegisterId, RegisterUpdate, StoredRegister, TransactionNumber};
+use sorcha_peer_core::register::{
+    RegisterId, RegisterUpdate, StoredRegister, TransactionNumber, last_valid_by,
+};
 use sorcha_peer_core::types::PeerId;
 use sorcha_proto::{declaration, v1};
 
@@ -18,14 +20,19 @@ use super::{checksum, private_index, register_order};
 /// Seed of all checksums: a row names its register, so it needs no other place.
 const CHECKSUM_PLACE: u64 = 0;
 
+/// LZ4 shrinks nothing by more than this factor, so a greater length is damage.
+const LZ4_RATIO_MAX: usize = 255;
+
 /// A [`RegisterUpdate`] in a row or in the journal. A forgotten register keeps a row without declarations, so that a repair does not take
 /// an older one from a free page.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RegisterRecord {
     #[prost(bytes = "bytes", tag = "1")]
     id: Bytes,
-    #[prost(message, repeated, tag = "2")]
-    declarations: Vec<v1::SignedDeclaration>,
+    /// An encoded `RegisterDeclarations` as an LZ4 block after its length, so that four usual rows share a page of the cache.
+    #[prost(bytes = "bytes", tag = "2")]
+    declarations: Bytes,
+    /// Left out if `follows_first`.
     #[prost(message, repeated, tag = "3")]
     last_valid: Vec<LastValidRecord>,
     /// The register's full name; empty once it is forgotten.
@@ -34,6 +41,9 @@ pub(super) struct RegisterRecord {
     /// Higher in each later version of the row.
     #[prost(uint64, tag = "5")]
     pub(super) revision: u64,
+    /// The last valid numbers are those of the first declaration, as they are for most registers.
+    #[prost(bool, tag = "6")]
+    follows_first: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,16 +58,22 @@ struct LastValidRecord {
 
 impl RegisterRecord {
     pub(super) fn new(update: &RegisterUpdate) -> Self {
-        let last_valid = update.last_valid.iter().map(|(origin, last)| LastValidRecord {
-            origin: Bytes::copy_from_slice(origin.as_bytes()),
-            incarnation: last.incarnation,
-            sequence: last.sequence,
-        });
+        let first = update.declarations.first();
+        let follows_first = first.is_some_and(|first| last_valid_by(&first.declaration) == update.last_valid);
+        let declarations = update.declarations.iter().map(|signed| declaration::to_proto(signed)).collect();
+        let plain = v1::RegisterDeclarations { declarations, ..Default::default() }.encode_to_vec();
+        let last_valid =
+            update.last_valid.iter().filter(|_| !follows_first).map(|(origin, last)| LastValidRecord {
+                origin: Bytes::copy_from_slice(origin.as_bytes()),
+                incarnation: last.incarnation,
+                sequence: last.sequence,
+            });
         Self {
             id: Bytes::copy_from_slice(&update.id.0),
-            declarations: update.declarations.iter().map(|signed| declaration::to_proto(signed)).collect(),
+            declarations: lz4_flex::block::compress_prepend_size(&plain).into(),
+            follows_first,
             last_valid: last_valid.collect(),
-            name: update.declarations.first().map(|first| first.declaration.name.clone()).unwrap_or_default(),
+            name: first.map(|first| first.declaration.name.clone()).unwrap_or_default(),
             revision: 0,
         }
     }
@@ -72,16 +88,23 @@ impl RegisterRecord {
 
     /// `None` where a part cannot be read.
     pub(super) fn to_update(&self) -> Option<RegisterUpdate> {
-        let declarations =
-            self.declarations.iter().map(|signed| declaration::from_proto(signed).ok().map(Arc::new));
+        let (length, packed) = lz4_flex::block::uncompressed_size(&self.declarations).ok()?;
+        let plain = lz4_flex::block::decompress(packed, length.min(packed.len() * LZ4_RATIO_MAX)).ok()?;
+        let encoded = v1::RegisterDeclarations::decode(&plain[..]).ok()?.declarations;
+        let declarations = encoded.iter().map(|signed| declaration::from_proto(signed).ok().map(Arc::new));
+        let declarations: Vec<_> = declarations.collect::<Option<_>>()?;
         let last_valid = self.last_valid.iter().map(|last| {
             let number = TransactionNumber { incarnation: last.incarnation, sequence: last.sequence };
             PeerId::from_slice(&last.origin).map(|origin| (origin, number))
         });
         Some(RegisterUpdate {
             id: RegisterId(self.id[..].try_into().ok()?),
-            declarations: declarations.collect::<Option<_>>()?,
-            last_valid: last_valid.collect::<Option<_>>()?,
+            last_valid: if self.follows_first {
+                last_valid_by(&declarations.first()?.declaration)
+            } else {
+                last_valid.collect::<Option<_>>()?
+            },
+            declarations,
         })
     }
 }
