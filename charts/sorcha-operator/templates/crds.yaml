@@ -178,6 +178,15 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                 - message: annotations have no effect for type ClusterIP without an address.
                   rule: self.type != 'ClusterIP' || has(self.address) || !has(self.annotations)
+              hold:
+                description: "The open registers that the peers of the default pool store, by label; the register of test transactions is added. Private registers go by their members. A change restarts these peers. At most 256 labels; default: all open registers."
+                items:
+                  maxLength: 128
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                nullable: true
+                type: array
               image:
                 description: "Container image of all peers. Default: the image of the operator version that first deployed the network; an upgrade of the operator alone changes no peer."
                 maxLength: 512
@@ -439,6 +448,14 @@ spec:
                   rule: self.enabled || !has(self.metricsFrom)
                 - message: spec.networkPolicy.openPorts has no effect without spec.networkPolicy.enabled.
                   rule: self.enabled || !has(self.openPorts)
+              openRegisters:
+                description: "Labels that stay open registers although they look like the name of a private one, `<trust domain>/<name>`. A change restarts all peers. At most 256 labels; default: none."
+                items:
+                  maxLength: 128
+                  minLength: 1
+                  type: string
+                maxItems: 256
+                type: array
               paused:
                 default: false
                 description: >-
@@ -592,6 +609,15 @@ spec:
                         rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                       - message: annotations have no effect for type ClusterIP without an address.
                         rule: self.type != 'ClusterIP' || has(self.address) || !has(self.annotations)
+                    hold:
+                      description: "The open registers that the peers store, by label; the register of test transactions is added. Private registers go by their members. A change restarts these peers. At most 256 labels; default: all open registers."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 256
+                      nullable: true
+                      type: array
                     name:
                       description: >-
                         Name of the pool; its peers are called `<network>-<name>-0` and so on. 1 to 11
@@ -874,6 +900,58 @@ spec:
                       ^(environment|none|http://(\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?)(:[0-9]{1,5})?/?)$
                     type: string
                 type: object
+              registers:
+                description: "Private registers, which only their members hold and read. A change applies within seconds; only the first register restarts the peers. A register that is removed here loses all members, which keep what they have. At most 256; default: none."
+                items:
+                  description: A private register.
+                  properties:
+                    members:
+                      description: "The peers that hold and read it: names (`berlin-peers-0`), patterns (`berlin-*`), or SPIFFE URIs of peers of other organisations, also with `*` in the name. At least one must be in a pool of this manifest. At most 64 entries."
+                      items:
+                        maxLength: 600
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                    name:
+                      description: >-
+                        Its name, such as `orders`. Applications use the full name, which is the trust
+                        domain, a slash and this name.
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    retention:
+                      description: "How long the members keep its transactions. Default: for ever."
+                      nullable: true
+                      properties:
+                        age:
+                          description: "Age at which a transaction is deleted. 1m to 36500d; default: none."
+                          maxLength: 40
+                          minLength: 1
+                          nullable: true
+                          pattern: >-
+                            ^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})?
+                            ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$
+                          type: string
+                      type: object
+                    writers:
+                      description: "The members that may publish, written like `members`. At most 64 entries; default: all members."
+                      items:
+                        maxLength: 600
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      nullable: true
+                      type: array
+                  required:
+                  - members
+                  - name
+                  type: object
+                maxItems: 256
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               replicas:
                 default: 3
                 description: >-
@@ -1235,7 +1313,7 @@ spec:
             nullable: true
             properties:
               conditions:
-                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`."
+                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`, and with private registers `RegistersDeclared`."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1357,6 +1435,38 @@ spec:
                 format: int32
                 minimum: 0.0
                 type: integer
+              registers:
+                description: The private registers of the manifest, as the peers report them.
+                items:
+                  description: The last known declaration of a private register.
+                  properties:
+                    members:
+                      default: 0
+                      description: Peers that hold and read it, of all organisations.
+                      format: int32
+                      minimum: 0.0
+                      type: integer
+                    name:
+                      description: Its full name.
+                      maxLength: 128
+                      type: string
+                    number:
+                      default: 0
+                      description: Number of its latest declaration; 0 while no peer reports one.
+                      format: int64
+                      minimum: 0.0
+                      type: integer
+                    writers:
+                      default: 0
+                      description: Members that may publish.
+                      format: int32
+                      minimum: 0.0
+                      type: integer
+                  required:
+                  - name
+                  type: object
+                maxItems: 256
+                type: array
               replicas:
                 default: 0
                 description: >-
