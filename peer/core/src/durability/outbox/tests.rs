@@ -1,0 +1,167 @@
+//! Tests of the outbox.
+
+use super::*;
+use crate::config::{Config, Identity};
+use crate::context::StoreStatus;
+
+fn id(number: u64) -> TxId {
+    TxId::of_header(&number.to_le_bytes())
+}
+
+fn at(ms: u64) -> Time {
+    Time::from_micros(ms * 1000)
+}
+
+fn wall(ms: u64) -> WallTime {
+    WallTime::from_unix_ms(ms)
+}
+
+fn key(number: u64) -> SyncKey {
+    SyncKey { published: wall(number * 10), id: id(number) }
+}
+
+fn item(number: u64) -> OutboxItem {
+    OutboxItem { key: key(number), private: None, is_returned: false }
+}
+
+fn floor(ms: u64) -> impl Floors {
+    move |_| Some(wall(ms))
+}
+
+fn due(outbox: &Outbox, now: Time) -> Vec<TxId> {
+    outbox.due(now).into_iter().flat_map(|(_, ids)| ids).collect()
+}
+
+/// An outbox of `count` transactions, accepted at 1, 2, ... ms and published at ten times that.
+fn outbox(count: u64) -> Outbox {
+    let mut outbox = Outbox::new(0);
+    (1..=count).for_each(|number| outbox.accepted(key(number), None, at(number)));
+    outbox
+}
+
+#[test]
+fn what_is_confirmed_or_covered_goes_and_the_rest_is_asked_about() {
+    let mut outbox = Outbox::new(0);
+    for number in 0..5 {
+        outbox.accepted(key(number), None, at(number * 100));
+    }
+    outbox.confirmed(&id(0), floor(0));
+    outbox.covered(at(300), floor(0), &[id(2)]);
+    assert_eq!(outbox.len(), 3, "1 is covered; 3 and 4 are younger than the round");
+    assert_eq!(outbox.take_delivered(), [key(0), key(1)]);
+    assert_eq!(outbox.delivered.len(), 0);
+    assert_eq!(due(&outbox, at(1_199)), []);
+    assert_eq!(due(&outbox, at(1_300)), [id(2), id(3)]);
+    outbox.asked(BTreeMap::new(), at(1_300));
+    assert_eq!(due(&outbox, at(3_299)), []);
+    assert_eq!(due(&outbox, at(3_300)).len(), 3);
+    outbox.answered();
+    assert_eq!(due(&outbox, at(1_400)).len(), 3);
+}
+
+#[test]
+fn what_lies_below_the_floor_of_a_round_stays_until_it_is_published_again() {
+    let mut outbox = outbox(3);
+    outbox.covered(at(9), floor(20), &[id(3)]);
+    assert_eq!(outbox.len(), 2, "10 was not compared, 30 is not held there");
+    outbox.confirmed(&id(1), floor(20));
+    assert_eq!(outbox.len(), 2, "one that says that it holds it may lie");
+    assert_eq!(outbox.renew(floor(20), at(9)), [id(1)]);
+    assert_eq!(outbox.renew(floor(99), at(9)), [], "one after another");
+    outbox.confirmed(&id(1), floor(20));
+    assert_eq!(outbox.len(), 2, "the store does not yet know it by its new time");
+    assert!(outbox.renewed(&id(1), Some(wall(50))));
+    assert_eq!(outbox.take_delivered(), [key(2), SyncKey { published: wall(50), id: id(1) }]);
+    assert_eq!(outbox.renew(floor(40), at(9)), [id(3)]);
+    assert!(outbox.renewed(&id(3), None), "it could not be");
+    assert_eq!(outbox.renew(floor(40), at(9)), [id(3)]);
+    assert!(!outbox.renewed(&id(9), None));
+}
+
+#[test]
+fn what_linked_peers_keep_denying_is_published_again_ever_more_rarely() {
+    let (mut outbox, peer) = (outbox(1), PeerId::of_uri("spiffe://test/test/other"));
+    let mut renewed = Vec::new();
+    for question in 1..=100 {
+        let now = at(question * 10_000);
+        outbox.asked([(peer, vec![id(1)])].into(), now);
+        outbox.denied(&peer, &[]);
+        if outbox.renew(floor(0), now) == [id(1)] {
+            renewed.push(question);
+            outbox.renewed(&id(1), Some(wall(question * 10_000)));
+        }
+    }
+    assert_eq!(renewed, [10, 30, 70], "after 10, 20 and 40 more");
+}
+
+#[test]
+fn after_a_start_the_store_tells_what_there_is() {
+    let mut outbox = Outbox::new(3);
+    assert_eq!(outbox.len(), 3);
+    assert!(outbox.wants_list() && !outbox.wants_list(), "it is asked once");
+    outbox.listed(None, at(1));
+    assert!(outbox.wants_list(), "it could not be read");
+    outbox.listed(Some(OutboxList { oldest: (1..=3).map(item).collect(), len: 3 }), at(2));
+    assert_eq!((outbox.len(), outbox.wants_list()), (3, false));
+    outbox.covered(at(3), floor(0), &[id(2)]);
+    assert_eq!(outbox.len(), 1);
+}
+
+#[test]
+fn nothing_of_a_removed_writer_is_confirmed_before_the_store_has_said_what_returns() {
+    let (mut outbox, register) = (Outbox::new(1), RegisterId::MAX);
+    let list = |returned: u64| {
+        let private =
+            |number| OutboxItem { private: Some(register), is_returned: number == returned, ..item(number) };
+        Some(OutboxList { oldest: vec![private(1), private(2)], len: 2 })
+    };
+    outbox.stop_confirming(register);
+    outbox.accepted(key(2), Some(register), at(1));
+    assert!(outbox.wants_list());
+    outbox.list_again(register);
+    outbox.listed(list(0), at(2));
+    outbox.covered(at(3), floor(0), &[]);
+    assert_eq!(outbox.len(), 2, "that list is from before the declaration was saved");
+    assert!(outbox.wants_list());
+    outbox.listed(list(2), at(4));
+    outbox.covered(at(5), floor(0), &[]);
+    assert_eq!(outbox.take_delivered(), [key(1)]);
+}
+
+#[test]
+fn beyond_the_bound_they_wait_in_the_store() {
+    let count = FOLLOWED_MAX as u64 + 10;
+    let mut outbox = outbox(count);
+    assert_eq!((outbox.followed.len(), outbox.len()), (FOLLOWED_MAX, count));
+    assert!(!outbox.wants_list(), "enough are followed");
+    outbox.covered(at(count + 1), floor(0), &[]);
+    assert_eq!((outbox.len(), outbox.take_delivered().len()), (10, FOLLOWED_MAX));
+    assert!(outbox.wants_list());
+    let oldest = (count - 9..=count).map(item).collect();
+    outbox.listed(Some(OutboxList { oldest, len: 10 }), at(count + 2));
+    outbox.covered(at(count + 3), floor(0), &[]);
+    assert_eq!(outbox.len(), 0);
+    assert!(outbox.by_age.is_empty());
+}
+
+#[test]
+fn what_linked_peers_keep_denying_is_called_undeliverable_until_it_is_retried() {
+    let (mut outbox, peer) = (outbox(2), PeerId::of_uri("spiffe://test/test/other"));
+    for round in 1..=u64::from(DENIED_MIN) {
+        outbox.asked([(peer, vec![id(1)])].into(), at(round * 2_000));
+        outbox.denied(&PeerId::of_uri("spiffe://test/test/another"), &[]);
+        outbox.denied(&peer, &[]);
+        outbox.denied(&peer, &[]);
+    }
+    let store = StoreStatus { held: 0, floor: wall(0), fault: None };
+    let ctx = Context::new(Config::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
+    let stuck = |outbox: &Outbox, ms: u64| -> Vec<bool> {
+        let mut views = outbox.views(9, Now { time: at(ms), wall: wall(ms) }, &ctx);
+        views.sort_by_key(|view| view.id != id(1));
+        views.iter().map(|view| !view.undeliverable.is_empty()).collect()
+    };
+    assert_eq!(stuck(&outbox, 60_000), [false, false], "it is given a minute");
+    assert_eq!(stuck(&outbox, 60_001), [true, false], "nobody was asked about the other one");
+    assert!(outbox.retry(&id(1)) && !outbox.retry(&id(3)));
+    assert_eq!(stuck(&outbox, 60_001), [false, false]);
+}
