@@ -88,23 +88,39 @@ impl Declarations {
         self.with_grants(self.removal_of(peer), peer)
     }
 
-    /// The same for a peer that takes itself for a member by the declaration `void`, whose signer was removed as an owner at the same
-    /// time. It may be sent the declaration that removed that owner.
-    pub fn notice_of_void(&self, void: &Declaration, peer: &str) -> Vec<Arc<SignedDeclaration>> {
-        let is_grant_void =
-            void.changes(peer, Role::Member).len() > self.merged.changes(peer, Role::Member).len();
-        let is_misled = is_grant_void && void.has(peer, Role::Member) && !self.merged.has(peer, Role::Member);
-        let removal = self.merged.changes(&void.signer, Role::Owner).get(1).filter(|_| is_misled);
-        self.with_grants(removal.and_then(|removal| self.that_made(removal).next()), peer)
+    /// The same for a peer that takes itself for a member by the declaration `believed`, because an owner was removed while it changed
+    /// the register. Empty if the peer is a member, or if [`Declarations::notice_of_removal`] will convince it.
+    pub fn correction(&self, believed: &Declaration, peer: &str) -> Vec<Arc<SignedDeclaration>> {
+        if !believed.has(peer, Role::Member) || self.merged.has(peer, Role::Member) {
+            return Vec::new();
+        }
+        let changes = self.merged.changes(peer, Role::Member);
+        let correction = if believed.changes(peer, Role::Member).len() > changes.len() {
+            // Its grant is void: it needs the removal of the owner that signed it.
+            let removal = self.merged.changes(&believed.signer, Role::Owner).get(1);
+            removal.and_then(|removal| self.that_made(removal))
+        } else if changes.last().is_some_and(|removal| believed.is_removed_owner(&removal.by)) {
+            // It refuses the owner that removed it: it needs another owner's word.
+            let counted = self.counted();
+            self.earliest(|one| {
+                counted.iter().any(|other| ***other == *one) && one.changes(peer, Role::Member) == changes
+            })
+        } else {
+            None
+        };
+        self.with_grants(correction, peer)
     }
 
-    fn that_made(&self, change: &Change) -> impl Iterator<Item = &Arc<SignedDeclaration>> {
-        let made_it = |one: &Declaration| {
+    fn earliest(&self, fits: impl Fn(&Declaration) -> bool) -> Option<&Arc<SignedDeclaration>> {
+        self.kept.iter().filter(|one| fits(&one.declaration)).min_by_key(|one| one.declaration.number)
+    }
+
+    fn that_made(&self, change: &Change) -> Option<&Arc<SignedDeclaration>> {
+        self.earliest(|one| {
             one.changes(&change.peer, change.role).contains(change)
                 && one.number == change.number
                 && one.signer == change.by
-        };
-        self.kept.iter().filter(move |one| made_it(&one.declaration))
+        })
     }
 
     /// A declaration, after the earlier ones that made its signer an owner while `peer` was a member.
@@ -117,11 +133,16 @@ impl Declarations {
         while let Some(signed) = next {
             notice.push(signed.clone());
             let later = &signed.declaration;
-            let grant =
-                later.changes(&later.signer, Role::Owner).first().filter(|grant| grant.number < later.number);
-            next = grant
-                .filter(|grant| grant.by != later.signer)
-                .and_then(|grant| self.that_made(grant).find(|one| one.declaration.has(peer, Role::Member)));
+            let grant = later.changes(&later.signer, Role::Owner).first();
+            // The declaration that made the grant may have been replaced before this peer got it.
+            next = grant.filter(|grant| grant.by != later.signer).and_then(|grant| {
+                self.earliest(|one| {
+                    one.signer == grant.by
+                        && one.number < later.number
+                        && one.has(&later.signer, Role::Owner)
+                        && one.has(peer, Role::Member)
+                })
+            });
         }
         notice.reverse();
         notice
@@ -130,7 +151,7 @@ impl Declarations {
     /// The declaration that removed a member, if it is still kept.
     pub fn removal_of(&self, peer: &str) -> Option<&Arc<SignedDeclaration>> {
         let removal = self.merged.changes(peer, Role::Member).last().filter(|last| !last.is_grant)?;
-        self.that_made(removal).next()
+        self.that_made(removal)
     }
 
     /// Whether this declaration, or a later one of its signer that contains it, is kept.
@@ -234,8 +255,13 @@ fn removes(one: &Declaration, owner: &str) -> bool {
     &*one.signer != owner && one.is_removed_owner(owner)
 }
 
+/// The same, unless that owner has resigned.
+fn deposes(one: &Declaration, owner: &str) -> bool {
+    removes(one, owner) && &*one.changes(owner, Role::Owner)[1].by != owner
+}
+
 /// Those of `others` to whose signer a chain of grants leads from the signer of `first`. A removed owner continues the chain only to
-/// owners that the `counted` declarations that remove it know of.
+/// owners that every signer of a `counted` declaration that removes it knows of.
 fn chain_from<'a>(
     first: &Declaration,
     mut others: Vec<&'a Arc<Declaration>>,
@@ -244,11 +270,10 @@ fn chain_from<'a>(
     let names =
         |one: &Declaration, owner: &str| owner == &*one.signer || !one.changes(owner, Role::Owner).is_empty();
     let leads_to = |one: &Declaration, owner: &str| {
-        let mut removers = counted.iter().filter(|other| removes(other, &one.signer)).peekable();
-        names(one, owner)
-            && (owner == &*one.signer
-                || removers.peek().is_none()
-                || removers.any(|other| names(other, owner)))
+        let mut removers = counted.iter().filter(|other| removes(other, &one.signer));
+        let knows_owner =
+            |signer: &str| counted.iter().any(|other| &*other.signer == signer && names(other, owner));
+        names(one, owner) && (owner == &*one.signer || removers.all(|other| knows_owner(&other.signer)))
     };
     let mut chain: Vec<_> = others.extract_if(.., |one| one.signer == first.signer).collect();
     while let Some(at) = others.iter().position(|next| chain.iter().any(|one| leads_to(one, &next.signer))) {
@@ -266,7 +291,7 @@ fn of_remaining_owners<'a>(chain: &[&'a Arc<Declaration>]) -> Vec<&'a Arc<Declar
     };
     let mut left: Vec<_> = chain.iter().copied().filter(|one| !is_outdated(one)).collect();
     loop {
-        let is_undisputed = |one: &&Arc<Declaration>| !left.iter().any(|other| removes(other, &one.signer));
+        let is_undisputed = |one: &&Arc<Declaration>| !left.iter().any(|other| deposes(other, &one.signer));
         let undisputed: Vec<_> = left.iter().copied().filter(is_undisputed).collect();
         if left.extract_if(.., |one| undisputed.iter().any(|other| removes(other, &one.signer))).count() == 0
         {

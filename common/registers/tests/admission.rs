@@ -121,6 +121,42 @@ fn a_removed_member_is_told_of_its_removal_and_nothing_later() {
 }
 
 #[test]
+fn a_peer_with_a_void_grant_is_sent_the_removal_of_its_granter() {
+    let removal = changed(&founded(), "alice", &[("bob", None)]);
+    let grant = changed(&founded(), "bob", &[("rita", Some(READER))]);
+    let later = changed(&removal, "alice", &[("carol", Some(READER))]);
+    let member = member(&[&founded(), &removal, &later]);
+    assert_eq!(member.correction(&grant, &uri("rita")), [signed(&removal)]);
+    assert_eq!(member.correction(&grant, &uri("will")), [], "he is a member");
+}
+
+#[test]
+fn a_peer_that_refuses_its_remover_is_sent_the_word_of_another_owner() {
+    let first = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let removal = changed(&first, "bob", &[("will", None)]);
+    let repeated = changed(&removal, "carol", &[]);
+    let without_bob = changed(&first, "alice", &[("bob", None)]);
+    let informed = member(&[&first, &removal, &repeated, &without_bob]);
+    assert_eq!(informed.correction(&first, &uri("will")), [], "the usual notice convinces him");
+
+    let mut will = member(&[&first, &without_bob]);
+    assert_refused(&mut will, &removal);
+    for declaration in informed.correction(&without_bob, &uri("will")) {
+        will.admit(declaration);
+    }
+    assert!(!will.merged().has(&uri("will"), Role::Member));
+}
+
+#[test]
+fn the_removal_by_an_owner_that_then_resigns_voids_a_concurrent_one() {
+    let first = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let without_alice = changed(&first, "carol", &[("alice", None)]);
+    let resigned = changed(&first, "bob", &[("carol", None), ("bob", Some(WRITER))]);
+    let later = changed(&resigned, "alice", &[("rita", Some(READER))]);
+    assert_eq!(**member(&[&first, &without_alice, &resigned, &later]).merged(), later);
+}
+
+#[test]
 fn a_long_history_keeps_few_declarations() {
     let mut member = member(&[&founded()]);
     for step in 0..100 {

@@ -12,6 +12,7 @@ use crate::links::Links;
 use crate::links::budget::Item;
 use crate::membership::Network;
 use crate::message::Message;
+use crate::register::RegisterId;
 use crate::timers::Timer;
 use crate::tree;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
@@ -27,8 +28,11 @@ impl Dissemination {
         live: bool,
         net: &mut Network<'_>,
     ) {
+        let private = self.private_register_of(&id);
+        let may_wait = net.links.get(link).is_some_and(|session| session.may_know(private, net.ctx));
         // `wait_for` notes the link for each chunk that has not arrived yet; `take_chunk` sends it then.
-        let here: Vec<u32> = asked.filter(|index| !self.bodies.wait_for(&id, *index, link)).collect();
+        let here: Vec<u32> =
+            asked.filter(|index| !(may_wait && self.bodies.wait_for(&id, *index, link))).collect();
         self.queue_bulk(link, here.into_iter().map(|index| Item::Chunk(id, index)), live, net);
     }
 
@@ -37,6 +41,11 @@ impl Dissemination {
         self.intake.get(id).is_some_and(|incoming| {
             tree::chunk_count(incoming.push.envelope.header().body_bytes) as u32 <= CHUNKS_PUSHED_MAX
         })
+    }
+
+    /// The private register of an arriving transaction.
+    pub(super) fn private_register_of(&self, id: &TxId) -> Option<RegisterId> {
+        self.intake.get(id)?.push.envelope.header().private
     }
 
     /// Returns a chunk, with its proof, that is verified and not yet on the disk.
@@ -75,15 +84,19 @@ impl Dissemination {
     pub(crate) fn request_chunks(&mut self, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now.time;
         for (id, waiting) in self.bodies.stalled(now) {
+            let private = self.private_register_of(&id);
             self.give_up(id, ctx);
             for link in waiting {
-                links.send(link, SendPriority::Control, Message::Unavailable { ids: vec![id] }, ctx);
+                // A member that waits for pushed chunks may have been removed since.
+                if links.get(link).is_some_and(|session| session.may_know(private, ctx)) {
+                    links.send(link, SendPriority::Control, Message::Unavailable { ids: vec![id] }, ctx);
+                }
             }
         }
         let link = |peer: &PeerId| links.of(peer).map(|session| (session.link, session.rtt.timeout()));
         for request in self.bodies.requests(now, link) {
             let (id, first, count) = (request.id, request.first, request.count);
-            let private = self.intake.get(&id).and_then(|incoming| incoming.push.envelope.header().private);
+            let private = self.private_register_of(&id);
             // A holder may have been removed since, or may have announced a short id that it has no right to.
             if let Some(session) = links.get(request.link).filter(|session| !session.may_know(private, ctx)) {
                 self.bodies.drop_holder(&id, &session.peer.id);

@@ -80,8 +80,7 @@ impl Dissemination {
         if let Item::Chunk(id, index) = item
             && let Some(VerifiedChunk { data, proof }) = self.piece(&id, index)
         {
-            let private = self.intake.get(&id).and_then(|incoming| incoming.push.envelope.header().private);
-            let chunk = Some(Loaded::Chunk { data, proof, private });
+            let chunk = Some(Loaded::Chunk { data, proof, private: self.private_register_of(&id) });
             return self.serve(link, item, chunk, net);
         }
         let (id, what) = match item {

@@ -151,6 +151,15 @@ pub(crate) enum Liveness {
     Dead,
 }
 
+/// How a peer is told that it is no member of a private register.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RemovalNotice {
+    /// By the declaration that removed it.
+    Usual,
+    /// By what corrects a declaration that it has sent.
+    Correction,
+}
+
 /// The state of one link.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
@@ -195,8 +204,8 @@ pub(crate) struct Session {
     pub(crate) holds: OpenRegisters,
     /// Shared private registers whose declarations the remote peer has refused, each with the time until which it is left out.
     pub(crate) refused_registers: BTreeMap<RegisterId, Time>,
-    /// Private registers of whose removal the remote peer was told, each with the time until which it is not told again.
-    pub(crate) told_removals: BTreeMap<RegisterId, Time>,
+    /// Private registers of whose removal the remote peer was told, each with the time until which it is not told again in that way.
+    pub(crate) told_removals: BTreeMap<(RegisterId, RemovalNotice), Time>,
     /// Compressions that both peers support; none until the hello arrives.
     pub(crate) codings: Codings,
     /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported, or no hello has arrived.
@@ -289,10 +298,10 @@ impl Session {
 
     /// Whether to tell the remote peer of its removal from a register now. Two peers that take each other for removed would
     /// otherwise answer each other for ever.
-    pub(crate) fn may_tell_of_removal(&mut self, id: RegisterId, now: Time) -> bool {
-        let is_due = self.told_removals.get(&id).is_none_or(|until| *until <= now);
+    pub(crate) fn may_tell_of_removal(&mut self, id: RegisterId, notice: RemovalNotice, now: Time) -> bool {
+        let is_due = self.told_removals.get(&(id, notice)).is_none_or(|until| *until <= now);
         if is_due {
-            self.told_removals.insert(id, now + REMOVAL_TOLD_FOR);
+            self.told_removals.insert((id, notice), now + REMOVAL_TOLD_FOR);
         }
         is_due
     }
@@ -460,136 +469,4 @@ impl Session {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::PeerId;
-
-    pub(super) fn session() -> Session {
-        let up = LinkUp {
-            link: LinkId(1),
-            opened: LinkOrigin::Replacement,
-            peer: LinkPeer { id: PeerId::of_uri("a"), uri: "a".into() },
-            address: Address::new("a:1"),
-            transport: TransportKind::Stream,
-        };
-        Session::new(up, false, Now::default())
-    }
-
-    pub(super) fn at(ms: u64) -> Time {
-        Time::from_micros(ms * 1000)
-    }
-
-    #[test]
-    fn every_marked_number_is_reported_once_whatever_the_order() {
-        let orders: [Vec<u64>; 4] = [
-            (1..=200).collect(),
-            (1..=200).rev().collect(),
-            (101..=200).chain(1..=100).collect(),
-            vec![1, u64::MAX, 2, 70, u64::MAX - 64, u64::MAX - 65],
-        ];
-        for order in orders {
-            let mut session = session();
-            let mut told = std::collections::BTreeSet::new();
-            for sequence in &order {
-                let due = session.mark(*sequence, at(0), AckTiming::Soon).expect("a number is marked");
-                if due == at(0) {
-                    told.extend(session.acks_due(at(0)).iter().flat_map(numbers));
-                }
-            }
-            told.extend(session.acks_due(at(1000)).iter().flat_map(numbers));
-            assert_eq!(told, order.iter().copied().collect());
-        }
-    }
-
-    fn numbers(frame: &Frame) -> Vec<u64> {
-        let behind = (0..64).filter(|bit| frame.ack_bits >> bit & 1 == 1).map(|bit| frame.ack - 1 - bit);
-        std::iter::once(frame.ack).chain(behind).collect()
-    }
-
-    #[test]
-    fn lazy_acknowledgements_of_all_links_fall_due_together() {
-        let due = |ms| {
-            let mut session = session();
-            assert_eq!(session.mark(1, at(ms), AckTiming::Lazily), None, "one waits for a frame to ride on");
-            session.mark(2, at(ms), AckTiming::Lazily)
-        };
-        assert_eq!([due(0), due(1), due(249), due(250)], [500, 500, 500, 750].map(|ms| Some(at(ms))));
-        assert_eq!(session().mark(1, at(1), AckTiming::Soon), Some(at(41)));
-    }
-
-    #[test]
-    fn silence_is_asked_after_one_interval_and_ends_the_link_after_three() {
-        let second = Duration::from_secs(1);
-        let mut session = session();
-        assert_eq!(session.liveness(at(999), second), Liveness::Fine(at(1000)));
-        assert_eq!(session.liveness(at(1000), second), Liveness::Ping);
-        session.ping(0, at(1000));
-        assert_eq!(session.liveness(at(1500), second), Liveness::Fine(at(2000)));
-        assert_eq!(session.liveness(at(3000), second), Liveness::Dead);
-        session.heard_at(at(2900), WallTime::default());
-        assert!(matches!(session.liveness(at(3000), second), Liveness::Fine(_)));
-    }
-
-    #[test]
-    fn a_link_whose_answers_take_long_is_given_longer_and_not_for_ever() {
-        let second = Duration::from_secs(1);
-        let mut session = session();
-        let (Message::Ping { nonce, .. }, Message::Ping { .. }) =
-            (session.ping(0, at(1000)), session.ping(0, at(2000)))
-        else {
-            panic!("a ping is a ping");
-        };
-        assert_eq!(
-            session.pong(nonce, at(3500)),
-            Some(Duration::from_millis(2500)),
-            "the first was answered late"
-        );
-        assert_eq!(session.pong(nonce, at(3600)), None, "once");
-        // 2.5 s and four variations of 1.25 s, three times, after one interval.
-        session.heard_at(at(4000), WallTime::default());
-        assert!(matches!(session.liveness(at(27_499), second), Liveness::Ping | Liveness::Fine(_)));
-        assert_eq!(session.liveness(at(27_500), second), Liveness::Dead);
-        session.ping(0, at(30_000));
-        session.pong(at(30_000).as_micros(), at(300_000));
-        assert_eq!(session.patience(second), SILENCE_MAX);
-    }
-
-    #[test]
-    fn one_refused_transaction_counts_once_however_often_it_is_sent() {
-        let mut session = session();
-        let id = |number: u64| TxId::of_header(&number.to_le_bytes());
-        assert_eq!((0..100).filter(|_| session.refuse(id(1))).count(), 1);
-        assert!((2..1000).all(|number| session.refuse(id(number))));
-        assert_eq!(session.refused.len(), REFUSED_MAX);
-    }
-
-    #[test]
-    fn signs_of_life_are_not_numbered() {
-        let mut session = session();
-        let ping = session.ping(0, at(0));
-        assert_eq!(session.stamp(ping).sequence, 0);
-        assert_eq!(session.stamp(Message::Pong { nonce: 1, members: 0, clock: None }).sequence, 0);
-        assert_eq!(session.stamp(Message::Unavailable { ids: Vec::new() }).sequence, 1);
-    }
-
-    #[test]
-    fn who_does_not_acknowledge_is_suspect_until_it_is_heard() {
-        let mut session = session();
-        let interval = Duration::from_secs(3600);
-        assert!(!session.is_suspect(at(60_000), interval), "nothing was sent");
-        session.expect_answer(at(60_000), AckTiming::Soon);
-        session.expect_answer(at(61_000), AckTiming::Soon);
-        assert!(!session.is_suspect(at(65_000), interval), "two frames may be lost");
-        session.expect_answer(at(62_000), AckTiming::Soon);
-        assert!(!session.is_suspect(at(62_000), interval));
-        assert!(session.is_suspect(at(65_000), interval));
-        session.heard_at(at(65_000), WallTime::default());
-        assert!(!session.is_suspect(at(65_000), interval));
-
-        session.expect_answer(at(66_000), AckTiming::Lazily);
-        session.expect_answer(at(70_000), AckTiming::Lazily);
-        session.expect_answer(at(71_000), AckTiming::Lazily);
-        assert!(!session.is_suspect(at(74_000), interval), "it had no reason to answer before the second");
-        assert!(session.is_suspect(at(74_001), interval));
-    }
-}
+mod tests;

@@ -26,7 +26,7 @@ use self::duplicates::Duplicates;
 use self::exchange::Exchange;
 use self::failure::{Contact, MISSED_SHARE, UNHEARD_SHARE};
 use crate::context::{Context, Operations, Phase};
-use crate::event::{DialError, Event, EvidenceKind, SendPriority};
+use crate::event::{DialError, Event, EvidenceKind, SendPriority, TransportKind};
 use crate::grid::Tally;
 use crate::links::session::LinkPhase;
 use crate::links::{self, Links, Session};
@@ -276,7 +276,12 @@ impl Membership {
         let peer = session.peer.id;
         match reason {
             // The other link takes over when its hello arrives, unless it leads to another process with this peer's identity.
-            GoodbyeReason::Duplicate if stands && session.phase == LinkPhase::Ready => {
+            // A relayed link says nothing of that: its replacement may fail with the relay.
+            GoodbyeReason::Duplicate
+                if stands
+                    && session.phase == LinkPhase::Ready
+                    && session.transport != TransportKind::Relayed =>
+            {
                 session.superseded = true;
                 return;
             }

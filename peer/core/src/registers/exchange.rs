@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom;
 use crate::context::Context;
 use crate::event::SendPriority;
 use crate::links::Links;
+use crate::links::session::RemovalNotice;
 use crate::message::Message;
 use crate::register::{Declaration, RegisterId, SignedDeclaration};
 use crate::types::bounds::{FRAME_BYTES_MAX, REGISTER_SUMS_MAX, REGISTERS_PER_FRAME_MAX};
@@ -96,7 +97,7 @@ pub(super) fn tell_if_removed(
         });
         if let Some(notice) = notice.filter(|notice| !notice.is_empty())
             && declarations.len() < ANSWER_REGISTERS_MAX
-            && session.may_tell_of_removal(id, ctx.now.time)
+            && session.may_tell_of_removal(id, RemovalNotice::Usual, ctx.now.time)
         {
             declarations.extend(notice);
         }
@@ -172,12 +173,13 @@ pub(crate) fn answer_list(
     tell_if_removed(link, other, links, ctx);
 }
 
-/// Tells the remote peer of a link that it is no member, if the declaration that it has sent says otherwise and does not count.
-pub(super) fn tell_if_void(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
+/// Tells the remote peer of a link that it is no member, if the declaration that it has sent shows that it needs more than the usual
+/// notice.
+pub(super) fn tell_if_misled(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get_mut(link), ctx.registers.get(&id)) else { return };
-    let declarations = register.declarations().notice_of_void(sent, &session.peer.uri);
-    if !declarations.is_empty() && session.may_tell_of_removal(id, ctx.now.time) {
+    let declarations = register.declarations().correction(sent, &session.peer.uri);
+    if !declarations.is_empty() && session.may_tell_of_removal(id, RemovalNotice::Correction, ctx.now.time) {
         Outgoing { declarations, ..Outgoing::default() }.send(link, links, ctx);
     }
 }

@@ -101,7 +101,7 @@ impl Registers {
                 };
                 if links.get(link).is_some_and(are_members) {
                     exchange::tell_if_removed(link, [id], links, ctx);
-                    exchange::tell_if_void(link, declaration, links, ctx);
+                    exchange::tell_if_misled(link, declaration, links, ctx);
                 }
             }
             Source::Link(..) if self.operations.len() >= PENDING_MAX => {}
@@ -166,7 +166,7 @@ impl Registers {
                 continue;
             };
             session.refused_registers.remove(&id);
-            session.told_removals.remove(&id);
+            session.told_removals.retain(|(told, _), _| *told != id);
             let link = session.link;
             if removed.contains(peer) {
                 exchange::tell_if_removed(link, [id], links, ctx);
@@ -259,7 +259,7 @@ fn refuse(signed: &SignedDeclaration, source: Source, reason: String, links: &mu
             if !ctx.registers.may_tell(Some(id), &from) {
                 Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
                 exchange::tell_if_removed(link, [id], links, ctx);
-                exchange::tell_if_void(link, &signed.declaration, links, ctx);
+                exchange::tell_if_misled(link, &signed.declaration, links, ctx);
             }
             ctx.event(Event::DeclarationRefused { register, from, reason });
         }

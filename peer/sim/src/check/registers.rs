@@ -30,7 +30,7 @@ fn has_notice(at: &Machine, of: &Machine, id: RegisterId) -> bool {
         return false;
     };
     let (ours, uri) = (&ours.declarations, &of.identity.uri);
-    let is_void = |signed: &Arc<SignedDeclaration>| !ours.notice_of_void(&signed.declaration, uri).is_empty();
+    let is_void = |signed: &Arc<SignedDeclaration>| !ours.correction(&signed.declaration, uri).is_empty();
     ours.removal_of(uri).is_some() || theirs.declarations.current().iter().any(is_void)
 }
 

@@ -36,9 +36,8 @@ pub struct Secrecy {
     short_ids: BTreeMap<u64, (usize, BTreeMap<[u8; 8], TxId>)>,
     /// Sender, receiver and secret.
     said: BTreeSet<(usize, usize, Secret)>,
-    /// Peers that have sent a declaration by which they are members, with its register and signer, and the number of
-    /// changes of their membership in it.
-    grants: BTreeMap<(usize, RegisterId, Arc<str>), usize>,
+    /// By peer and register, the declarations that the peer has sent by which it is a member.
+    believed: BTreeMap<(usize, RegisterId), Vec<Arc<Declaration>>>,
     /// Link ends at which a hello was sent.
     greeted: BTreeSet<LinkId>,
     /// The private registers that pending store queries are about.
@@ -119,10 +118,12 @@ impl Secrecy {
             }
             Message::RegisterDeclarations { declarations, .. } => {
                 let is_allowed = |sent: &Declaration| {
-                    let granted_by = |owner: &Arc<str>| {
-                        self.grants.get(&(to.number, sent.id(), owner.clone())).copied().unwrap_or(0)
-                    };
-                    may_know(&sent.id()) || tells_of_removal(sent, from, to, granted_by)
+                    let id = sent.id();
+                    let believed = self.believed.get(&(to.number, id)).map_or(&[][..], Vec::as_slice);
+                    let known = from.registers.get(&id);
+                    may_know(&id)
+                        || known
+                            .is_some_and(|known| tells_of_removal(sent, known, &to.identity.uri, believed))
                 };
                 let sent =
                     declarations.iter().map(|signed| &signed.declaration).find(|sent| !is_allowed(sent));
@@ -142,8 +143,10 @@ impl Secrecy {
                 .map(|signed| &signed.declaration)
                 .filter(|it| it.has(&from.identity.uri, Role::Member));
             for grant in grants {
-                let changes = self.grants.entry((from.number, grant.id(), grant.signer.clone())).or_default();
-                *changes = grant.changes(&from.identity.uri, Role::Member).len().max(*changes);
+                let believed = self.believed.entry((from.number, grant.id())).or_default();
+                if !believed.contains(grant) {
+                    believed.push(grant.clone());
+                }
             }
             self.said.extend(sent.map(|secret| (from.number, to.number, secret)));
         }
@@ -154,7 +157,10 @@ impl Secrecy {
                 Secret::ShortId(id) => (self.register_of[&id], has_said(secret) || has_said(Secret::Id(id))),
                 Secret::Register(id) => (id, has_said(secret)),
             };
-            if !(may_know(&register) || may_echo && is_echo) {
+            // Chunks that were to follow a push are called off, also if the receiver was removed in between.
+            let calls_off = matches!(message, Message::Unavailable { .. })
+                && self.said.contains(&(from.number, to.number, secret));
+            if !(may_know(&register) || may_echo && is_echo || calls_off) {
                 let kind: String =
                     format!("{message:?}").chars().take_while(char::is_ascii_alphabetic).collect();
                 leak = Some(format!("{secret:?} of register {register} in a {kind}"));
@@ -228,26 +234,25 @@ fn is_sum_of_some(total: u64, parts: &[u64]) -> bool {
     is_sum_of_some(total.wrapping_sub(*first), rest) || is_sum_of_some(total, rest)
 }
 
-/// Whether a declaration removed the receiver, or an owner whose grant the receiver relies on, or is an earlier one that made an owner.
-/// `granted_by`: the changes of the receiver's membership in what it has sent of an owner.
+/// Whether a declaration may be sent to a peer to tell it that it is no member. `believed`: the declarations that it has sent by
+/// which it is one.
 fn tells_of_removal(
     sent: &Declaration,
-    from: &Machine,
-    to: &Machine,
-    granted_by: impl Fn(&Arc<str>) -> usize,
+    known: &Declaration,
+    uri: &str,
+    believed: &[Arc<Declaration>],
 ) -> bool {
-    let (id, uri) = (sent.id(), &to.identity.uri);
-    let Some(known) = from.registers.get(&id) else { return false };
-    let removal = known.changes(uri, Role::Member).last().filter(|last| !last.is_grant);
-    let owners = known.history.iter().filter(|it| {
-        it.role == Role::Owner
-            && !it.is_grant
-            && granted_by(&it.peer) > known.changes(uri, Role::Member).len()
-    });
-    let made_owner =
-        sent.history.iter().any(|it| it.role == Role::Owner && it.is_grant && it.number == sent.number);
-    removal.into_iter().chain(owners).any(|removal| {
+    let changes = known.changes(uri, Role::Member);
+    let removal = changes.last().filter(|last| !last.is_grant);
+    let void_grants = believed.iter().filter(|one| one.changes(uri, Role::Member).len() > changes.len());
+    let removals_of_granters = void_grants.filter_map(|one| known.changes(&one.signer, Role::Owner).get(1));
+    let is_notice = removal.into_iter().chain(removals_of_granters).any(|removal| {
         sent.number == removal.number && sent.signer == removal.by
-            || sent.number < removal.number && made_owner && sent.has(uri, Role::Member)
-    })
+            || sent.number < removal.number && sent.has(uri, Role::Member)
+    });
+    // A peer that knows that its remover is no owner any more needs another owner's word.
+    let refuses_remover = removal
+        .is_some_and(|removal| believed.iter().any(|one| one.changes(&removal.by, Role::Owner).len() > 1));
+    is_notice
+        || refuses_remover && (sent.has(uri, Role::Member) || sent.changes(uri, Role::Member) == changes)
 }

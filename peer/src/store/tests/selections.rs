@@ -139,7 +139,7 @@ fn open_registers_are_indexed_on_demand_across_a_restart_and_stay_indexed() {
     let mut rng = StdRng::seed_from_u64(38);
     let labelled = |number: u64| {
         with_header(transaction(number, number % 1000, "body"), |header| {
-            header.register = format!("label-{}", number % 7)
+            header.register = format!("label-{}", number % 7);
         })
     };
     let count = OPEN_INDEX_STEP_MAX as u64 + 100;

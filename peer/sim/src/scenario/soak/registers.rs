@@ -62,10 +62,10 @@ fn shares(one: &Machine, other: &Machine, id: &RegisterId) -> bool {
         && one.counts_as_member(other, id)
 }
 
-/// Whether each private register of a peer has another member.
+/// Whether each private register of a peer has another member that takes the peer for a member too.
 pub(super) fn can_hand_over(machine: &Machine, machines: &[Machine]) -> bool {
     let mut held = machine.registers.keys().filter(|id| machine.counts_as_member(machine, id));
-    held.all(|id| machines.iter().any(|other| shares(machine, other, id)))
+    held.all(|id| machines.iter().any(|other| shares(machine, other, id) && shares(other, machine, id)))
 }
 
 /// Two members of a register that have no link.
@@ -144,8 +144,9 @@ impl Register {
         };
         let (peer, mut edit) = (machine.identity.uri.clone(), Edit::of(&known));
         // Two owners that remove each other at the same time split the register (docs/internals/registers.md), so they have ranks.
+        // These hold for every peer that may own it, because the editor may not know yet that it does.
         let rank = |peer: usize| (peer as u64 / 3 + world.settings.seed / 3) % 3;
-        if known.has(&peer, Role::Owner) && rank(machine.number) < rank(at) {
+        if self.may_own(&peer) && edit.members.contains_key(&peer) && rank(machine.number) < rank(at) {
             return;
         }
         match (edit.members.get_mut(&peer), rng.random_range(0..10)) {
