@@ -220,6 +220,7 @@ impl Peer {
                 for peer in sync.enqueue_co_members(links, ctx) {
                     registers::send_digest(&peer, links, ctx);
                 }
+                ctx.registers.expire_conflicts(ctx.now.time);
                 // Frame loss leaves more to repair, and may hit a round too.
                 sync::plan_round(if dissemination.misses.is_lossy() { 2 } else { 1 }, ctx);
                 self.reconcile();

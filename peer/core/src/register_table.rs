@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use sorcha_registers::{Admission, Declarations, REGISTERS_MAX, trust_domain_of};
@@ -12,11 +13,14 @@ use crate::register::{
     Declaration, RegisterId, RegisterUpdate, Role, SignedDeclaration, StoredRegister, TransactionNumber,
     is_valid, last_valid_by,
 };
-use crate::types::{PeerId, WallTime};
+use crate::types::{PeerId, Time, WallTime};
 use crate::view::Size;
 
 /// Registers beyond which only those of this peer's trust domain are admitted, so that a partner cannot take all room.
 const FOREIGN_UP_TO: usize = REGISTERS_MAX / 4 * 3;
+
+/// A name conflict ends when the other register was not offered for this long. Its members offer it again a minute after a refusal.
+const CONFLICT_ENDS_AFTER: Duration = Duration::from_secs(600);
 
 /// The members of a register, by id. Registers with the same members share one.
 pub(crate) type HolderSet = Arc<[PeerId]>;
@@ -55,6 +59,16 @@ struct EncodedDeclaration {
     certificate: Bytes,
 }
 
+/// Another register of the same name that lists this peer, and is ignored.
+#[derive(Debug)]
+pub(crate) struct NameConflict {
+    id: RegisterId,
+    /// The signer of its declaration.
+    pub(crate) signer: Arc<str>,
+    /// `None`: it was offered since the last [`RegisterTable::expire_conflicts`].
+    ends: Option<Time>,
+}
+
 /// One private register: its encoded declarations, and what they say that is needed for each transaction.
 #[derive(Debug)]
 pub(crate) struct Register {
@@ -75,8 +89,7 @@ pub(crate) struct Register {
     pub(crate) has_transactions: bool,
     /// Since this start a round of reconciliation has shown that this peer holds all that another member held.
     pub(crate) is_caught_up: bool,
-    /// The signer of another register of this name that lists this peer.
-    pub(crate) conflict: Option<Arc<str>>,
+    pub(crate) conflict: Option<Box<NameConflict>>,
 }
 
 impl Register {
@@ -213,6 +226,15 @@ impl RegisterTable {
         }
     }
 
+    /// Ends the name conflicts whose other register is no longer offered: this peer may have missed its removal from that one.
+    pub(crate) fn expire_conflicts(&mut self, now: Time) {
+        for register in self.by_id.values_mut() {
+            register
+                .conflict
+                .take_if(|conflict| *conflict.ends.get_or_insert(now + CONFLICT_ENDS_AFTER) <= now);
+        }
+    }
+
     /// What the store must know of a register now.
     pub(crate) fn update(&self, id: RegisterId) -> RegisterUpdate {
         let register = self.get(&id);
@@ -251,6 +273,11 @@ impl RegisterTable {
     fn admit_first(&mut self, signed: Arc<SignedDeclaration>, me: &str) -> Result<Admitted, String> {
         let declaration = &signed.declaration;
         if !declaration.has(me, Role::Member) {
+            let is_removal = !declaration.changes(me, Role::Member).is_empty();
+            let namesake = self.by_name.get(declaration.name.as_str()).and_then(|id| self.by_id.get_mut(id));
+            if let Some(known) = namesake {
+                known.conflict.take_if(|conflict| is_removal && conflict.id == declaration.id());
+            }
             return Err("it does not list this peer as a member".to_owned());
         }
         let mut admitted = Admitted::default();
@@ -258,7 +285,9 @@ impl RegisterTable {
             let known = self.get_mut(&other).expect("every name has its register");
             let is_outranked = known.is_of_operator;
             if is_outranked || known.is_member && !declaration.is_of_operator() {
-                known.conflict = (!is_outranked).then(|| declaration.signer.clone());
+                let conflict =
+                    NameConflict { id: declaration.id(), signer: declaration.signer.clone(), ends: None };
+                known.conflict = (!is_outranked).then(|| Box::new(conflict));
                 return Err(format!(
                     "{} has founded another register of this name",
                     known.declaration().founder
@@ -325,5 +354,71 @@ impl RegisterTable {
             }
         }
         Some(register)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use sorcha_registers::{Edit, Roles};
+
+    use super::*;
+
+    const ME: &str = "spiffe://example.org/net/me";
+    const ALICE: &str = "spiffe://example.org/net/alice";
+    const BOB: &str = "spiffe://example.org/net/bob";
+
+    fn founded(name: &str, founder: &str) -> Declaration {
+        Declaration::founded("net", &format!("example.org/{name}"), founder, [7; 16])
+    }
+
+    /// The founder's next declaration, with itself and these peers as members.
+    fn next(before: &Declaration, members: &[&str]) -> Arc<SignedDeclaration> {
+        let mut edit = Edit::default();
+        edit.members.insert(before.founder.to_string(), Roles { is_writer: true, is_owner: true });
+        edit.members.extend(members.iter().map(|uri| ((*uri).to_owned(), Roles::default())));
+        let declaration = before.edited(&edit, &before.founder, before.issued_unix_ms + 1000).unwrap();
+        Arc::new(SignedDeclaration {
+            signed: sorcha_registers::encode(&declaration),
+            declaration: Arc::new(declaration),
+            signature: Bytes::from_static(b"signature"),
+            certificate: Bytes::copy_from_slice(b"certificate"),
+        })
+    }
+
+    fn has_conflict(table: &RegisterTable) -> bool {
+        table.named("example.org/orders").unwrap().1.conflict.is_some()
+    }
+
+    /// A table with Alice's register, and the declaration of Bob's that it has refused.
+    fn with_conflict() -> (RegisterTable, Arc<SignedDeclaration>) {
+        let (mut table, rival) = (RegisterTable::default(), next(&founded("orders", BOB), &[ME]));
+        table.admit(next(&founded("orders", ALICE), &[ME]), ME).unwrap();
+        table.admit(rival.clone(), ME).unwrap_err();
+        assert!(has_conflict(&table));
+        (table, rival)
+    }
+
+    #[test]
+    fn a_name_conflict_ends_when_the_other_register_removes_this_peer() {
+        let (mut table, rival) = with_conflict();
+        let third = next(&founded("orders", "spiffe://example.org/net/carol"), &[ME]);
+        for unrelated in [next(&third.declaration, &[]), next(&founded("orders", BOB), &[])] {
+            table.admit(unrelated, ME).unwrap_err();
+            assert!(has_conflict(&table));
+        }
+        table.admit(next(&rival.declaration, &[]), ME).unwrap_err();
+        assert!(!has_conflict(&table));
+    }
+
+    #[test]
+    fn a_name_conflict_ends_when_the_other_register_is_no_longer_offered() {
+        let (mut table, rival) = with_conflict();
+        let later = Time::ZERO + CONFLICT_ENDS_AFTER;
+        table.expire_conflicts(Time::ZERO);
+        table.admit(rival, ME).unwrap_err();
+        table.expire_conflicts(later);
+        assert!(has_conflict(&table));
+        table.expire_conflicts(later + CONFLICT_ENDS_AFTER);
+        assert!(!has_conflict(&table));
     }
 }

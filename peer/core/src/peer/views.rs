@@ -98,7 +98,7 @@ impl Peer {
             is_member: register.is_member,
             linked: register.members.iter().filter(|peer| self.links.is_linked(peer)).copied().collect(),
             is_caught_up: register.is_caught_up || register.members.len() == 1,
-            conflict: register.conflict.clone(),
+            conflict: register.conflict.as_ref().map(|conflict| conflict.signer.clone()),
         }
     }
 
