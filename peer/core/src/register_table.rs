@@ -399,6 +399,18 @@ mod tests {
     }
 
     #[test]
+    fn loaded_registers_of_one_signer_share_its_certificate() {
+        let stored = ["orders", "invoices"].map(|name| StoredRegister {
+            declarations: vec![next(&founded(name, ALICE), &[ME])],
+            has_transactions: false,
+        });
+        let table = RegisterTable::load(stored.to_vec(), ME);
+        let copies: Vec<_> =
+            table.iter().map(|(_, register)| register.encoded[0].certificate.as_ptr()).collect();
+        assert_eq!(copies[0], copies[1]);
+    }
+
+    #[test]
     fn a_name_conflict_ends_when_the_other_register_removes_this_peer() {
         let (mut table, rival) = with_conflict();
         let third = next(&founded("orders", "spiffe://example.org/net/carol"), &[ME]);

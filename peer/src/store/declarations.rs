@@ -1,6 +1,5 @@
 //! The declarations of private registers, one row for each register. A damaged row is skipped: the members send its declarations again.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -151,24 +150,16 @@ pub(super) fn read_update(key: &[u8], row: &[u8]) -> Option<RegisterUpdate> {
 pub(super) fn read_all(snapshot: &ReadTransaction) -> Result<Vec<StoredRegister>, DbError> {
     let (totals, set_aside) =
         (snapshot.open_table(PRIVATE_ORDER.totals)?, snapshot.open_table(SET_ASIDE_ORDER)?);
-    let (mut all, mut certificates) = (Vec::new(), BTreeSet::<Bytes>::new());
+    let mut all = Vec::new();
     for row in snapshot.open_table(REGISTERS)?.iter()? {
         let (key, row) = row?;
         let register = RegisterId(*key.value());
-        let Some(RegisterUpdate { mut declarations, .. }) = read_update(&register.0, row.value()) else {
+        let Some(RegisterUpdate { declarations, .. }) = read_update(&register.0, row.value()) else {
             tracing::warn!(%register, "the declarations of a register are damaged: its members send them again");
             continue;
         };
         if declarations.is_empty() {
             continue;
-        }
-        // Thousands of registers may have one signer, whose certificate is then in memory once.
-        for signed in declarations.iter_mut().filter_map(Arc::get_mut) {
-            if let Some(known) = certificates.get(&signed.certificate) {
-                signed.certificate = known.clone();
-            } else {
-                certificates.insert(signed.certificate.clone());
-            }
         }
         // Those that are set aside count, because retention must reach them.
         let (start, end) = register_order::bounds_of(register);
