@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::lab::{self, Host, Lab, Ports};
+use sorcha_e2e::lab::{self, Gateway, Host, Lab, Ports};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{figure, skip, wait};
 
@@ -44,6 +44,17 @@ fn network(first: Host, address: &str, others: Vec<(&str, Host)>) -> anyhow::Res
     Ok(peers)
 }
 
+/// Prepares carol on a public host, and alice and bob behind two kinds of NAT. Also returns the gateways, which exist until they are
+/// dropped, and carol's address.
+fn network_behind_two_nats(lab: &Lab) -> anyhow::Result<([Gateway; 2], String, Vec<Solo>)> {
+    let (home, carrier) = (lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?);
+    let public = lab.public.host()?;
+    let address = format!("{}:7450", public.ipv4);
+    let behind = vec![("alice", home.lan.host()?), ("bob", carrier.lan.host()?)];
+    let peers = network(public, &address, behind)?;
+    Ok(([home, carrier], address, peers))
+}
+
 /// Each peer submits ten transactions. Returns how long it then takes until all peers hold them all.
 fn exchange(peers: &[Solo]) -> anyhow::Result<Duration> {
     const EACH: usize = 10;
@@ -65,11 +76,7 @@ fn peers_behind_two_nats_exchange_through_a_public_one() -> anyhow::Result<()> {
         skip!("nat::peers", reason);
     }
     let lab = Lab::new()?;
-    let (home, carrier) = (lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?);
-    let public = lab.public.host()?;
-    let address = format!("{}:7450", public.ipv4);
-    let behind = vec![("alice", home.lan.host()?), ("bob", carrier.lan.host()?)];
-    let peers = network(public, &address, behind)?;
+    let (_gateways, address, peers) = network_behind_two_nats(&lab)?;
     let began = Instant::now();
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     ensure!(await_reach(&peers[0], "reachable")? == serde_json::json!([address]));
@@ -98,11 +105,7 @@ fn members_behind_nats_exchange_a_private_register_through_a_peer_that_cannot_re
         skip!("nat::relayed", reason);
     }
     let lab = Lab::new()?;
-    let (home, carrier) = (lab.public.gateway(Ports::Kept)?, lab.public.gateway(Ports::Random)?);
-    let public = lab.public.host()?;
-    let address = format!("{}:7450", public.ipv4);
-    let behind = vec![("alice", home.lan.host()?), ("bob", carrier.lan.host()?)];
-    let peers = network(public, &address, behind)?;
+    let (_gateways, _, peers) = network_behind_two_nats(&lab)?;
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     let (carol, members) = (&peers[0], &peers[1..]);
     for peer in members {
