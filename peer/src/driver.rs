@@ -199,8 +199,11 @@ impl Driver {
             Command::Status(sender) => reply(sender, self.core.status()),
             Command::Peers(sender) => reply(sender, self.peers()),
             Command::OwnedRegisters(sender) => reply(sender, self.core.owned_registers()),
-            Command::Registers(sender) => reply(sender, self.core.registers()),
-            Command::Register(name, sender) => reply(sender, self.core.register(&name)),
+            Command::RegisterNames(sender) => reply(sender, self.core.register_names()),
+            Command::Registers(names, sender) => {
+                let views: Vec<_> = names.iter().filter_map(|name| self.core.register(name)).collect();
+                reply(sender, views);
+            }
             Command::Declare(declaration, sender) => {
                 self.declarations.insert(token, sender);
                 self.handle(Input::Declare { token, declaration });

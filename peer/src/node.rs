@@ -90,12 +90,12 @@ pub enum Command {
     Handle(Input, oneshot::Sender<()>),
     /// Lists the quarantined transactions.
     Quarantine(oneshot::Sender<Vec<QuarantineView>>),
-    /// Lists the private registers that this peer is or was a member of.
-    Registers(oneshot::Sender<Vec<RegisterView>>),
+    /// Lists the full names of the private registers that this peer is or was a member of.
+    RegisterNames(oneshot::Sender<Vec<Arc<str>>>),
+    /// Looks up private registers by their full names.
+    Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
     /// Lists the full names of the private registers that this peer owns.
     OwnedRegisters(oneshot::Sender<Vec<String>>),
-    /// Looks up a private register by its full name.
-    Register(String, oneshot::Sender<Option<RegisterView>>),
     /// Hands over a declaration. The reply comes once it is admitted and durable, or says why it is not.
     Declare(Arc<SignedDeclaration>, oneshot::Sender<Result<(), String>>),
     /// Lists the bans.
@@ -380,9 +380,14 @@ impl NodeHandle {
         self.ask(Command::Status).await
     }
 
-    /// The private registers that this peer is or was a member of, by id.
-    pub async fn registers(&self) -> Result<Vec<RegisterView>, Stopped> {
-        self.ask(Command::Registers).await
+    /// The full names of the private registers that this peer is or was a member of, in order.
+    pub async fn register_names(&self) -> Result<Vec<Arc<str>>, Stopped> {
+        self.ask(Command::RegisterNames).await
+    }
+
+    /// Those of these private registers that exist. The driver decodes their declarations, so ask for a few dozen at a time.
+    pub async fn registers(&self, full_names: &[Arc<str>]) -> Result<Vec<RegisterView>, Stopped> {
+        self.ask(|reply| Command::Registers(full_names.to_vec(), reply)).await
     }
 
     /// The full names of the private registers that this peer owns.
@@ -392,7 +397,7 @@ impl NodeHandle {
 
     /// The private register with this full name.
     pub async fn register(&self, full_name: String) -> Result<Option<RegisterView>, Stopped> {
-        self.ask(|reply| Command::Register(full_name, reply)).await
+        Ok(self.ask(|reply| Command::Registers(vec![full_name.into()], reply)).await?.pop())
     }
 
     /// Has a declaration verified and admitted, and waits until it is durable. The inner error says why it is not.

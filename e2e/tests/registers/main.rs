@@ -3,6 +3,7 @@
 mod applications;
 mod harness;
 mod holders;
+mod listing;
 mod measurements;
 mod membership;
 mod privacy;

@@ -186,6 +186,11 @@ impl RegisterTable {
         self.by_id.iter()
     }
 
+    /// The names of all registers, in order.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.by_name.keys()
+    }
+
     /// The distinct sets of members that this peer belongs to.
     pub(crate) fn holder_sets(&self) -> impl Iterator<Item = &HolderSet> {
         self.sets.keys()

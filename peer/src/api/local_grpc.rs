@@ -248,7 +248,7 @@ impl Node for LocalApi {
         request: Request<v1::ListRegistersRequest>,
     ) -> GrpcResult<v1::ListRegistersResponse> {
         let local = self.for_caller(&request);
-        Ok(Response::new(registers::list(&local, &request.into_inner().short_name).await?))
+        Ok(Response::new(registers::list(&local, &request.into_inner().short_name, usize::MAX).await?))
     }
 
     async fn get_register(&self, request: Request<v1::GetRegisterRequest>) -> GrpcResult<v1::RegisterInfo> {

@@ -133,7 +133,7 @@ async fn answer(
             };
             json(event_json::batch(shared_cursor::take(&local, request).await?))
         }
-        "listRegisters" => json(registers::list(&local, "").await?),
+        "listRegisters" => json(registers::list(&local, "", number("limit") as usize).await?),
         "getRegister" => json(registers::get(&local, &register()).await?),
         "createRegister" => json(registers::create(&local, register_requests::create(body).await?).await?),
         "addToRegister" => {

@@ -116,11 +116,20 @@ impl OperateService {
         Ok(origins.into_iter().take(ORIGINS_MAX).collect())
     }
 
-    /// The private registers of this peer's trust domain. Those of other organisations are not the operator's business.
-    async fn own_registers(&self) -> Result<Vec<RegisterView>, ApiError> {
-        let mut registers = self.node.registers().await?;
+    /// The private registers of this peer's trust domain after a name, in order: all, or more than fit into a page. Those of other
+    /// organisations are not the operator's business.
+    async fn own_registers(&self, after: &str) -> Result<Vec<RegisterView>, ApiError> {
+        let mut names = self.node.register_names().await?;
         let domain = trust_domain_of(&self.node.identity().uri);
-        registers.retain(|register| trust_domain_of(&register.declaration.name) == domain);
+        names.retain(|name| **name > *after && trust_domain_of(name) == domain);
+        let mut registers = Vec::new();
+        for part in names.chunks(REGISTERS_MAX + 1) {
+            let views = self.node.registers(part).await?;
+            registers.extend(views.into_iter().filter(|it| it.is_member || it.declaration.is_of_operator()));
+            if registers.len() > REGISTERS_MAX {
+                break;
+            }
+        }
         Ok(registers)
     }
 
@@ -260,10 +269,7 @@ impl Operate for OperateService {
         request: Request<v1::ReportRegistersRequest>,
     ) -> GrpcResult<v1::RegistersReport> {
         let v1::ReportRegistersRequest { after } = self.authorize(request)?;
-        let mut registers = self.own_registers().await?;
-        registers
-            .retain(|it| it.declaration.name > after && (it.is_member || it.declaration.is_of_operator()));
-        registers.sort_by(|one, other| one.declaration.name.cmp(&other.declaration.name));
+        let mut registers = self.own_registers(&after).await?;
         let mut report = v1::RegistersReport::default();
         if registers.len() > REGISTERS_MAX {
             registers.truncate(REGISTERS_MAX);

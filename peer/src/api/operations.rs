@@ -3,6 +3,7 @@
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use sorcha_proto::v1;
+use sorcha_registers::REGISTERS_MAX;
 
 use crate::api::ack_level::{HOLDERS_MAX, WAIT_MS_DEFAULT, WAIT_MS_MAX};
 use crate::api::bans::REASON_CHARS_MAX;
@@ -287,8 +288,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
         .example("curl --request POST 'http://HOST/v1/cursors/app/take?max=100&wait=10s'"),
     Operation::new("get", "/v1/registers", "listRegisters")
         .summary("List the private registers that this peer is or was a member of")
-        .description("Without their history. An application gets those that it may read or write.")
+        .description("By name, without their history. An application gets those that it may read or write.")
         .schema::<v1::ListRegistersResponse>()
+        .parameters(&[Parameter::query("limit", number(1, REGISTERS_MAX as u64, Some(REGISTERS_MAX as u64)))
+            .description("Maximum number of registers")])
         .example("curl http://HOST/v1/registers"),
     Operation::new("post", "/v1/registers", "createRegister")
         .summary("Create a private register")

@@ -13,16 +13,27 @@ use crate::api::error::{ApiError, ErrorKind};
 use crate::api::store_reads::read_store;
 use crate::registers::RegisterChange;
 
-/// The registers that the caller may read or write, by name. With `short_name` only those of that name, in any trust domain.
-pub(super) async fn list(local: &LocalApi, short_name: &str) -> Result<v1::ListRegistersResponse, ApiError> {
-    let mut views = local.node.registers().await?;
-    views.retain(|view| {
-        let name = view.declaration.name.as_str();
+/// Registers whose declarations the driver decodes at a time. Guess: a few milliseconds.
+const DECODED_MAX: usize = 64;
+
+/// The first `limit` registers that the caller may read or write, by name. With `short_name` only those of that name, in any trust domain.
+pub(super) async fn list(
+    local: &LocalApi,
+    short_name: &str,
+    limit: usize,
+) -> Result<v1::ListRegistersResponse, ApiError> {
+    let mut names = local.node.register_names().await?;
+    names.retain(|name| {
         let is_named = name.split_once('/').is_some_and(|(_, short)| short.eq_ignore_ascii_case(short_name));
         (short_name.is_empty() || is_named) && (local.access.may_read(name) || local.access.may_write(name))
     });
-    views.sort_by(|one, other| one.declaration.name.cmp(&other.declaration.name));
-    Ok(v1::ListRegistersResponse { registers: describe_all(local, &views).await? })
+    names.truncate(limit);
+    let mut registers = Vec::new();
+    for part in names.chunks(DECODED_MAX) {
+        let views = local.node.registers(part).await?;
+        registers.extend(describe_all(local, &views).await?);
+    }
+    Ok(v1::ListRegistersResponse { registers })
 }
 
 /// One register with its history.

@@ -398,8 +398,8 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
                 drop(reply.send(vec![kept]));
             }
             Command::OwnedRegisters(reply) => drop(reply.send(Vec::new())),
-            Command::Registers(reply) => drop(reply.send(Vec::new())),
-            Command::Register(_, reply) => drop(reply.send(None)),
+            Command::RegisterNames(reply) => drop(reply.send(Vec::new())),
+            Command::Registers(_, reply) => drop(reply.send(Vec::new())),
             Command::Declare(_, reply) => {
                 drop(reply.send(Err("the test peer admits no declaration".to_owned())));
             }

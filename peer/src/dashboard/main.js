@@ -8,7 +8,7 @@ import { grid } from "./grid.js";
 import { network } from "./network.js";
 import { $, clock, name, say } from "./page.js";
 import { peers } from "./peers.js";
-import { registers } from "./registers.js";
+import { REGISTERS_SHOWN, registers } from "./registers.js";
 import { settings } from "./settings.js";
 import { ask, events as stream, json, parse, watch } from "./source.js";
 import { status } from "./status.js";
@@ -83,7 +83,7 @@ watch(() => json("/v1/cursors"), 1_500, {
     showCursors(answer);
   },
 });
-watch(() => json("/v1/registers"), 3_000, {
+watch(() => json(`/v1/registers?limit=${REGISTERS_SHOWN}`), 3_000, {
   wanted: () => view === "overview" && latest?.registers.held + latest?.registers.removed > 0,
   got: registers(),
 });

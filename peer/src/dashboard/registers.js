@@ -2,6 +2,9 @@
 
 import { $, Rows, count, short, span } from "./page.js";
 
+/** The peer decodes the declarations of each at every refresh. */
+export const REGISTERS_SHOWN = 256;
+
 const names = (peers) => peers.map(short).join(", ");
 
 function state(register) {
@@ -21,6 +24,7 @@ export function registers() {
   ]);
   return (answer) => {
     rows.show(answer.registers.map((register) => ({ ...register, key: register.id })));
+    $("registers-more").hidden = answer.registers.length < REGISTERS_SHOWN;
     $("registers").hidden = answer.registers.length === 0;
   };
 }

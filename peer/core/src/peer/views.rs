@@ -1,5 +1,7 @@
 //! Read-only views of a peer: for status output, and for tests that check each collection against its bound.
 
+use std::sync::Arc;
+
 use super::Peer;
 use crate::ban::Ban;
 use crate::dissemination::PENDING_MAX;
@@ -79,7 +81,12 @@ impl Peer {
         owned.map(|(_, register)| register.name.to_string()).collect()
     }
 
-    /// All private registers that this peer is or was a member of, by id. Decodes every declaration.
+    /// The full names of the private registers that this peer is or was a member of, in order.
+    pub fn register_names(&self) -> Vec<Arc<str>> {
+        self.context.registers.names().cloned().collect()
+    }
+
+    /// All private registers that this peer is or was a member of, by id. Decodes every declaration, which would stall a driver.
     pub fn registers(&self) -> Vec<RegisterView> {
         self.context.registers.iter().map(|(id, register)| self.register_view(*id, register)).collect()
     }

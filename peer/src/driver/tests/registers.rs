@@ -10,9 +10,10 @@ use sorcha_peer_core::event::SubmitRefused;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::{Authority, IssueRequest, files};
+use sorcha_proto::v1;
 use tokio::time::{sleep, timeout};
 
-use super::{HEARTBEAT, SOON, TestPeer, World};
+use super::{HEARTBEAT, SOON, TestPeer, World, operate};
 use crate::readiness::Readiness;
 use crate::registers::{RegisterChange, RegisterError, Role, keep_up};
 use crate::reports::Reports;
@@ -135,4 +136,23 @@ async fn a_report_tells_nothing_of_private_transactions() {
     };
     assert_eq!(timeout(SOON, asking).await.expect("an answer"), (1, 0));
     serving.abort();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_operator_gets_all_registers_in_pages() {
+    let world = World::new();
+    let alice = world.peer("alice", &[], SOON).await;
+    let names: Vec<String> = (10..80).map(|number| format!("example.org/shop-{number}")).collect();
+    let created = join_all(names.iter().map(|name| alice.node.change_register(name, create(&[])))).await;
+    assert!(created.iter().all(Result::is_ok));
+    let mut operator = operate(&world, "operator", alice.at).await;
+    let (mut after, mut reported) = (String::new(), Vec::new());
+    for expected in [32, 32, 6] {
+        let request = v1::ReportRegistersRequest { after };
+        let page = operator.report_registers(request).await.expect("a page").into_inner();
+        assert_eq!(page.registers.len(), expected);
+        reported.extend(page.registers.into_iter().map(|register| register.name));
+        after = page.next;
+    }
+    assert_eq!((reported, after), (names, String::new()));
 }
