@@ -18,12 +18,18 @@ pub async fn members(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fa
             _ => Tone::Dim,
         };
         let time = |unix_ms| Cell::new(if unix_ms == 0 { String::new() } else { text::second(unix_ms) });
-        let is_lag_known = member.reported || member.behind > 0;
+        let behind = if member.partial {
+            "partial".to_owned()
+        } else if member.reported || member.behind > 0 {
+            member.behind.to_string()
+        } else {
+            String::new()
+        };
         vec![
             Cell::new(&member.name),
             Cell::toned(&member.state, tone),
             time(member.since_unix_ms),
-            Cell::new(if is_lag_known { member.behind.to_string() } else { String::new() }),
+            Cell::new(behind),
             Cell::new(if member.issuer { "yes" } else { "" }),
             time(member.certificate_not_after_unix_ms),
             Cell::toned(&member.problem, Tone::Bad),

@@ -3,7 +3,9 @@
 use anyhow::ensure;
 use sorcha_e2e::plain::Connection;
 
-use crate::harness::{SOON, get, items, network, start_linked};
+use crate::harness::{
+    ORDERS, SOON, await_answer, bootstrap, create, get, items, network, start_linked, submit,
+};
 
 #[test]
 fn registers_are_listed_by_name_up_to_a_limit_and_found_by_their_short_name() -> anyhow::Result<()> {
@@ -29,5 +31,32 @@ fn registers_are_listed_by_name_up_to_a_limit_and_found_by_their_short_name() ->
     }
     let said = owner.cli(&["submit", "--register", "shop-79", "--text", "for all"])?.ok()?;
     ensure!(said.err.contains("--register solo.test/shop-79"), "{said:?}");
+    Ok(())
+}
+
+#[test]
+fn neither_a_partial_peer_nor_one_outside_a_private_register_is_behind() -> anyhow::Result<()> {
+    let [owner, outsider, shop] = &network(["owner", "outsider", "shop"])?;
+    shop.configure(&format!("{}registers: {{hold: [news]}}\n", bootstrap([owner, outsider])))?;
+    let _running = start_linked([owner, outsider, shop])?;
+    create(owner, ORDERS, &[shop])?;
+    for register in [ORDERS, "news", "weather"] {
+        submit(owner, register, b"text")?;
+    }
+    for peer in [owner, outsider, shop] {
+        // By name: outsider, owner, shop.
+        let answer = await_answer(peer, "/v1/members", SOON, |answer| {
+            items(&answer["members"])
+                .iter()
+                .map(|member| member["transactions"].as_u64())
+                .eq([2, 2, 1].map(Some))
+        })?;
+        for member in items(&answer["members"]) {
+            assert_eq!(member["behind"], 0, "{answer}");
+            assert_eq!(member["partial"], member["name"] == "shop", "{answer}");
+        }
+    }
+    let table = owner.cli(&["members"])?.ok()?.text();
+    ensure!(table.contains("partial"), "{table}");
     Ok(())
 }

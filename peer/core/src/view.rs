@@ -194,6 +194,8 @@ pub struct PeerView {
     pub site: String,
     /// Program and version.
     pub software: String,
+    /// Whether it holds only some of the open registers.
+    pub is_partial: bool,
     /// The link to it, if there is one.
     pub link: Option<LinkView>,
     /// Last sign of life, if there was one in this run.

@@ -24,7 +24,7 @@ pub(super) async fn list(local: &LocalApi) -> Result<v1::MembersResponse, ApiErr
     let round = reports.collect(true).await?;
     let (peers, presence) = reports.peers().await?;
     let mut answer = node.members().as_ref().clone();
-    let identity = node.identity().clone();
+    let (identity, is_partial) = (node.identity().clone(), node.is_partial());
     if answer.members.is_empty() {
         let since_unix_ms = presence.now.as_unix_ms().saturating_sub(local.readiness.uptime_ms());
         let (name, state) = (identity.name.clone(), "this peer".to_owned());
@@ -41,6 +41,7 @@ pub(super) async fn list(local: &LocalApi) -> Result<v1::MembersResponse, ApiErr
                 member.site.clone_from(&identity.site);
                 env!("CARGO_PKG_VERSION").clone_into(&mut member.version);
                 add_report(member, &round.own);
+                member.partial = is_partial;
                 member.behind = own_lag(&round);
             } else if let Some(peer) = peer.filter(|_| member.state != "removed") {
                 add_peer(member, peer);
@@ -53,7 +54,10 @@ pub(super) async fn list(local: &LocalApi) -> Result<v1::MembersResponse, ApiErr
                     member.dashboard = dashboard_url(&report.admin_address, address).unwrap_or_default();
                 }
             }
-            if member.state == "away" && member.since_unix_ms > 0 {
+            if member.partial {
+                // The counts include registers that it does not want.
+                member.behind = 0;
+            } else if member.state == "away" && member.since_unix_ms > 0 {
                 member.behind = count(store, member.since_unix_ms, u64::MAX)?;
             }
         }
@@ -81,6 +85,7 @@ fn known_peer(peer: &PeerView, presence: &Presence) -> v1::MemberInfo {
 fn add_peer(member: &mut v1::MemberInfo, peer: &PeerView) {
     member.site.clone_from(&peer.site);
     name_of(&peer.software).clone_into(&mut member.version);
+    member.partial = peer.is_partial;
     member.linked = peer.link.is_some();
     member.rtt_us = peer.link.as_ref().and_then(|link| link.rtt).map_or(0, |rtt| rtt.as_micros() as u64);
 }

@@ -170,7 +170,7 @@ impl OperateService {
             if status.quarantined == 0 { Vec::new() } else { self.quarantined_origins().await? };
         let has_operator_registers = status.registers.of_operator > 0;
         let link_root_digests = self.link_roots().await;
-        let (identity, tls) = (self.node.identity(), self.tls.current());
+        let (identity, tls, store) = (self.node.identity(), self.tls.current(), self.node.store().stats());
         Ok(v1::PeerReport {
             uri: identity.uri.clone(),
             incarnation: identity.incarnation,
@@ -179,7 +179,7 @@ impl OperateService {
             state: status.state.as_str().to_owned(),
             peers_known: status.peers_known as u32,
             peers_linked: status.peers_linked as u32,
-            transactions_held: self.node.store().stats().transactions,
+            transactions_held: store.transactions,
             outbox: status.outbox,
             caught_up: status.caught_up,
             store_fault: status.store_fault.unwrap_or_default(),
@@ -200,6 +200,8 @@ impl OperateService {
             arrival: None,
             quarantined_origins,
             has_operator_registers,
+            private_transactions: store.transactions.saturating_sub(store.open_transactions),
+            partial: self.node.is_partial(),
         })
     }
 }

@@ -117,6 +117,7 @@ fn peers() -> Vec<PeerInfo> {
             addresses: vec![Address::new("127.0.0.1:7470")],
             site: "attic\x1b[2J".to_owned(),
             software: "sorcha-peer/0.1.0".to_owned(),
+            is_partial: false,
             link,
             last_seen: None,
             last_error: last_error.map(ToOwned::to_owned),

@@ -11,6 +11,7 @@ const isThere = (member) => member.state === "connected" || member.state === "th
 const state = (member) => (member.state === "away" && member.sinceUnixMs ? `away since ${when(member.sinceUnixMs)}` : member.state);
 
 function lag(member) {
+  if (member.partial) return ["partial", "quiet"];
   if (member.behind > 0) return [`${count(member.behind)} behind`, "warn"];
   return member.reported ? "up to date" : "";
 }

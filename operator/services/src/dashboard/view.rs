@@ -222,6 +222,8 @@ fn summarise_report(report: &PeerReport) -> Value {
         "known": report.peers_known,
         "linked": report.peers_linked,
         "transactions": report.transactions_held,
+        "privateTransactions": report.private_transactions,
+        "partial": report.partial,
         "outbox": report.outbox,
         "caughtUp": report.caught_up,
         "storeFault": report.store_fault,

@@ -418,6 +418,7 @@ impl Membership {
                 addresses: record.addresses.clone(),
                 site: record.site.clone(),
                 software: record.software.clone(),
+                is_partial: record.is_partial,
                 link: session.map(Session::view),
                 last_seen: session
                     .map(|session| session.heard.wall)

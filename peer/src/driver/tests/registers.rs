@@ -156,3 +156,16 @@ async fn the_operator_gets_all_registers_in_pages() {
     }
     assert_eq!((reported, after), (names, String::new()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_operator_can_tell_private_transactions_from_those_that_every_peer_holds() {
+    let world = World::new();
+    let alice = world.peer("alice", &[], SOON).await;
+    alice.node.change_register("orders", create(&[])).await.expect("created");
+    alice.submit("open").await;
+    let submitted = alice.node.submit(ORDERS.to_owned(), Bytes::from_static(b"private"), String::new());
+    submitted.await.expect("accepted");
+    let mut operator = operate(&world, "operator", alice.at).await;
+    let report = operator.get_report(v1::GetReportRequest::default()).await.expect("a report").into_inner();
+    assert_eq!((report.transactions_held, report.private_transactions, report.partial), (2, 1, false));
+}
