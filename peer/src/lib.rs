@@ -41,3 +41,4 @@ mod traces;
 pub mod transport;
 mod unread_body;
 pub mod verify;
+mod wildcard;

@@ -9,6 +9,8 @@ use sorcha_text::excerpt;
 
 use crate::api::applications::{Application, ApplicationsFile, REREAD_AFTER};
 use crate::api::error::{ApiError, ErrorKind};
+use crate::store::CursorFilter;
+use crate::wildcard::matches_any;
 
 /// Operations that need no token on this machine. The methods of gRPC have the same names, with a capital letter.
 const PUBLIC_OPERATIONS: &[&str] = &["getStatus", "getOpenapi", "getPage"];
@@ -104,6 +106,15 @@ impl Access {
         self.readable().is_none_or(|patterns| matches_any(patterns, register))
     }
 
+    /// Whether the caller may read all that a filter selects.
+    pub(super) fn may_read_all(&self, filter: &CursorFilter) -> bool {
+        self.readable().is_none_or(|readable| {
+            !filter.matches_all_registers()
+                && filter.registers.iter().all(|register| matches_any(readable, register))
+                && filter.patterns.iter().all(|pattern| readable.contains(pattern))
+        })
+    }
+
     pub(super) fn may_write(&self, register: &str) -> bool {
         self.is_full() || self.application().is_some_and(|it| matches_any(&it.write, register))
     }
@@ -172,38 +183,6 @@ impl Access {
             if let Err(error) = self.check_unchanged().await {
                 return error;
             }
-        }
-    }
-}
-
-fn matches_any(patterns: &[String], register: &str) -> bool {
-    patterns.iter().any(|pattern| matches_pattern(pattern, register))
-}
-
-/// `*` stands for any text.
-fn matches_pattern(pattern: &str, register: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == register };
-    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let between = register.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
-    between
-        .and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1)))
-        .is_some()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_star_stands_for_any_text() {
-        for (pattern, register) in
-            [("a", "a"), ("*", ""), ("news-*", "news-"), ("*/o*s", "d/orders"), ("a*b*c*d", "axbcd")]
-        {
-            assert!(matches_pattern(pattern, register), "{pattern} {register}");
-        }
-        for (pattern, register) in [("a", "ab"), ("news-*", "old-news-1"), ("a*a", "a"), ("a*b*c*d", "acbd")]
-        {
-            assert!(!matches_pattern(pattern, register), "{pattern} {register}");
         }
     }
 }

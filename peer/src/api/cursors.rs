@@ -1,12 +1,14 @@
 //! The named cursors in both APIs: list, delete, acknowledge.
 
+use std::collections::HashMap;
+
 use sorcha_proto::v1;
 use sorcha_text::excerpt;
 
 use crate::api::LocalApi;
 use crate::api::error::{ApiError, ErrorKind};
 use crate::api::store_reads::read_store;
-use crate::store::CursorLag;
+use crate::store::{CursorFilter, CursorLag, Store};
 
 /// All named cursors; for an application its own.
 pub(super) async fn list(local: &LocalApi) -> Result<v1::Cursors, ApiError> {
@@ -21,7 +23,15 @@ pub(super) async fn get(local: &LocalApi, name: &str) -> Result<v1::Cursor, ApiE
 async fn read(local: &LocalApi, name: Option<String>) -> Result<Vec<v1::Cursor>, ApiError> {
     let lag = local.node.cursor_lag();
     let found = read_store(local.node.store(), move |store| lag.count(store, name.as_deref())).await?;
+    let mut filters: HashMap<String, CursorFilter> = HashMap::new();
+    if local.access.readable().is_some() {
+        filters.extend(read_store(local.node.store(), Store::cursor_filters).await?);
+    }
+    let all = CursorFilter::default();
     let cursor = |CursorLag { name, state, behind, has_gap }| {
+        // The filter is that of the last subscription, whose rights may have been withdrawn since.
+        let may_count = local.access.may_read_all(filters.get(&name).unwrap_or(&all));
+        let (behind, has_gap) = if may_count { (behind, has_gap) } else { (0, false) };
         let (subscribed, generation) = local.subscriptions.reader(&name);
         let name = local.access.visible_cursor(&name)?.to_owned();
         let (position, ahead) = (state.position, state.ahead_len());

@@ -202,7 +202,7 @@ impl Deliveries<'_> {
             return Ok(true);
         }
         let filter = Arc::clone(&self.filter);
-        read_store(self.local.node.store(), move |store| filter.may_have_missed(store, from)).await
+        read_store(self.local.node.store(), move |store| store.may_have_removed(from, &filter.wants)).await
     }
 
     /// Sends one transaction, in parts if its body is large.

@@ -37,7 +37,7 @@ impl SubscriptionFilter {
         let origins = open.origins.iter().map(id).collect::<Result<_, ApiError>>()?;
         let registers = RegisterFilter::new(&local.node, &local.access, open.registers.clone())?;
         registers.check_subscription()?;
-        let wants = CursorFilter { registers: registers.labels().to_vec(), origins };
+        let wants = CursorFilter { origins, ..registers.for_store() };
         let body_bytes_max = match (open.headers_only, is_shared) {
             (true, _) => 0,
             (false, true) => SHARED_BODY_BYTES_MAX,
@@ -59,12 +59,6 @@ impl SubscriptionFilter {
     pub(super) fn matches_origin(&self, origin: &PeerId) -> bool {
         let origins = &self.wants.origins;
         origins.is_empty() || origins.iter().any(|wanted| wanted.as_ref() == origin.as_bytes())
-    }
-
-    /// Whether retention may have removed a transaction that matches, from this position on. Blocks the thread.
-    pub(super) fn may_have_missed(&self, store: &Store, from: u64) -> Result<bool, StoreFault> {
-        let widened = CursorFilter { origins: self.wants.origins.clone(), ..self.registers.widened() };
-        store.may_have_removed(from, &widened)
     }
 }
 

@@ -43,7 +43,7 @@ impl RegisterFilter {
     }
 
     /// The labels or patterns that it selects; empty: all.
-    pub(super) fn labels(&self) -> &[String] {
+    fn labels(&self) -> &[String] {
         if self.named.is_empty() { self.access.readable().unwrap_or_default() } else { &self.named }
     }
 
@@ -71,10 +71,10 @@ impl RegisterFilter {
         }
     }
 
-    /// A filter for the store that selects at least the same. The store knows no wildcards, and a loss must never go unreported.
-    pub(super) fn widened(&self) -> CursorFilter {
-        let has_wildcard = self.named.is_empty() && self.labels().iter().any(|label| label.contains('*'));
-        let registers = if has_wildcard { Vec::new() } else { self.labels().to_vec() };
-        CursorFilter { registers, ..CursorFilter::default() }
+    /// The filter for the store. `*` is a wildcard in rights, and an ordinary character in a label that a request names.
+    pub(super) fn for_store(&self) -> CursorFilter {
+        let is_pattern = |label: &String| self.named.is_empty() && label.contains('*');
+        let (patterns, registers) = self.labels().iter().cloned().partition(is_pattern);
+        CursorFilter { registers, patterns, ..CursorFilter::default() }
     }
 }

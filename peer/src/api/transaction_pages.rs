@@ -57,7 +57,7 @@ pub(super) fn after(
                 stored.position
             }
             LogItem::Removed { from, to } => {
-                if registers.matches_all() || store.may_have_removed(from, &registers.widened())? {
+                if registers.matches_all() || store.may_have_removed(from, &registers.for_store())? {
                     page.gaps.push(Gap { from, to });
                 }
                 to

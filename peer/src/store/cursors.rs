@@ -13,8 +13,13 @@ use sorcha_peer_core::types::PeerId;
 use super::checksum;
 use super::error::DbError;
 use super::schema::{CURSOR_FILTERS, CURSOR_RUNS_MAX, CURSORS, CURSORS_AHEAD, CURSORS_MAX};
+use crate::wildcard::matches_any;
 
-/// Which transactions a subscriber wants: those that match one of the registers and one of the origins. An empty list matches all.
+/// Precedes the names of private registers where they are compared with labels, which have no control characters.
+pub(super) const PRIVATE_MARK: char = '\0';
+
+/// Which transactions a subscriber wants: those that match one of the registers or patterns, and one of the origins. Without any of a
+/// kind, all match.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CursorFilter {
     /// Labels of registers.
@@ -23,19 +28,29 @@ pub struct CursorFilter {
     /// Ids of peers, 32 bytes each.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub origins: Vec<Bytes>,
+    /// Further registers, with `*` for any text.
+    #[prost(string, repeated, tag = "3")]
+    pub patterns: Vec<String>,
 }
 
 impl CursorFilter {
     /// Whether the subscriber wants a transaction with these labels.
     pub fn matches(&self, origin: &PeerId, register: &str) -> bool {
         let is_origin = |wanted: &Bytes| wanted.as_ref() == origin.as_bytes();
-        (self.registers.is_empty() || self.registers.iter().any(|wanted| wanted == register))
-            && (self.origins.is_empty() || self.origins.iter().any(is_origin))
+        let is_wanted = self.matches_all_registers()
+            || self.registers.iter().any(|wanted| wanted == register)
+            || matches_any(&self.patterns, register.trim_start_matches(PRIVATE_MARK));
+        is_wanted && (self.origins.is_empty() || self.origins.iter().any(is_origin))
     }
 
     /// Whether the subscriber wants all transactions.
     pub fn matches_all(&self) -> bool {
-        self.registers.is_empty() && self.origins.is_empty()
+        self.matches_all_registers() && self.origins.is_empty()
+    }
+
+    /// Whether the subscriber wants every register.
+    pub fn matches_all_registers(&self) -> bool {
+        self.registers.is_empty() && self.patterns.is_empty()
     }
 }
 
@@ -190,7 +205,7 @@ mod tests {
     fn filter(registers: &[&str], origins: &[&str]) -> CursorFilter {
         let id = |uri: &&str| Bytes::copy_from_slice(PeerId::of_uri(uri).as_bytes());
         let registers = registers.iter().map(|register| (*register).to_owned()).collect();
-        CursorFilter { registers, origins: origins.iter().map(id).collect() }
+        CursorFilter { registers, origins: origins.iter().map(id).collect(), patterns: Vec::new() }
     }
 
     #[test]
@@ -205,6 +220,9 @@ mod tests {
         check(filter(&["x"], &[]), [true, false, true]);
         check(filter(&[], &["a"]), [true, true, false]);
         check(filter(&["x"], &["a", "c"]), [true, false, false]);
+        let by_pattern = CursorFilter { patterns: vec!["x*".to_owned()], ..CursorFilter::default() };
+        assert!(by_pattern.matches(&a, &format!("{PRIVATE_MARK}x/orders")));
+        check(by_pattern, [true, false, true]);
         assert!(filter(&[], &[]).matches_all() && !filter(&[""], &[]).matches_all());
     }
 }

@@ -10,7 +10,7 @@
 use redb::{ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError, Table, WriteTransaction};
 use sorcha_peer_core::types::PeerId;
 
-use super::cursors::CursorFilter;
+use super::cursors::{CursorFilter, PRIVATE_MARK};
 use super::error::DbError;
 use super::log_entry::LogEntry;
 use super::positions::Positions;
@@ -18,8 +18,6 @@ use super::schema::{META, META_LABELLED, REGISTER_NAMES, REMOVED_LABELS, REMOVED
 
 /// The row for all pairs that are not listed. No peer has this id, which is a digest.
 const ANY_ORIGIN: &[u8; 32] = &[0; 32];
-/// Precedes the names of private registers where they are compared with labels, which have no control characters.
-const PRIVATE_MARK: char = '\0';
 
 /// The labels of one transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! What applications may do with `listen.applicationsFile`.
 
 use http::Method;
+use sorcha_peer_core::types::WallTime;
 use sorcha_proto::v1;
 use sorcha_proto::v1::node_client::NodeClient;
 use tonic::transport::Endpoint;
@@ -74,6 +75,45 @@ async fn applications_have_their_own_keys_and_cursors() {
     }
     assert!(guarded.call("admin", Method::GET, "/v1/cursors").await.text().contains("payroll:app"));
     assert!(!get(&guarded.admin, "/metrics").await.text().contains("payroll"));
+}
+
+#[tokio::test]
+async fn lag_and_gaps_of_a_wildcard_are_those_of_the_registers_that_it_matches() {
+    let guarded = Guarded::start().await;
+    let at = WallTime::from_unix_ms;
+    for (register, published) in
+        [("news-1", 3_000), ("salaries", 1_000), ("news-2", 5_000), ("salaries", 5_000)]
+    {
+        guarded
+            .peer
+            .arrive_in(register, (&format!("{register}-{published}"), 3, 1), at(published), "x")
+            .await;
+    }
+    guarded.call("shop", Method::POST, "/v1/cursors/app/take?wait=30s").await;
+    let seen = async || {
+        let cursor = guarded.call("shop", Method::GET, "/v1/cursors/app").await.json();
+        let page = guarded.call("shop", Method::GET, "/v1/transactions").await.json();
+        (cursor["behind"].as_u64(), cursor["gap"] == true, page["gaps"].as_array().map(Vec::len))
+    };
+    assert_eq!(seen().await, (Some(2), false, Some(0)));
+    guarded.peer.expire(at(2_000)).await;
+    assert_eq!(seen().await, (Some(2), false, Some(0)), "only a salary is gone");
+    guarded.peer.expire(at(4_000)).await;
+    let (behind, has_gap, _) = seen().await;
+    assert_eq!((behind, has_gap), (Some(1), true));
+}
+
+#[tokio::test]
+async fn a_cursor_no_longer_counts_a_register_whose_right_was_withdrawn() {
+    let guarded = Guarded::start().await;
+    guarded.peer.submit("salaries", "a").await;
+    guarded.call("payroll", Method::POST, "/v1/cursors/app/take?wait=30s").await;
+    let behind =
+        async || guarded.call("payroll", Method::GET, "/v1/cursors/app").await.json()["behind"].as_u64();
+    assert_eq!(behind().await, Some(1));
+    let withdrawn = APPLICATIONS.replace("read: [salaries]", "read: [orders]");
+    std::fs::write(guarded.peer.state().join("applications.yaml"), withdrawn).expect("written");
+    assert_eq!(behind().await, Some(0));
 }
 
 #[tokio::test]

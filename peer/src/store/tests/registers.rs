@@ -252,7 +252,7 @@ fn an_open_transaction_under_a_private_name_counts_for_neither_lag_nor_gaps() {
     save(&store, update(ORDERS, &[(OTHER, ALL)]));
     let namesake = with_header(transaction(1, 1, "open"), |header| ORDERS.clone_into(&mut header.register));
     persist_all(&store, &[namesake, private(ORDERS, OTHER, 1, 1), private(ORDERS, OTHER, 2, 2)]);
-    let filter = CursorFilter { registers: vec![ORDERS.to_owned()], origins: Vec::new() };
+    let filter = CursorFilter { registers: vec![ORDERS.to_owned()], ..CursorFilter::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     runtime.block_on(store.start_cursor("billing", 0, filter.clone())).expect("durable");
     let counter = CursorLagCounter::default();

@@ -1,0 +1,34 @@
+//! Matches registers against the patterns in the rights of applications.
+
+/// Whether one of the patterns matches.
+pub(crate) fn matches_any(patterns: &[String], register: &str) -> bool {
+    patterns.iter().any(|pattern| matches_pattern(pattern, register))
+}
+
+/// `*` stands for any text.
+fn matches_pattern(pattern: &str, register: &str) -> bool {
+    let Some((start, rest)) = pattern.split_once('*') else { return pattern == register };
+    let (middle, end) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let between = register.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+    between
+        .and_then(|text| middle.split('*').try_fold(text, |text, part| Some(text.split_once(part)?.1)))
+        .is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_star_stands_for_any_text() {
+        for (pattern, register) in
+            [("a", "a"), ("*", ""), ("news-*", "news-"), ("*/o*s", "d/orders"), ("a*b*c*d", "axbcd")]
+        {
+            assert!(matches_pattern(pattern, register), "{pattern} {register}");
+        }
+        for (pattern, register) in [("a", "ab"), ("news-*", "old-news-1"), ("a*a", "a"), ("a*b*c*d", "acbd")]
+        {
+            assert!(!matches_pattern(pattern, register), "{pattern} {register}");
+        }
+    }
+}
