@@ -25,7 +25,7 @@ const (
 
 // Client talks to one peer.
 type Client struct {
-	// Token is needed from another machine.
+	// Token is needed from another machine, and at a peer that restricts applications.
 	Token string
 
 	address string
@@ -168,6 +168,7 @@ type event struct {
 
 	ID              string
 	Register        string
+	Private         bool
 	Origin          string
 	PublishedUnixMs int64
 	Position        uint64
@@ -267,7 +268,7 @@ func (client *Client) processEvents(
 func (event *event) transaction(client *Client) *Transaction {
 	return &Transaction{
 		ID: event.ID, Register: event.Register, Origin: event.Origin, Published: time.UnixMilli(event.PublishedUnixMs),
-		Position: event.Position, Size: event.BodyBytes, Late: event.Late, client: client, body: event.Body,
+		Position: event.Position, Size: event.BodyBytes, Late: event.Late, Private: event.Private, client: client, body: event.Body,
 	}
 }
 
@@ -275,7 +276,9 @@ func (event *event) gap() Gap {
 	if event.Event == "gap" {
 		return Gap{First: event.From, Last: event.To, Final: true}
 	}
-	return Gap{First: event.FromSequence, Last: event.ToSequence, Origin: event.Origin, Final: event.Removed}
+	return Gap{
+		First: event.FromSequence, Last: event.ToSequence, Origin: event.Origin, Register: event.Register, Final: event.Removed,
+	}
 }
 
 func report(gap Gap, onMissed func(Gap)) error {

@@ -16,6 +16,8 @@ type Transaction struct {
 	ID string
 	// Register is the label that its publisher gave it.
 	Register string
+	// Private says that only the members of its register get it.
+	Private bool
 	// Origin is the SPIFFE URI of the peer that signed it.
 	Origin string
 	// Published is by the clock of its origin.
@@ -62,6 +64,8 @@ func (transaction *Transaction) Body(ctx context.Context) ([]byte, error) {
 type Gap struct {
 	First, Last uint64
 	Origin      string
+	// Register is the one within which the origin's numbers count; empty: all open registers share them.
+	Register string
 	// Final says that they will not come any more.
 	Final bool
 }

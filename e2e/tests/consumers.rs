@@ -146,7 +146,20 @@ fn each_event_is_handled_once(name: &str, program: &[String], consumers: usize) 
     ensure!(counted == different, "{counted} were handled, and {different} of them are different");
     figure(name, &format!("{all} events, {kills} kills, {:.0} s", begin.elapsed().as_secs_f64()))?;
     drop((consumers, network));
+    private_transactions_are_marked(program)?;
     measure_reading(name, program)
+}
+
+fn private_transactions_are_marked(program: &[String]) -> anyhow::Result<()> {
+    let peer = Solo::prepare("member")?;
+    let _running = peer.start()?;
+    peer.cli(&["register", "create", "orders", "--members", "member"])?.ok()?;
+    for register in ["news", "solo.test/orders"] {
+        peer.cli(&["submit", "--register", register, "--text", "text"])?.ok()?;
+    }
+    let listed = programs::run(&mut command(program, &["list", &peer.api(), "listing", "2"]))?.ok()?.text();
+    ensure!(listed == "news false\nsolo.test/orders true\n", "{listed}");
+    Ok(())
 }
 
 /// Lets the client read events of 200 bytes in batches, three times.

@@ -35,7 +35,14 @@ interface Answer {
   events: (
     | ({ event: "transaction" } & TransactionFields)
     | { event: "gap"; from: number; to: number }
-    | { event: "origin-gap"; origin: string; fromSequence: number; toSequence: number; removed: boolean }
+    | {
+        event: "origin-gap";
+        origin: string;
+        fromSequence: number;
+        toSequence: number;
+        removed: boolean;
+        register?: string;
+      }
   )[];
 }
 
@@ -204,8 +211,8 @@ export class Peer {
       } else if (event.event === "gap") {
         parts.push({ first: event.from, last: event.to, final: true });
       } else {
-        const { fromSequence: first, toSequence: last, origin, removed: final } = event;
-        parts.push({ first, last, origin, final });
+        const { fromSequence: first, toSequence: last, origin, removed: final, register } = event;
+        parts.push({ first, last, origin, final, ...(register ? { register } : {}) });
       }
     }
     return parts;

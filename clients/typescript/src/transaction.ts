@@ -6,6 +6,8 @@ import type { Connection } from "./connection.js";
 export interface TransactionFields {
   id: string;
   register: string;
+  /** Peers of version 0.1.0 leave it out. */
+  private?: boolean;
   origin: string;
   publishedUnixMs: number;
   position: number;
@@ -33,6 +35,11 @@ export class Transaction {
   /** The label that its publisher gave it. */
   get register(): string {
     return this.#fields.register;
+  }
+
+  /** Whether only the members of its register get it. */
+  get private(): boolean {
+    return this.#fields.private ?? false;
   }
 
   /** The SPIFFE URI of the peer that signed it. */
@@ -87,6 +94,8 @@ export interface Gap {
   first: number;
   last: number;
   origin?: string;
+  /** The register within which the origin's numbers count; without it all open registers share them. */
+  register?: string;
   /** They will not come any more. */
   final: boolean;
 }

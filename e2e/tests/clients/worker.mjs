@@ -1,4 +1,4 @@
-// As worker.py: publish ADDRESS STATE COUNT, consume ADDRESS CURSOR DATABASE, or read ADDRESS CURSOR COUNT.
+// As worker.py: publish ADDRESS STATE COUNT, consume ADDRESS CURSOR DATABASE, or read or list ADDRESS CURSOR COUNT.
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
 import { Peer } from "sorcha";
@@ -37,6 +37,12 @@ if (job === "publish") {
     if (left === 0) break;
   }
   console.log((performance.now() - began) / 1000);
+} else if (job === "list") {
+  let left = Number(second);
+  for await (const event of peer.subscribe(first)) {
+    console.log(`${event.register} ${event.private}`);
+    if (--left === 0) break;
+  }
 } else {
   const database = await open(second);
   database.exec("PRAGMA busy_timeout = 60000");

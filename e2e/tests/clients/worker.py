@@ -3,9 +3,11 @@
     worker.py publish ADDRESS STATE COUNT
     worker.py consume ADDRESS CURSOR DATABASE
     worker.py read ADDRESS CURSOR COUNT  # prints the seconds that it takes
+    worker.py list ADDRESS CURSOR COUNT  # prints the register of each transaction, and whether it is private
     worker.py report - - DATABASE        # how many were written, and how many different ones
 """
 
+import itertools
 import pathlib
 import sqlite3
 import sys
@@ -51,5 +53,8 @@ if __name__ == "__main__":
         consume(Peer(address), first, second)
     elif job == "read":
         read(Peer(address), first, int(second))
+    elif job == "list":
+        for event in itertools.islice(Peer(address).subscribe(first), int(second)):
+            print(event.register, str(event.private).lower())
     else:
         print(*sqlite3.connect(second).execute("SELECT count(*), count(DISTINCT event) FROM handled").fetchone())

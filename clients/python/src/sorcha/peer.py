@@ -192,7 +192,7 @@ class _Delivery:
                 self.parts.append(Gap(event["from"], event["to"], None, True))
             else:
                 numbers = event["fromSequence"], event["toSequence"]
-                self.parts.append(Gap(*numbers, event["origin"], event["removed"]))
+                self.parts.append(Gap(*numbers, event["origin"], event["removed"], event.get("register") or None))
         if run:
             self.parts.append(Batch(run))
 

@@ -32,6 +32,11 @@ class Transaction:
         return str(self._fields["register"])
 
     @property
+    def private(self) -> bool:
+        """Whether only the members of its register get it."""
+        return bool(self._fields.get("private", False))
+
+    @property
     def origin(self) -> str:
         """The SPIFFE URI of the peer that signed it."""
         return str(self._fields["origin"])
@@ -86,6 +91,8 @@ class Gap:
     origin: str | None
     #: They will not come any more.
     final: bool
+    #: The register within which the origin's numbers count; `None`: all open registers share them.
+    register: str | None = None
 
 
 class Missed(Exception):

@@ -1,4 +1,4 @@
-// Command worker does what worker.py does: publish ADDRESS STATE COUNT, consume ADDRESS CURSOR DATABASE, or read ADDRESS CURSOR COUNT.
+// Command worker does what worker.py does: publish ADDRESS STATE COUNT, consume ADDRESS CURSOR DATABASE, or read or list ADDRESS CURSOR COUNT.
 package main
 
 import (
@@ -24,6 +24,8 @@ func main() {
 		work = publish
 	case "read":
 		work = read
+	case "list":
+		work = list
 	}
 	if err := work(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
@@ -73,6 +75,23 @@ func read(ctx context.Context, client *peer.Client, cursor, count string) error 
 		}
 	}
 	fmt.Println(time.Since(began).Seconds())
+	return nil
+}
+
+func list(ctx context.Context, client *peer.Client, cursor, count string) error {
+	left, err := strconv.Atoi(count)
+	if err != nil {
+		return err
+	}
+	for event, err := range client.Subscribe(ctx, cursor, peer.SubscribeOptions{}) {
+		if err != nil {
+			return err
+		}
+		fmt.Println(event.Register, event.Private)
+		if left--; left == 0 {
+			break
+		}
+	}
 	return nil
 }
 
