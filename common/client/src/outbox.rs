@@ -38,7 +38,7 @@ pub enum OutboxVerb {
         /// File, which must not be there yet, or - for standard output
         file: PathBuf,
     },
-    /// Take transactions out of the outbox; they stay in this peer's store
+    /// Take transactions out of the outbox; they stay in this peer's store, except those of a removed writer
     Discard {
         /// Their ids, or the beginnings of them
         #[arg(required = true)]
