@@ -156,7 +156,7 @@ impl Reports {
         let presence = self.presence(&status);
         if presence.has_private_registers {
             // The outbox counts private transactions too, and the store's error may name one.
-            status.outbox = 0;
+            status.outbox = status.outbox_open;
             status.store_fault = status.store_fault.map(|_| "its store refuses transactions".to_owned());
         }
         let mut answer = v1::Reports { own: Some(self.own(status)), ..v1::Reports::default() };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{figure, wait};
+use sorcha_e2e::{figure, plain, wait};
 
 use crate::harness::{
     ORDERS, SOON, await_answer, await_delivered, await_in_order, await_register, create, ensure_refused, get,
@@ -85,6 +85,9 @@ fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) 
             })
     })?;
     ensure!(writer.cli(&["outbox", "list"])?.ok()?.text().contains("removed this peer"));
+    // Without ids, nothing is discarded of which this peer has the only copy.
+    let left = plain::request(&writer.api(), "POST", "/v1/outbox/discard", None, b"", SOON)?.json();
+    assert_eq!(items(&left["entries"]).len(), late.len());
     for id in late {
         let exported = writer.cli(&["outbox", "export", id, "-"])?.ok()?.out;
         ensure!(exported.ends_with(b"too late") || exported.ends_with(&noise(2, 100_000)), "export of {id}");

@@ -289,7 +289,9 @@ impl RegisterTable {
         if let Some(other) = self.by_name.get(declaration.name.as_str()).copied() {
             let known = self.get_mut(&other).expect("every name has its register");
             let is_outranked = known.is_of_operator;
-            if is_outranked || known.is_member && !declaration.is_of_operator() {
+            // A removed member keeps its transactions, which replacing the register would set aside.
+            let is_in_use = known.is_member || known.has_transactions;
+            if is_outranked || is_in_use && !declaration.is_of_operator() {
                 let conflict =
                     NameConflict { id: declaration.id(), signer: declaration.signer.clone(), ends: None };
                 known.conflict = (!is_outranked).then(|| Box::new(conflict));
@@ -425,6 +427,18 @@ mod tests {
         }
         table.admit(next(&rival.declaration, &[]), ME).unwrap_err();
         assert!(!has_conflict(&table));
+    }
+
+    #[test]
+    fn another_register_takes_the_name_from_a_removed_member_only_if_it_holds_nothing() {
+        for has_transactions in [false, true] {
+            let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[ME]));
+            table.admit(first.clone(), ME).unwrap();
+            table.note_stored(has_transactions.then(|| first.declaration.id()));
+            table.admit(next(&first.declaration, &[]), ME).unwrap();
+            let admitted = table.admit(next(&founded("orders", BOB), &[ME]), ME);
+            assert_eq!(admitted.is_err(), has_transactions);
+        }
     }
 
     #[test]

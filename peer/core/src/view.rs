@@ -56,6 +56,8 @@ pub struct StatusView {
     pub store_fault: Option<String>,
     /// Transactions accepted here that no other peer is known to hold durably.
     pub outbox: u64,
+    /// Of those, the ones of open registers, as far as they are tracked in memory.
+    pub outbox_open: u64,
     /// Since this start one round of reconciliation has ended with nothing missing here, or no other peer is known.
     pub caught_up: bool,
     /// The drain that was asked for.
@@ -149,6 +151,8 @@ pub struct OutboxView {
     pub denied: u32,
     /// Why it is considered undeliverable; empty while it waits for links or is in flight.
     pub undeliverable: String,
+    /// It has returned because this peer was removed as a writer. Discarding it deletes it.
+    pub is_returned: bool,
     /// The full name of its register, if that is private.
     pub private: Option<String>,
 }

@@ -346,7 +346,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
         .example("curl --request POST 'http://HOST/v1/outbox/retry?id=ID'"),
     Operation::new("post", "/v1/outbox/discard", "discardOutbox")
         .summary("Remove transactions from the outbox")
-        .description("Without ids: all undeliverable transactions. They stay in the store of this peer, and other peers may still receive them by reconciliation. Those that have returned because this peer was removed as a writer are deleted.")
+        .description("Without ids: all undeliverable transactions. They stay in the store of this peer, and other peers may still receive them by reconciliation. Those that have returned because this peer was removed as a writer are deleted, and only if their ids are given.")
         .schema::<v1::Outbox>()
         .parameters(&[OUTBOX_ID])
         .refusals(&[404])

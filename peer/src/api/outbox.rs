@@ -2,6 +2,7 @@
 
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::IDS_PER_FRAME_MAX;
+use sorcha_peer_core::view::OutboxView;
 use sorcha_proto::v1;
 
 use crate::api::error::{ApiError, ErrorKind};
@@ -35,26 +36,32 @@ pub(super) fn parse_id(field: &'static str, id: &[u8]) -> Result<TxId, ApiError>
 
 /// Sends these transactions, or all undeliverable ones, to linked peers. Returns the outbox.
 pub(super) async fn retry(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
-    let ids = select(node, ids).await?;
+    let ids = select(node, ids, |_| true).await?;
     node.retry_outbox(ids).await?;
     list(node, 0).await
 }
 
-/// Removes these transactions, or all undeliverable ones, from the outbox. Returns the outbox.
+/// Removes these transactions, or all undeliverable ones that stay in the store, from the outbox. Returns the outbox.
 pub(super) async fn discard(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
-    let ids = select(node, ids).await?;
+    let ids = select(node, ids, |view| !view.is_returned).await?;
     node.discard_outbox(ids).await?;
     list(node, 0).await
 }
 
-async fn select(node: &NodeHandle, ids: Vec<TxId>) -> Result<Vec<TxId>, ApiError> {
+/// These ids if all are in the outbox; without any, the undeliverable ones that `fits` accepts.
+async fn select(
+    node: &NodeHandle,
+    ids: Vec<TxId>,
+    fits: fn(&OutboxView) -> bool,
+) -> Result<Vec<TxId>, ApiError> {
     if ids.len() > IDS_MAX {
         let message = format!("a request has at most {IDS_MAX} ids, not {}", ids.len());
         return Err(ApiError::invalid("id", message));
     }
     let listed = node.outbox(65_536).await?;
     if ids.is_empty() {
-        let stuck = listed.iter().filter(|view| !view.undeliverable.is_empty()).map(|view| view.id);
+        let stuck =
+            listed.iter().filter(|view| !view.undeliverable.is_empty() && fits(view)).map(|view| view.id);
         return Ok(stuck.take(IDS_MAX).collect());
     }
     if let Some(other) = ids.iter().find(|id| !listed.iter().any(|view| view.id == **id)) {

@@ -79,6 +79,7 @@ pub(crate) fn status_view() -> StatusView {
         submissions_pending: 0,
         fetches_pending: 0,
         store_fault: None,
+        outbox_open: 0,
         outbox: 2,
         caught_up: true,
         drain: None,
@@ -145,6 +146,7 @@ pub(crate) fn outbox() -> Vec<OutboxView> {
         age: Duration::from_secs(90),
         denied: 0,
         undeliverable: undeliverable.to_owned(),
+        is_returned: false,
         private: None,
     };
     vec![view(1, ""), view(2, "linked peers do not take it")]

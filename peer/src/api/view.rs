@@ -143,7 +143,12 @@ pub(super) fn restrict(status: v1::Status) -> v1::Status {
         row: status.row,
         addresses: status.addresses,
         caught_up: status.caught_up,
-        store_fault: status.store_fault,
+        // The store's error may name a transaction.
+        store_fault: if status.store_fault.is_empty() {
+            String::new()
+        } else {
+            "the store refuses transactions".to_owned()
+        },
         clock_fault: status.clock_fault,
         certificate_fault: status.certificate_fault,
         certificate_not_after_unix_ms: status.certificate_not_after_unix_ms,

@@ -171,6 +171,11 @@ impl Outbox {
         self.followed.len() as u64 + self.beyond
     }
 
+    /// Number of tracked transactions of open registers.
+    pub(crate) fn len_open(&self) -> u64 {
+        self.by_register.get(&None).map_or(0, |ids| ids.len() as u64)
+    }
+
     /// Adds a transaction of this peer that is durable and in the store's list.
     pub(crate) fn accepted(&mut self, key: SyncKey, private: Option<RegisterId>, now: Time) {
         if !self.follow(OutboxItem { key, private, is_returned: false }, now) {
@@ -410,7 +415,14 @@ impl Outbox {
             let register = followed.and_then(|followed| ctx.registers.get(&followed.private?));
             let private = register.map(|register| register.name.to_string());
             let age = Duration::from_millis(now.wall.as_unix_ms().saturating_sub(since.as_unix_ms()));
-            OutboxView { id: *id, age: age.max(in_run), denied, undeliverable, private }
+            OutboxView {
+                id: *id,
+                age: age.max(in_run),
+                denied,
+                undeliverable,
+                is_returned: self.is_returned(id),
+                private,
+            }
         };
         self.by_age.iter().take(limit).map(view).collect()
     }

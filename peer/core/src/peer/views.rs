@@ -36,6 +36,7 @@ impl Peer {
             fetches_pending: dissemination.bodies.len(),
             store_fault: ctx.store.fault.as_ref().map(ToString::to_string),
             outbox: durability.outbox.len(),
+            outbox_open: durability.outbox.len_open(),
             caught_up: sync.is_caught_up || peers_known == 0 && links.linked() == 0,
             drain: durability.drain_view(links, ctx),
             quarantined: trust.quarantine.len(),
