@@ -68,7 +68,12 @@ fn every_released_field_of_the_manifest_is_still_there() -> anyhow::Result<()> {
     new.read("", &now);
     assert!(old.offers.len() > 100, "only {} fields were read", old.offers.len());
     assert_eq!(missing(&old.offers, &new.offers), Vec::<String>::new(), "the manifest no longer takes these");
-    assert_eq!(missing(&new.demands, &old.demands), Vec::<String>::new(), "the manifest newly demands these");
+    // A new object may have required fields: no existing manifest has it.
+    let is_in_released = |field: &String| {
+        field.rsplit_once('.').is_some_and(|(object, _)| old.offers.contains(&format!("{object}: object")))
+    };
+    let demands = new.demands.into_iter().filter(is_in_released).collect();
+    assert_eq!(missing(&demands, &old.demands), Vec::<String>::new(), "the manifest newly demands these");
     Ok(())
 }
 
