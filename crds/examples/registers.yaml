@@ -1,13 +1,13 @@
 # A private register that only the pool `office` holds, and shops that store one open register.
 #
 #   kubectl apply -f registers.yaml
-#   kubectl exec trade-office-0 -- sorcha-peer submit --register sorcha.local/orders --text hello
+#   kubectl exec registers-office-0 -- sorcha-peer submit --register sorcha.local/orders --text hello
 apiVersion: sorcha.org/v1alpha1
 kind: SorchaPeerNetwork
 metadata:
-  name: trade
+  name: registers
 spec:
-  replicas: 2               # trade-peers-0 and -1 hold all open registers, and nothing of orders
+  replicas: 2               # registers-peers-0 and -1 hold all open registers, and nothing of orders
   pools:
   - name: office
     replicas: 2
@@ -16,7 +16,7 @@ spec:
     hold: [prices]          # of the open registers only this one
   registers:
   - name: orders            # in full: sorcha.local/orders
-    members: [trade-office-*]
-    writers: [trade-office-0]
+    members: [registers-office-*]
+    writers: [registers-office-0]
     retention:
       age: 365d
