@@ -262,7 +262,7 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
     check("listen: { peer: [a] }", "listen.peer: this is a list, but this must be text");
     check(
         "listen: 7450",
-        "listen: 7450 is a whole number, but this must be a group of the fields peer, api, admin, tokenFile, ipv6",
+        "listen: 7450 is a whole number, but this must be a group of the fields peer, api, admin, tokenFile, applicationsFile, ipv6",
     );
     check("listen: { api: '0.0.0.0:7451' }", "to other machines without a token: use 127.0.0.1:7451");
     check("listen: { api: 'unix:api.sock' }", "is not a Unix socket: write unix:/ and an absolute path");
