@@ -1,0 +1,161 @@
+// Which runs are made and in which order: the fixed rates, the search for the largest rate, and its confirmation.
+
+package main
+
+import (
+	"iter"
+	"math"
+)
+
+const (
+	// fixedSecondsMax and probeSecondsMax shorten the runs at fixed rates and those of the search.
+	fixedSecondsMax = 30
+	probeSecondsMax = 10
+	// precision is the ratio between a rate that fails and one that holds at which the search ends.
+	precision = 1.1
+	// rateMin is the rate below which the search gives up.
+	rateMin = 50
+)
+
+var fixedRates = []int{1000, 5000}
+
+type options struct{ seconds, rounds, rateMax int }
+
+// contender is one of the two systems, with its results.
+type contender struct {
+	Fixed []row `json:"fixed"`
+	// Largest is nil if no rate holds.
+	Largest *row `json:"largest"`
+
+	options options
+	run     runFunc
+	// candidate is the largest rate that held in the search.
+	candidate int
+}
+
+type runFunc func(trial) (result, error)
+
+// compare takes the contenders through each phase. They alternate after every run, so that a slow minute of the machine hits both.
+func compare(contenders ...*contender) error {
+	phases := []func(*contender, runFunc) error{(*contender).measureFixed, (*contender).search, (*contender).confirm}
+	for _, phase := range phases {
+		var failure error
+		var turns []func() (struct{}, bool)
+		for _, contender := range contenders {
+			next, stop := iter.Pull(func(yield func(struct{}) bool) {
+				err := phase(contender, func(trial trial) (result, error) {
+					if yield(struct{}{}); failure != nil {
+						return result{}, failure
+					}
+					return contender.run(trial)
+				})
+				if err != nil {
+					failure = err
+				}
+			})
+			defer stop()
+			turns = append(turns, next)
+		}
+		for len(turns) > 0 {
+			if _, continues := turns[0](); continues {
+				turns = append(turns, turns[0])
+			}
+			turns = turns[1:]
+		}
+		if failure != nil {
+			return failure
+		}
+	}
+	return nil
+}
+
+func (contender *contender) measureFixed(run runFunc) error {
+	contender.Fixed = []row{}
+	for _, rate := range fixedRates {
+		if rate > contender.options.rateMax {
+			break
+		}
+		row, err := contender.measureRounds(run, trial{rate: rate, seconds: min(contender.options.seconds, fixedSecondsMax)})
+		if err != nil {
+			return err
+		}
+		contender.Fixed = append(contender.Fixed, row)
+	}
+	return nil
+}
+
+// search doubles the rate until it fails, and then bisects. It starts from what the fixed rates have shown.
+func (contender *contender) search(run runFunc) error {
+	holds, fails := 0, math.MaxInt32
+	for _, row := range contender.Fixed {
+		if row.Holds {
+			holds, fails = row.Offered, math.MaxInt32
+		} else {
+			fails = min(fails, row.Offered)
+		}
+	}
+	for holds < contender.options.rateMax && fails > rateMin && float64(fails) > precision*float64(holds) {
+		var rate int
+		switch {
+		case fails == math.MaxInt32:
+			rate = min(max(2*holds, fixedRates[0]), contender.options.rateMax)
+		case holds == 0:
+			rate = fails / 2
+		default:
+			rate = int(math.Sqrt(float64(holds) * float64(fails)))
+		}
+		probe := trial{rate: rate, seconds: min(contender.options.seconds, probeSecondsMax), stopsEarly: true}
+		result, err := run(probe)
+		if err == nil && !result.Holds {
+			// One stall of the disk must not halve the result.
+			result, err = run(probe)
+		}
+		if err != nil {
+			return err
+		}
+		if result.Holds {
+			holds = rate
+		} else {
+			fails = rate
+		}
+	}
+	contender.candidate = holds
+	return nil
+}
+
+// confirm runs the rate of the search at full length, and lowers it in growing steps until it holds.
+func (contender *contender) confirm(run runFunc) error {
+	step := precision
+	for rate := contender.candidate; rate >= rateMin; rate, step = int(float64(rate)/step), step*precision {
+		row, err := contender.measureRounds(run, trial{rate: rate, seconds: contender.options.seconds, stopsEarly: true})
+		if err != nil {
+			return err
+		}
+		if row.Holds {
+			contender.Largest = &row
+			break
+		}
+	}
+	return nil
+}
+
+// measureRounds repeats a trial with a seed for each round.
+func (contender *contender) measureRounds(run runFunc, trial trial) (row, error) {
+	var results []result
+	failed := 0
+	for round := range contender.options.rounds {
+		trial.seed = uint64(round)
+		result, err := run(trial)
+		if err != nil {
+			return row{}, err
+		}
+		results = append(results, result)
+		if !result.Holds {
+			failed++
+		}
+		if trial.stopsEarly && 2*failed >= contender.options.rounds {
+			break
+		}
+	}
+	return summarize(trial.rate, results), nil
+}

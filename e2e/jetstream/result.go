@@ -1,0 +1,87 @@
+// The figures of a run, and their medians over rounds.
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// figure is infinite, and null in JSON, where it depends on messages that never arrived.
+type figure float64
+
+func (figure figure) MarshalJSON() ([]byte, error) {
+	if math.IsInf(float64(figure), 0) {
+		return []byte("null"), nil
+	}
+	return json.Marshal(math.Round(float64(figure)*10) / 10)
+}
+
+// result describes one run. Processor time, memory and written bytes are sums over all servers.
+type result struct {
+	// Holds says that every message was acknowledged and reached all consumers, with a p99 within p99Limit.
+	Holds bool `json:"holds"`
+	// StoppedEarly says that the run could not hold any more. Messages that were on their way then count as missing.
+	StoppedEarly bool   `json:"stoppedEarly,omitempty"`
+	Seconds      figure `json:"seconds"`
+	// PerSecond counts messages that reached all consumers. The costs below are per such message.
+	PerSecond         figure `json:"perSecond"`
+	P50Ms             figure `json:"p50Ms"`
+	P99Ms             figure `json:"p99Ms"`
+	AcknowledgedP99Ms figure `json:"acknowledgedP99Ms"`
+	CPUUs             figure `json:"cpuUs"`
+	GeneratorCPUUs    figure `json:"generatorCpuUs"`
+	MemoryMiB         figure `json:"memoryMiB"`
+	WrittenBytes      figure `json:"writtenBytes"`
+	Refused           figure `json:"refused"`
+	// Missing counts messages that lack their acknowledgement or a consumer at the end, also refused and unsent ones.
+	Missing figure `json:"missing"`
+}
+
+func (result *result) figures() []*figure {
+	return []*figure{
+		&result.Seconds, &result.PerSecond, &result.P50Ms, &result.P99Ms, &result.AcknowledgedP99Ms, &result.CPUUs,
+		&result.GeneratorCPUUs, &result.MemoryMiB, &result.WrittenBytes, &result.Refused, &result.Missing,
+	}
+}
+
+func (result result) String() string {
+	if result.StoppedEarly {
+		return fmt.Sprintf("fails after %.1f s, carried %.0f/s, %.0f refused", result.Seconds, result.PerSecond, result.Refused)
+	}
+	verdict := "fails"
+	if result.Holds {
+		verdict = "holds"
+	}
+	return fmt.Sprintf("%s, %.1f s, carried %.0f/s, p99 %.0f ms, %.0f us a message, %.0f refused, %.0f missing",
+		verdict, result.Seconds, result.PerSecond, result.P99Ms, result.CPUUs, result.Refused, result.Missing)
+}
+
+// row has the medians of the rounds at one rate. It holds if more than half of them do.
+type row struct {
+	Offered int `json:"offered"`
+	result
+	Rounds []result `json:"rounds"`
+}
+
+func summarize(rate int, rounds []result) row {
+	row := row{Offered: rate, Rounds: rounds}
+	for index, median := range row.figures() {
+		var values []figure
+		for _, round := range rounds {
+			values = append(values, *round.figures()[index])
+		}
+		slices.Sort(values)
+		*median = (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+	}
+	held := 0
+	for _, round := range rounds {
+		if round.Holds {
+			held++
+		}
+	}
+	row.Holds = 2*held > len(rounds)
+	return row
+}
