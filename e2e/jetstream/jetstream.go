@@ -88,23 +88,18 @@ func consumeStream(ctx context.Context, connection *nats.Conn, server int, load 
 	}
 	var consumer jetstream.Consumer
 	name := serverName(server)
-	config := jetstream.ConsumerConfig{AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: time.Hour}
+	config := jetstream.ConsumerConfig{
+		Name: name, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true, InactiveThreshold: time.Hour,
+	}
 	// JetStream places a consumer at a random replica.
-	err = retry(ctx, "place a consumer at "+name, func(limited context.Context) (err error) {
-		// Without the short limit: a consumer whose creation is given up would stay.
-		for limited.Err() == nil {
-			if consumer, err = api.CreateConsumer(ctx, streamName, config); err != nil {
-				return err
-			}
-			info := consumer.CachedInfo()
-			if info.Cluster != nil && info.Cluster.Leader == name {
-				return nil
-			}
-			if err := api.DeleteConsumer(ctx, streamName, info.Name); err != nil {
-				return err
-			}
+	err = retry(ctx, "place a consumer at "+name, func(ctx context.Context) (err error) {
+		if consumer, err = api.CreateConsumer(ctx, streamName, config); err != nil {
+			return err
 		}
-		return errors.New("it is placed at other servers")
+		if placed := consumer.CachedInfo().Cluster; placed == nil || placed.Leader != name {
+			return errors.Join(errors.New("it is placed at another server"), api.DeleteConsumer(ctx, streamName, name))
+		}
+		return nil
 	})
 	if err != nil {
 		return err
