@@ -3,6 +3,7 @@
 //! Other programs measure. Limits come from docs/internals/benchmarks.md and are only ever tightened; those of the
 //! simulator are in its scenario files.
 
+mod jetstream;
 mod limits;
 mod rivals;
 mod scenarios;
@@ -30,6 +31,8 @@ pub(crate) struct Args {
     /// `soak` alone: how many seeds (300 by default)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seeds: Option<u64>,
+    #[command(flatten)]
+    jetstream: jetstream::Options,
     /// How to print.
     #[arg(short, long, default_value = "table")]
     output: Output,
@@ -57,6 +60,7 @@ enum Kind {
     /// The operator at a real API server, measured by `e2e/examples/bench_operator.rs`.
     Operator(&'static [Limit]),
     Rivals,
+    JetStream,
     Soak,
 }
 
@@ -65,7 +69,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 15] = [
+const BENCHES: [Bench; 16] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -184,6 +188,11 @@ const BENCHES: [Bench; 15] = [
         kind: Kind::Rivals,
     },
     Bench {
+        name: "jetstream",
+        about: "NATS JetStream beside Sorcha, five servers each: rate, latency, cost of a message (Go; an hour)",
+        kind: Kind::JetStream,
+    },
+    Bench {
         name: "soak",
         about: "random faults, nothing lost; injected faults are caught (simulated)",
         kind: Kind::Soak,
@@ -211,6 +220,10 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.seeds.is_some() && !matches!(bench.kind, Kind::Soak) {
         bail!(Usage("--seeds belongs to `bench soak`".to_owned()));
     }
+    if args.jetstream != jetstream::Options::default() && !matches!(bench.kind, Kind::JetStream) {
+        let options = "--seconds, --rounds, --seed, --rate-max and --programs";
+        bail!(Usage(format!("{options} belong to `bench jetstream`")));
+    }
     if args.output == Output::Table && !matches!(bench.kind, Kind::Scenarios(..)) {
         say(&format!("{}: {}", bench.name, bench.about));
     }
@@ -219,6 +232,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         Kind::Peers(options, limits) => limits::run(&mut limits::peers(workspace, options)?, limits, args),
         Kind::Operator(limits) => limits::run(&mut limits::operator(workspace)?, limits, args),
         Kind::Rivals => rivals::run(workspace, args),
+        Kind::JetStream => jetstream::run(workspace, args),
         Kind::Soak => soak::run(workspace, args),
     }
 }

@@ -12,8 +12,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::shell::{human, say};
-use sets::{CERT_MANAGER, GRPCURL, HELM_3, HELM_4, NEWEST, NODE_EXTRAS, OLDEST, Set};
+use crate::shell::{human, run as run_command, say};
+use sets::{CERT_MANAGER, GRPCURL, HELM_3, HELM_4, NATS_SERVER, NEWEST, NODE_EXTRAS, OLDEST, Set};
 
 /// Build the programs that the Kubernetes tests need, or say that they are built already.
 #[derive(Debug, clap::Args)]
@@ -107,6 +107,22 @@ pub(crate) fn clients() -> Result<[PathBuf; 2]> {
 /// Builds Helm alone, where it is missing.
 pub(crate) fn build_helm() -> Result<()> {
     build(&default_directory()?, &[&HELM_3, &HELM_4])
+}
+
+/// Release of nats-server that is measured.
+pub(crate) const NATS_VERSION: &str = NATS_SERVER.version;
+
+/// Builds nats-server where it is missing, and returns its path.
+pub(crate) fn build_nats_server() -> Result<PathBuf> {
+    let assets = default_directory()?;
+    build(&assets, &[&NATS_SERVER])?;
+    NATS_SERVER.paths(&assets).next().context("the set has no program")
+}
+
+/// Builds the program of a Go module of this repository. Go's own cache makes that quick if nothing has changed.
+pub(crate) fn build_go_program(module: &Path, program: &Path) -> Result<()> {
+    go::version("do without this command.")?;
+    run_command(go::command(module, &["build", "-trimpath", "-o"]).arg(program))
 }
 
 fn missing<'a>(directory: &Path, wanted: &[&'a Set]) -> Vec<&'a Set> {

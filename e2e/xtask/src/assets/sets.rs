@@ -124,6 +124,16 @@ pub(super) const CERT_MANAGER: Set = Set {
     ..COMMON
 };
 
+/// What `cargo xtask bench jetstream` compares with. Later releases need Go 1.27.
+pub(super) const NATS_SERVER: Set = Set {
+    what: "NATS",
+    version: "2.15.3",
+    directory: "nats",
+    module: "github.com/nats-io/nats-server/v2",
+    programs: &[("github.com/nats-io/nats-server/v2", "nats-server")],
+    ..COMMON
+};
+
 /// What a node of the newest release needs beside its API server.
 pub(super) const NODE_EXTRAS: [Set; 3] = [
     Set {
@@ -239,8 +249,10 @@ mod tests {
 
     #[test]
     fn sets_that_share_a_directory_do_not_take_each_other_for_themselves() {
-        let all: Vec<&Set> =
-            NODE_EXTRAS.iter().chain([&HELM_3, &HELM_4, &OLDEST, &NEWEST, &GRPCURL, &CERT_MANAGER]).collect();
+        let all: Vec<&Set> = NODE_EXTRAS
+            .iter()
+            .chain([&HELM_3, &HELM_4, &OLDEST, &NEWEST, &GRPCURL, &CERT_MANAGER, &NATS_SERVER])
+            .collect();
         for (at, one) in all.iter().enumerate() {
             for other in &all[at + 1..] {
                 let same = one.directory == other.directory && one.stamp == other.stamp;
