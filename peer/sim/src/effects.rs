@@ -1,5 +1,7 @@
 //! Executes the core's effects on the simulated disk, network and application.
 
+use std::sync::Arc;
+
 use sorcha_peer_core::ban::Subject;
 use sorcha_peer_core::event::{DialError, Event, Input, Output, SendPriority, StoreFault};
 use sorcha_peer_core::message::{Frame, Message};
@@ -54,6 +56,7 @@ impl World {
                 if let Some(checker) = &mut self.checker {
                     checker.on_written(self.now, &self.machines[peer], &envelope);
                 }
+                let body = self.share_memory(body);
                 self.persist(peer, op, Write::Transaction { op, envelope, body, submitted });
             }
             Output::Replace { op, envelope } => self.persist(peer, op, Write::Replace { op, envelope }),
@@ -192,14 +195,23 @@ impl World {
         frame
     }
 
-    /// Queues an item on a machine's uplink, or sends it at once if bandwidth is unlimited.
+    /// Writes an item to a connection.
     pub(crate) fn put(&mut self, peer: usize, link: LinkId, urgency: Urgency, item: Item, bytes: u32) {
+        let departure = Departure { end: link, item, bytes };
+        match self.network.held_until(self.now, link, bytes) {
+            Some(at) => self.plan(at, peer, LifeEvent::WindowOpen(urgency, Box::new(departure))),
+            None => self.put_on_uplink(peer, urgency, departure),
+        }
+    }
+
+    /// Queues an item on a machine's uplink, or sends it at once if bandwidth is unlimited.
+    pub(crate) fn put_on_uplink(&mut self, peer: usize, urgency: Urgency, departure: Departure) {
         let conditions = &self.network.conditions;
         if conditions.bandwidth_bps == 0 {
-            return self.wire(link, item);
+            return self.wire(departure.end, departure.item);
         }
         let urgency = if conditions.buffered { Urgency::Close } else { urgency };
-        if self.machines[peer].egress.queue(urgency, Departure { end: link, item, bytes }) {
+        if self.machines[peer].egress.queue(urgency, departure) {
             self.depart(peer);
         }
     }
@@ -273,6 +285,16 @@ impl World {
         machine.verifying_until = machine.verifying_until.max(self.now) + self.settings.verify;
         let after = machine.verifying_until - self.now;
         self.answer(peer, after, input);
+    }
+
+    /// Returns an equal large body that another machine stores, if there is one, so that thousands of disks need the memory of one.
+    fn share_memory(&mut self, body: Arc<Body>) -> Arc<Body> {
+        let [first, _, ..] = body.leaves() else { return body };
+        let known = self.bodies.entry(*first).or_default();
+        known.upgrade().filter(|known| *known == body).unwrap_or_else(|| {
+            *known = Arc::downgrade(&body);
+            body
+        })
     }
 
     fn persist(&mut self, peer: usize, op: OpId, mut write: Write) {
@@ -408,7 +430,7 @@ fn altered(write: Write) -> Write {
         Write::Transaction { op, envelope, body, submitted } if !body.bytes().is_empty() => {
             let mut bytes = body.bytes().to_vec();
             bytes[0] ^= 1;
-            let body = std::sync::Arc::new(Body::new(bytes.into()));
+            let body = Arc::new(Body::new(bytes.into()));
             Write::Transaction { op, envelope, body, submitted }
         }
         write => write,

@@ -105,10 +105,14 @@ pub struct Submission {
 pub struct Journey {
     /// When it was submitted.
     pub submitted: Micros,
+    /// The peer at which it was submitted.
+    origin: usize,
     /// When it became durable at each peer; `None` while it has not.
     held: Vec<Option<Micros>>,
     /// Body bytes that were sent, by pushes and chunks.
     pub payload_sent: u64,
+    /// Of these, what the origin sent.
+    pub payload_of_origin: u64,
     /// Of these, what arrived at a running peer.
     pub payload_arrived: u64,
     /// Hops of the first copy, summed over the peers that got it by gossip.
@@ -182,6 +186,7 @@ impl Ledger {
         }
         if let Some((journey, bytes)) = self.carried(message) {
             journey.payload_sent += bytes;
+            journey.payload_of_origin += if peer == journey.origin { bytes } else { 0 };
         }
     }
 
@@ -237,7 +242,7 @@ impl Ledger {
     pub fn on_sealed(&mut self, origin: usize, id: TxId, header: &Header) {
         if let Some(token) = self.unsealed.remove(&(origin, header.body_root)) {
             let submitted = self.submissions[token as usize].at;
-            self.journeys.insert(id, Journey { submitted, ..Journey::default() });
+            self.journeys.insert(id, Journey { submitted, origin, ..Journey::default() });
         }
     }
 

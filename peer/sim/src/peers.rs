@@ -128,6 +128,8 @@ pub struct Machine {
     pub disk: Disk,
     /// Its uplink.
     pub egress: Egress,
+    /// Its downlink is busy until then.
+    pub downloading_until: Micros,
     /// The verifying thread is busy until then.
     pub verifying_until: Micros,
     /// The time of the last wake-up, and how often the peer was woken at that same time.

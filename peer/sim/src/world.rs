@@ -6,7 +6,8 @@
 mod links;
 mod subscriptions;
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use sorcha_peer_core::config::{Config, next_incarnation};
@@ -17,7 +18,7 @@ use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::sha256;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
-use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
+use sorcha_peer_core::types::{Address, Hash, LinkId, OpId, PeerId};
 use sorcha_peer_core::{KnownRecords, Start};
 
 use crate::acquaintance::Acquaintance;
@@ -25,7 +26,7 @@ use crate::check::{Checker, counts};
 use crate::disk::Latency;
 use crate::injected_fault::InjectedFault;
 use crate::ledger::{Ledger, Submission};
-use crate::network::egress::Egress;
+use crate::network::egress::{Departure, Egress, Urgency};
 use crate::network::partition::Partition;
 use crate::network::{Conditions, Item, Network};
 use crate::peers::{Machine, Power, address_of};
@@ -95,6 +96,8 @@ impl Default for Settings {
 pub(crate) enum Happening {
     /// What was sent at this end arrives at the other.
     Arrive(LinkId),
+    /// What was sent at this end has passed the receiver's downlink.
+    Downloaded(LinkId, Box<Item>),
     /// The relayed link with this end has lost one of the links that carry it.
     RelayLost(LinkId),
     /// A peer's deadline may be due.
@@ -114,6 +117,8 @@ pub(crate) enum LifeEvent {
     Dialled(Box<Dial>),
     /// A handshake through the remote peer of this link completes, if that is linked to the target.
     DialledThrough { op: OpId, relay: LinkId, target: usize },
+    /// TCP's congestion window lets this leave.
+    WindowOpen(Urgency, Box<Departure>),
     /// Its uplink is free again.
     LineFree,
     /// The subscriber's wait for missing predecessors may have timed out.
@@ -143,6 +148,8 @@ pub struct World {
     pub machines: Vec<Machine>,
     /// Links between them.
     pub network: Network,
+    /// The large bodies on all disks, by their first leaf.
+    pub(crate) bodies: BTreeMap<Hash, Weak<Body>>,
     /// Statistics of the run.
     pub ledger: Ledger,
     /// The checker, if the settings enable it.
@@ -167,6 +174,7 @@ impl World {
             queue: Queue::new(),
             trace: Trace::default(),
             machines: Vec::new(),
+            bodies: BTreeMap::new(),
             ledger: Ledger::default(),
             acquaintance: None,
             trapped: 0,
@@ -450,6 +458,7 @@ impl World {
     fn happen(&mut self, happening: Happening) {
         let (peer, event) = match happening {
             Happening::Arrive(end) => return self.arrive(end),
+            Happening::Downloaded(end, item) => return self.receive(end, *item),
             Happening::RelayLost(end) => return self.lose_relay(end),
             Happening::Wake { peer } => return self.wake(peer),
             Happening::InLife { peer, epoch, .. } if self.machines[peer].epoch != epoch => return,
@@ -463,6 +472,7 @@ impl World {
             LifeEvent::Commit => self.commit(peer),
             LifeEvent::Dialled(dial) => self.dialled(peer, *dial),
             LifeEvent::DialledThrough { op, relay, target } => self.dialled_through(peer, op, relay, target),
+            LifeEvent::WindowOpen(urgency, departure) => self.put_on_uplink(peer, urgency, *departure),
             LifeEvent::LineFree => self.depart(peer),
             LifeEvent::Overdue => self.deliver(peer),
         }

@@ -6,9 +6,9 @@ use crate::queue::Micros;
 use crate::random::{Purpose, unit};
 
 /// Payload of one TCP segment: Ethernet's 1,500 bytes less IP, TCP and their options.
-const SEGMENT_BYTES: u32 = 1448;
+pub(super) const SEGMENT_BYTES: u32 = 1448;
 /// Lower bound of TCP's retransmission timer on Linux (TCP_RTO_MIN), in place of RFC 6298's one second.
-const RTO_MIN: Micros = 200_000;
+pub(super) const RTO_MIN: Micros = 200_000;
 /// After this many retransmissions a segment is assumed to arrive.
 const RETRANSMISSIONS_MAX: u64 = 8;
 

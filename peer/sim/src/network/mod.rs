@@ -6,6 +6,7 @@ pub mod delay;
 pub mod egress;
 pub mod loss;
 pub mod partition;
+mod slow_start;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,6 +16,7 @@ use sorcha_peer_core::types::LinkId;
 
 use self::delay::Delay;
 use self::partition::Partition;
+use self::slow_start::CongestionWindow;
 use crate::queue::Micros;
 use crate::random::{Purpose, unit};
 
@@ -32,6 +34,10 @@ pub struct Conditions {
     pub tcp_loss: f64,
     /// Bits per second that a peer can send; 0: unlimited.
     pub bandwidth_bps: u64,
+    /// Bits per second that a peer can receive; 0: unlimited.
+    pub download_bps: u64,
+    /// Whether frames wait for TCP's congestion window before they wait for the uplink.
+    pub slow_start: bool,
     /// If true, frames wait in the kernel's buffers, where urgent frames cannot overtake others; otherwise they wait in the peer's priority
     /// queues.
     pub buffered: bool,
@@ -46,6 +52,8 @@ impl Default for Conditions {
             drop: 0.0,
             tcp_loss: 0.0,
             bandwidth_bps: 0,
+            download_bps: 0,
+            slow_start: false,
             buffered: false,
             dial_timeout: 10_000_000,
         }
@@ -101,6 +109,8 @@ pub struct Network {
     relayed: BTreeMap<LinkId, Carriers>,
     /// All ends that a peer ever had.
     of_peer: Vec<Vec<LinkId>>,
+    /// The congestion windows of the ends that have sent with `Conditions::slow_start`.
+    windows: BTreeMap<LinkId, CongestionWindow>,
     /// Frames shed so far.
     pub shed: u64,
 }
@@ -121,6 +131,7 @@ impl Network {
             ends: Vec::new(),
             relayed: BTreeMap::new(),
             of_peer: Vec::new(),
+            windows: BTreeMap::new(),
             shed: 0,
         }
     }
@@ -240,6 +251,18 @@ impl Network {
 
     fn ends_of(&self, peer: usize) -> impl Iterator<Item = LinkId> {
         self.of_peer.get(peer).into_iter().flatten().copied()
+    }
+
+    /// Until when TCP holds back these bytes, which are written at a link end now; `None`: they may leave at once.
+    pub fn held_until(&mut self, now: Micros, end: LinkId, bytes: u32) -> Option<Micros> {
+        if !self.conditions.slow_start {
+            return None;
+        }
+        let round_trip = self.ends[end.0 as usize].delay + self.ends[opposite(end).0 as usize].delay;
+        let window = self.windows.entry(end).or_default();
+        // Earlier bytes that are released at this very time may not have left yet.
+        let is_behind = window.released >= now;
+        Some(window.admit(now, bytes, round_trip)).filter(|at| is_behind || *at > now)
     }
 
     /// Sends an item from a link end. Returns its arrival time, or `None` if it was shed.

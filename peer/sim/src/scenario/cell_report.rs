@@ -80,6 +80,7 @@ impl CellReport {
             ("lastMaxMs", most(|run| run.reach_last_ms.max)),
             ("copiesSent", most(|run| run.copies_sent)),
             ("copiesArrived", most(|run| run.copies_arrived)),
+            ("copiesOfOrigin", most(|run| run.copies_of_origin)),
             ("noticeFrames", most(|run| run.notice_frames)),
             ("noticeBytes", most(|run| run.notice_bytes)),
             ("hopsMean", most(|run| run.hops_mean)),
@@ -115,7 +116,7 @@ impl CellReport {
         let verdict = verdict(&self.missed, &met);
         let (median, worst) = (|name: &str| self.figures[name].median, |name: &str| self.figures[name].worst);
         format!(
-            "{:<36} {:>6} {:>4} | {:>5.0} {:>5.0}/{:<5.0} {:>5.0} {:>5.0} | {:>5.0} {:>5.0} {:>5.0} {:>5.0} | {:>5.2}/{:<5.2} {:>5.2} \
+            "{:<36} {:>6} {:>4} | {:>5.0} {:>5.0}/{:<5.0} {:>5.0} {:>5.0} | {:>5.0} {:>5.0} {:>5.0} {:>5.0} | {:>5.2}/{:<5.2} {:>5.2} {:>6.2} \
              | {:>5.1} {:>5.0} | {:>4.2} {:>2.0} | {:>5.0} {:>5.1} | {:>8.4} {:>8.4} | {:>5.1} | {verdict}",
             self.name,
             c.peers,
@@ -132,6 +133,7 @@ impl CellReport {
             median("copiesSent"),
             worst("copiesSent"),
             median("copiesArrived"),
+            median("copiesOfOrigin"),
             median("noticeFrames"),
             median("noticeBytes"),
             median("hopsMean"),
@@ -147,9 +149,9 @@ impl CellReport {
 
 /// The header of the table of cells.
 pub const HEADER: &str = concat!(
-    "                                      peers   ms | to 90 %, ms: p95 over     | to the last, ms         | copies, sent      | announce, \
+    "                                      peers   ms | to 90 %, ms: p95 over     | to the last, ms         | copies, sent             | announce, \
      | hops    | most  saved | reach, % (worst)  | real  |\n",
-    "condition                                        |   p50 seeds m/worst p99 max |   p50   p95   p99   max | m/worst   arrived \
+    "condition                                        |   p50 seeds m/worst p99 max |   p50   p95   p99   max | m/worst   arrived origin \
      | frames, B | mean    |  sent     % |      3 s repaired |     s | bars"
 );
 

@@ -23,6 +23,12 @@ pub struct File {
     /// Standard deviation of the delays' logarithm.
     #[serde(default = "sigma")]
     pub sigma: f64,
+    /// Bandwidth of each peer in each direction, Mbit/s; 0: unlimited.
+    #[serde(default)]
+    pub mbps: u64,
+    /// Whether connections have TCP's slow start.
+    #[serde(default)]
+    pub slow_start: bool,
     /// Transactions measured in each run.
     #[serde(default = "default::<_, 20>")]
     pub transactions: usize,
@@ -78,6 +84,8 @@ pub struct Bars {
     pub last_p95_ms: Option<f64>,
     /// Body copies sent per live peer and transaction.
     pub copies: Option<f64>,
+    /// Body copies that the origin sends per transaction.
+    pub origin_copies: Option<f64>,
     /// Bytes of announcements and requests per live peer and transaction.
     pub notice_bytes: Option<f64>,
     /// Share of live peers after 3 s.
@@ -127,6 +135,7 @@ impl File {
             return Err("peers and delayMs need one value each at least".to_owned());
         }
         within("sigma", self.sigma, 0.0, 3.0)?;
+        within("mbps", self.mbps as f64, 0.0, 1_000_000.0)?;
         within("transactions", self.transactions as f64, 1.0, 10_000.0)?;
         within("warmUp", self.warm_up as f64, 0.0, 10_000.0)?;
         within("bodyBytes", self.body_bytes as f64, 0.0, 4_194_304.0)?;
@@ -178,6 +187,7 @@ impl File {
                     p95_ms: bar.p95_ms.or(bars.p95_ms),
                     last_p95_ms: bar.last_p95_ms.or(bars.last_p95_ms),
                     copies: bar.copies.or(bars.copies),
+                    origin_copies: bar.origin_copies.or(bars.origin_copies),
                     notice_bytes: bar.notice_bytes.or(bars.notice_bytes),
                     reach_3_s: bar.reach_3_s.or(bars.reach_3_s),
                     repaired: bar.repaired.or(bars.repaired),
@@ -196,7 +206,9 @@ impl File {
             delay_ms,
             sigma: self.sigma,
             faults: self.faults,
-            bandwidth_bps: 0,
+            bandwidth_bps: self.mbps * 1_000_000,
+            download_bps: self.mbps * 1_000_000,
+            slow_start: self.slow_start,
             heartbeat: self.heartbeat,
             cold: false,
             warm_start: self.warm_start,

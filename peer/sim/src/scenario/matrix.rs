@@ -77,6 +77,7 @@ fn missed(report: &CellReport) -> Vec<String> {
         ("p95", median("p95Ms"), bars.p95_ms, " ms", 1),
         ("p95 to the last", median("lastP95Ms"), bars.last_p95_ms, " ms", 1),
         ("copies", median("copiesSent"), bars.copies, "", 3),
+        ("copies of the origin", median("copiesOfOrigin"), bars.origin_copies, "", 2),
         ("notices", median("noticeBytes"), bars.notice_bytes, " B", 0),
         ("duration", worst("realS"), bars.real_s, " s", 0),
         ("memory", memory_gib, bars.memory_gib, " GiB", 1),

@@ -11,9 +11,20 @@ use crate::peers::{Moment, Power};
 use crate::trace::Mark;
 
 impl World {
-    /// Delivers the next item sent from this link end to the other end.
+    /// The next item sent from this link end has reached the receiver's downlink, which passes items in the order of their arrival.
     pub(super) fn arrive(&mut self, sent_at: LinkId) {
         let Some(item) = self.network.arrive(sent_at) else { return };
+        let bytes = if let Item::Frame(_, bytes) = &item { u64::from(*bytes) } else { 0 };
+        let Some(takes) = (bytes * 8 * 1_000_000).checked_div(self.network.conditions.download_bps) else {
+            return self.receive(sent_at, item);
+        };
+        let busy_until = &mut self.machines[self.network.other(sent_at)].downloading_until;
+        *busy_until = self.now.max(*busy_until) + takes;
+        self.queue.push(*busy_until, Happening::Downloaded(sent_at, Box::new(item)));
+    }
+
+    /// Delivers an item that was sent from this link end to the other end.
+    pub(super) fn receive(&mut self, sent_at: LinkId, item: Item) {
         let link = opposite(sent_at);
         let (sender, peer) = (self.network.other(link), self.network.other(sent_at));
         match item {

@@ -81,6 +81,12 @@ pub struct Reach {
     /// Upload bandwidth of each peer, megabits per second (0 to 1000000); 0: unlimited
     #[arg(long = "bandwidth-mbps", value_name = "MBPS", default_value_t = 0, value_parser = megabits())]
     pub bandwidth_bps: u64,
+    /// Download bandwidth of each peer, megabits per second (0 to 1000000); 0: unlimited
+    #[arg(long = "download-mbps", value_name = "MBPS", default_value_t = 0, value_parser = megabits())]
+    pub download_bps: u64,
+    /// Model TCP's slow start, on new connections and after a pause
+    #[arg(long)]
+    pub slow_start: bool,
     /// Enable heartbeats, so that dead peers are detected (always with --churn-per-minute)
     #[arg(long)]
     pub heartbeat: bool,
@@ -113,6 +119,8 @@ impl Reach {
         let calm = Conditions {
             delay: Delay { mean_ms: self.delay_ms, sigma: self.sigma },
             bandwidth_bps: self.bandwidth_bps,
+            download_bps: self.download_bps,
+            slow_start: self.slow_start,
             ..Conditions::default()
         };
         let mut settings = Settings {
@@ -155,6 +163,7 @@ impl Reach {
         let sum =
             |count: fn(&Journey) -> u64| journeys.iter().map(|journey| count(journey)).sum::<u64>() as f64;
         let copies = self.body_bytes.max(1) as f64 * spread.pairs;
+        let bodies_bytes = (self.body_bytes.max(1) * journeys.len().max(1)) as f64;
         let links_sum: usize = links.iter().sum();
         // With flooding, the origin sends on all its links, and every other peer on all but the one it received from.
         let flooding = links_sum as f64 - (peers - 1.0);
@@ -181,6 +190,7 @@ impl Reach {
             replaced: turnover.replaced,
             copies_sent: sum(|journey| journey.payload_sent) / copies,
             copies_arrived: sum(|journey| journey.payload_arrived) / copies,
+            copies_of_origin: sum(|journey| journey.payload_of_origin) / bodies_bytes,
             notice_frames: notice_frames / peers,
             notice_bytes: notice_bytes / peers,
             hops_mean: sum(|journey| journey.hops_sum) / sum(|journey| journey.hops_count).max(1.0),

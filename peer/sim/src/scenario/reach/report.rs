@@ -48,6 +48,8 @@ pub struct ReachReport {
     pub copies_sent: f64,
     /// Of these, the copies that arrived.
     pub copies_arrived: f64,
+    /// Body copies that the origin sent per transaction.
+    pub copies_of_origin: f64,
     /// Announce and fetch frames per live peer and transaction.
     pub notice_frames: f64,
     /// Their bytes.
@@ -128,6 +130,7 @@ impl fmt::Display for ReachReport {
                 "payload copies per peer, sent / arrived",
                 format!("{:.3} / {:.3}", self.copies_sent, self.copies_arrived),
             ),
+            ("payload copies that the origin sent", format!("{:.2}", self.copies_of_origin)),
             (
                 "announce and fetch per peer and transaction",
                 format!("{:.1} frames, {:.0} B", self.notice_frames, self.notice_bytes),
