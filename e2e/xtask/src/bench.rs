@@ -69,7 +69,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 16] = [
+const BENCHES: [Bench; 17] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -79,6 +79,11 @@ const BENCHES: [Bench; 16] = [
         name: "reach-quick",
         about: "a few small cells of it (simulated; under a minute)",
         kind: Kind::Scenarios("reach", "quick"),
+    },
+    Bench {
+        name: "large",
+        about: "bodies of 4 MiB reach up to 1,000 peers over limited lines (simulated; minutes)",
+        kind: Kind::Scenarios("reach", "large"),
     },
     Bench {
         name: "discovery-simulated",

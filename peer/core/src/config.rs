@@ -53,6 +53,9 @@ pub struct Config {
     /// with that certificate have existed here for this long. `None`: never, and this peer announces that it does not read
     /// references, like older versions.
     pub references_after: Option<Duration>,
+    /// The receivers of a body exchange its chunks if its origin would otherwise send at least this many. `None`: never, and this peer
+    /// announces that it does not read offers of chunks, like older versions.
+    pub swarm_chunks_min: Option<usize>,
     /// The open registers that this peer stores, delivers and accepts submissions to.
     pub holds: OpenRegisters,
     /// The trust domains that the peer trusts besides its own. A register named `<trust domain>/<name>` is private.
@@ -90,6 +93,8 @@ impl Default for Config {
             codings: Codings::ALL,
             // docs/internals/encoding.md. Guess: gossip spreads a record in a second, and the exchange repairs gaps in a few more.
             references_after: Some(Duration::from_secs(10)),
+            // 12 MiB take a second at 100 Mbit/s, about what an exchange takes on a WAN.
+            swarm_chunks_min: Some(768),
             holds: OpenRegisters::All,
             trust_domains: Vec::new(),
             open_labels: Vec::new(),

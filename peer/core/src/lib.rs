@@ -16,6 +16,7 @@
 pub mod address;
 mod backoff;
 pub mod ban;
+pub mod chunk_set;
 pub mod config;
 mod context;
 pub mod delivery;

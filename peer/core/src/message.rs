@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::chunk_set::ChunkSet;
 use crate::envelope::{Carried, Envelope, SignedRecord};
 use crate::payload::{Codings, Payload};
 use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
@@ -125,6 +126,13 @@ pub enum Message {
         /// Inclusion proof, leaf side first.
         proof: Vec<Hash>,
     },
+    /// The sender has these chunks of a body, and serves requests for them. They need not be durable.
+    ChunkOffer {
+        /// The transaction that the body belongs to.
+        id: TxId,
+        /// All chunks that it has so far.
+        chunks: ChunkSet,
+    },
     /// The sender does not hold these.
     Unavailable {
         /// What was asked for.
@@ -242,6 +250,8 @@ pub struct Hello {
     pub codings: Codings,
     /// The sender reads envelopes that refer to their certificate.
     pub references: bool,
+    /// The sender reads offers of chunks.
+    pub offers: bool,
     /// The open registers that the sender holds. `None`: it is of a version without private registers, chosen ones and relays.
     pub holds: Option<OpenRegisters>,
 }
@@ -298,7 +308,8 @@ pub struct Push<E = Arc<Envelope>> {
     pub head: bool,
     /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,
-    /// The chunks of the body follow, as if the receiver had asked for all of them.
+    /// The chunks of the body follow, as if the receiver had asked for all of them. Of a body with more than `CHUNKS_PUSHED_MAX`
+    /// chunks some may follow, and the receiver waits for offers of the others.
     pub chunks_follow: bool,
 }
 

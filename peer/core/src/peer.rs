@@ -214,6 +214,7 @@ impl Peer {
             Timer::Announce => dissemination.send_announcements(links, ctx),
             Timer::Fetch => dissemination.fetch(links, ctx),
             Timer::Bodies => dissemination.request_chunks(links, ctx),
+            Timer::Offers => dissemination.exchange_offers(&mut membership.network(links, ctx)),
             Timer::HeldBack => dissemination.release_held_back(links, ctx),
             Timer::SyncPeriodic => {
                 sync.enqueue_random(links, ctx);
@@ -339,6 +340,9 @@ impl Peer {
             Message::Chunk { id, index, data, proof } => {
                 let piece = VerifiedChunk { data, proof };
                 dissemination.take_chunk(peer, id, index, piece, &mut membership.network(links, ctx));
+            }
+            Message::ChunkOffer { id, chunks } => {
+                dissemination.hear_offer(peer, id, &chunks, &mut membership.network(links, ctx));
             }
             Message::Garbled { id, chunk: Some(chunk), detail } => {
                 let detail = format!("chunk {chunk} of transaction {id}: {detail}");

@@ -17,6 +17,7 @@ pub(crate) enum Timer {
     Announce,
     Fetch,
     Bodies,
+    Offers,
     HeldBack,
     SyncPeriodic,
     SyncRound,
@@ -37,9 +38,13 @@ impl Timer {
             Self::Dial => Wake::Dial,
             Self::Liveness => Wake::Liveness,
             Self::News | Self::Exchange => Wake::PeerExchange,
-            Self::Acks | Self::Resend | Self::Announce | Self::Fetch | Self::Bodies | Self::HeldBack => {
-                Wake::Gossip
-            }
+            Self::Acks
+            | Self::Resend
+            | Self::Announce
+            | Self::Fetch
+            | Self::Bodies
+            | Self::Offers
+            | Self::HeldBack => Wake::Gossip,
             Self::SyncPeriodic
             | Self::SyncRound
             | Self::Outbox

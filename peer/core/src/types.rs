@@ -284,6 +284,8 @@ pub mod bounds {
     /// Chunks that follow a header unrequested, at most. 64 KiB is what a receiver buffers for a transaction whose header is not
     /// verified yet, and is little enough to send twice occasionally.
     pub const CHUNKS_PUSHED_MAX: u32 = 4;
+    /// Bytes of the bitmap in a `ChunkOffer`: a bit for each chunk of the largest body.
+    pub const OFFER_BYTES_MAX: usize = BODY_BYTES_MAX as usize / CHUNK_BYTES / 8;
     /// Ranges in one `Sync` frame.
     pub const SYNC_RANGES_MAX: usize = 64;
     /// Bytes of one encoded transaction header; a longer one is a protocol error of its sender.

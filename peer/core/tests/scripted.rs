@@ -109,6 +109,7 @@ impl Script {
                 keeps_nothing: false,
                 codings: Codings::NONE,
                 references: false,
+                offers: false,
                 holds: None,
             }),
         );

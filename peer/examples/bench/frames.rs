@@ -75,6 +75,7 @@ pub(crate) fn hello() -> v1::Frame {
             keeps_nothing: false,
             codings: Codings::ALL,
             references: false,
+            offers: false,
             holds: None,
         }),
     )

@@ -30,7 +30,7 @@ pub enum Malice {
     ForgedSignatures,
     /// Alters bodies and chunks.
     WrongBodies,
-    /// Announces transactions that do not exist.
+    /// Announces transactions that do not exist, and offers chunks that it lacks.
     FalseAnnouncements,
     /// Answers no request for transactions, chunks, records or a round of reconciliation.
     Silence,
@@ -98,6 +98,9 @@ impl Adversary {
             Message::Announce { short_ids, .. } if self.does(Malice::FalseAnnouncements) => {
                 short_ids.truncate(900);
                 short_ids.extend((0..8).map(|_| self.rng.random::<[u8; 8]>()));
+            }
+            Message::ChunkOffer { chunks, .. } if self.does(Malice::FalseAnnouncements) => {
+                chunks.0 = self.rng.random::<[u8; 4]>().into();
             }
             Message::Holds { ids } if self.does(Malice::FalseHolds) => {
                 ids.extend(self.victim.iter().map(|envelope| envelope.id()));

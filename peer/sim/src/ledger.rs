@@ -24,7 +24,7 @@ pub enum Kind {
     Ping,
     /// Pushed transactions.
     Push,
-    /// Short ids.
+    /// Short ids, and offers of chunks.
     Announce,
     /// Requests for transactions or chunks, and `Unavailable` answers.
     Fetch,
@@ -49,7 +49,7 @@ impl Kind {
             Message::Ack | Message::Unknown | Message::Garbled { .. } => Self::Ack,
             Message::Ping { .. } | Message::Pong { .. } => Self::Ping,
             Message::Push(_) => Self::Push,
-            Message::Announce { .. } => Self::Announce,
+            Message::Announce { .. } | Message::ChunkOffer { .. } => Self::Announce,
             Message::Fetch { .. } | Message::ChunkRequest { .. } | Message::Unavailable { .. } => Self::Fetch,
             Message::Chunk { .. } => Self::Chunk,
             Message::RecordsRequest { .. } | Message::Records { .. } | Message::Missed { .. } => {

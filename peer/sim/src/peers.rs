@@ -52,7 +52,7 @@ impl Withholding {
         match message {
             Message::Push(push) => push.envelope.header().origin != *me,
             Message::Chunk { .. } | Message::Unavailable { .. } => true,
-            Message::Announce { .. } => self == Self::Silent,
+            Message::Announce { .. } | Message::ChunkOffer { .. } => self == Self::Silent,
             _ => false,
         }
     }

@@ -64,6 +64,7 @@ impl World {
             },
         ];
         questions.extend(ids.iter().map(|id| Message::ChunkRequest { id: *id, first: 0, count: 2 }));
+        questions.extend(ids.iter().map(|id| Message::ChunkOffer { id: *id, chunks: (0..2).collect() }));
         for message in &questions {
             checker.secrecy.note_said(peer, self.network.other(link), message);
         }

@@ -58,7 +58,7 @@ pub struct Settings {
     pub records_frozen: bool,
     /// Whether every frame is encoded and decoded by `sorcha-peer-wire`; otherwise only its length is computed.
     pub through_wire: bool,
-    /// One in this many peers accepts only plain bodies, like an older version; 0: none.
+    /// One in this many peers accepts only plain bodies and no offers of chunks, like an older version; 0: none.
     pub plain_every: usize,
     /// Whether a checker watches.
     pub checked: bool,
@@ -275,6 +275,7 @@ impl World {
             holds: machine.holds.clone(),
             codings: if is_plain { Codings::NONE } else { self.settings.config.codings },
             references_after: self.settings.config.references_after.filter(|_| !is_plain),
+            swarm_chunks_min: self.settings.config.swarm_chunks_min.filter(|_| !is_plain && !machine.is_old),
             ..self.settings.config.clone()
         };
         let start = Start {

@@ -68,6 +68,8 @@ fn transactions_in_a_grid() {
         sigma: 0.5,
         faults: Faults { drop: 0.05, ..faults },
         bandwidth_bps: 0,
+        download_bps: 0,
+        slow_start: false,
         heartbeat: true,
         cold,
         warm_start: false,

@@ -176,6 +176,29 @@ fn members_behind_nats_get_everything_through_a_peer_that_is_no_member() {
 }
 
 #[test]
+fn members_exchange_the_chunks_of_a_large_body_and_other_peers_get_none() {
+    const MEMBERS: usize = 7;
+    let holds = OpenRegisters::chosen([RegisterId::of_open("other")]);
+    let mut world = network(MEMBERS + 2, true, |world| world.machines[MEMBERS].holds = holds);
+    change(&mut world, 0, &(1..MEMBERS).map(|peer| (peer, Some(WRITER))).collect::<Vec<_>>());
+    wait(&mut world, 10);
+    for (register, strangers) in [(NAME, MEMBERS..MEMBERS + 2), ("sim", MEMBERS..MEMBERS + 1)] {
+        world.ledger.chunks.clear();
+        let body = random::bytes(&mut random::child(1, register, 0), 2 << 20);
+        let token = world.submit_to(1, register, body, "").expect("it runs");
+        for draw in 0..30 {
+            world.pry(MEMBERS, draw);
+            world.run_until(world.now + SECOND / 20);
+        }
+        let journey = world.ledger.journey(token).expect("it is accepted");
+        assert_eq!(journey.times_to(0..MEMBERS + 2).count(), MEMBERS + 2 - strangers.len(), "{register}");
+        assert!(journey.payload_of_origin < 3 << 20, "{register}: {}", journey.payload_of_origin);
+        assert_eq!(world.ledger.chunks.range(strangers).count(), 0, "{register}");
+    }
+    assert_no_violation(&world);
+}
+
+#[test]
 fn small_and_large_sets_in_a_grid_hold_everything() {
     for file in ["22-register-small", "23-register-large"] {
         let cells = cells::read(&[format!("scenarios/reach/{file}.yaml").into()]).expect("it is good");

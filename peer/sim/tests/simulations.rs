@@ -22,6 +22,8 @@ fn reach(peers: usize) -> Reach {
         sigma: 0.5,
         faults: Faults::default(),
         bandwidth_bps: 0,
+        download_bps: 0,
+        slow_start: false,
         heartbeat: true,
         cold: false,
         warm_start: false,
@@ -284,8 +286,19 @@ fn a_warm_start_makes_the_links_that_the_network_would_have_made() {
 }
 
 #[test]
+fn a_large_body_reaches_twenty_peers_within_the_bars_of_its_scenarios() {
+    let mut cells = cells::read(&["scenarios/large".into()]).expect("they are good");
+    cells.retain(|cell| cell.reach.peers == 20);
+    for cell in &mut cells {
+        cell.reach.transactions = 2;
+    }
+    let report = sorcha_peer_sim::scenario::matrix::run(&cells, 1, &|_| {});
+    assert_eq!((report.cells.len(), report.missed()), (5, 0), "{report}");
+}
+
+#[test]
 fn every_scenario_file_can_be_read() {
-    let directories = ["scenarios/reach", "scenarios/quick"].map(std::path::PathBuf::from);
+    let directories = ["scenarios/reach", "scenarios/quick", "scenarios/large"].map(std::path::PathBuf::from);
     let cells = cells::read(&directories).expect("they are good");
     assert!(cells.len() > 100, "{}", cells.len());
     let bar = cells.iter().find(|cell| cell.reach.peers == 10_000).and_then(|cell| cell.bars.p95_ms);

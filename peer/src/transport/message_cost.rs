@@ -59,6 +59,8 @@ fn cost(message: &Message) -> usize {
             let starts = usize::from(*opening) * (1 + *lists as usize).min(SYNC_LISTS_MAX as usize);
             starts * OPENING + RANGE * ranges.len() + want.len()
         }
+        // Its bitmap is compared with others, about 64 bytes in the time of a lookup (guess).
+        Message::ChunkOffer { chunks, .. } => ID * (2 + chunks.0.len() / 64),
         Message::Ping { .. } => ID,
         _ => 0,
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, Push, Sync, SyncBound, SyncContent,
@@ -14,10 +15,10 @@ use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::bounds::{
     ADDRESS_BYTES_MAX, BODY_BYTES_MAX, CERTIFICATE_BYTES_MAX, CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX,
     DETAIL_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES_MAX, IDS_PER_FRAME_MAX, LABEL_BYTES_MAX,
-    MISSED_PER_FRAME_MAX, NETWORK_BYTES_MAX, PART_BITS_MAX, PROOF_HASHES_MAX, PUSH_BODY_BYTES_MAX,
-    RECORD_ADDRESSES_MAX, RECORD_BYTES_MAX, RECORD_MARKS_MAX, RECORD_SIGNATURE_BYTES_MAX,
-    RECORDS_PER_FRAME_MAX, REGISTER_BYTES_MAX, ROWS_MAX, SHORT_IDS_PER_FRAME_MAX, SIGNATURE_BYTES_MAX,
-    SYNC_IDS_MAX, SYNC_RANGES_MAX, URI_BYTES_MAX,
+    MISSED_PER_FRAME_MAX, NETWORK_BYTES_MAX, OFFER_BYTES_MAX, PART_BITS_MAX, PROOF_HASHES_MAX,
+    PUSH_BODY_BYTES_MAX, RECORD_ADDRESSES_MAX, RECORD_BYTES_MAX, RECORD_MARKS_MAX,
+    RECORD_SIGNATURE_BYTES_MAX, RECORDS_PER_FRAME_MAX, REGISTER_BYTES_MAX, ROWS_MAX, SHORT_IDS_PER_FRAME_MAX,
+    SIGNATURE_BYTES_MAX, SYNC_IDS_MAX, SYNC_RANGES_MAX, URI_BYTES_MAX,
 };
 use sorcha_peer_core::types::{Address, Hash, PeerId, TxId, WallTime};
 use sorcha_proto::v1;
@@ -25,7 +26,7 @@ use sorcha_proto::v1;
 use crate::address;
 use crate::coding::{read_coding, unpack};
 use crate::error::FrameError;
-use crate::fields::{at_most, exactly, list, value_at_most};
+use crate::fields::{CHUNK_OFFER, at_most, exactly, list, value_at_most};
 use crate::registers;
 
 /// Decodes one frame from its wire bytes (at most `FRAME_BYTES_MAX`).
@@ -252,6 +253,11 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             let proof = proof.into_iter().map(Hash::from_bytes).collect();
             Message::Chunk { id, index: chunk.index, data, proof }
         }
+        Body::ChunkOffer(offer) => {
+            at_most("chunk_offer.chunks", offer.chunks.len(), OFFER_BYTES_MAX)?;
+            let id = TxId::from_bytes(exactly("chunk_offer.id", &offer.id)?);
+            Message::ChunkOffer { id, chunks: ChunkSet(offer.chunks.into()) }
+        }
         Body::Unavailable(gone) => Message::Unavailable { ids: ids("unavailable.ids", &gone.ids)? },
         Body::HoldsRequest(asked) => Message::HoldsRequest { ids: ids("holds_request.ids", &asked.ids)? },
         Body::Holds(held) => Message::Holds { ids: ids("holds.ids", &held.ids)? },
@@ -309,6 +315,7 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         holds,
         codings,
         references: hello.references,
+        offers: hello.extensions.contains(&CHUNK_OFFER),
     })
 }
 

@@ -12,6 +12,7 @@ use sorcha_peer_core::types::bounds::DETAIL_BYTES_MAX;
 use sorcha_peer_core::types::{Hash, TxId, WallTime};
 use sorcha_proto::{declaration, v1};
 
+use crate::fields::CHUNK_OFFER;
 use crate::registers;
 
 /// Encodes a frame to its wire bytes.
@@ -135,7 +136,12 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             keeps_nothing: hello.keeps_nothing || hello.holds.as_ref().is_some_and(OpenRegisters::is_partial),
             codings: hello.codings.iter().map(|coding| self::coding(coding).into()).collect(),
             references: hello.references,
-            extensions: hello.holds.iter().flat_map(|_| registers::EXTENSIONS).collect(),
+            extensions: hello
+                .holds
+                .iter()
+                .flat_map(|_| registers::EXTENSIONS)
+                .chain(hello.offers.then_some(CHUNK_OFFER))
+                .collect(),
             chosen: match &hello.holds {
                 Some(OpenRegisters::Chosen(ids)) => Some(v1::ChosenRegisters {
                     ids: registers::id_bytes(ids),
@@ -184,6 +190,9 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 coding: coding.into(),
                 plain_bytes: if is_plain { 0 } else { data.len() as u32 },
             })
+        }
+        Message::ChunkOffer { id, chunks } => {
+            Body::ChunkOffer(v1::ChunkOffer { id: id_bytes(id), chunks: chunks.0.clone().into() })
         }
         Message::Unavailable { ids } => Body::Unavailable(v1::Unavailable { ids: concat_ids(ids) }),
         Message::HoldsRequest { ids } => Body::HoldsRequest(v1::HoldsRequest { ids: concat_ids(ids) }),

@@ -2,6 +2,9 @@
 
 use crate::error::FrameError;
 
+/// The number of `ChunkOffer` in `Frame`, as a Hello names it.
+pub(crate) const CHUNK_OFFER: u32 = 39;
+
 pub(crate) fn list<const N: usize>(
     field: &'static str,
     bytes: &[u8],

@@ -150,6 +150,7 @@ fn codings_of_later_versions_are_passed_over_and_an_older_peer_names_none() {
         keeps_nothing: false,
         codings: Codings::ALL,
         references: false,
+        offers: false,
         holds: None,
     });
     let codings = |named: Vec<i32>| {

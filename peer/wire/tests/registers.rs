@@ -50,6 +50,7 @@ fn hello(holds: Option<OpenRegisters>) -> Hello {
         keeps_nothing: false,
         codings: Codings::NONE,
         references: false,
+        offers: false,
         holds,
     }
 }

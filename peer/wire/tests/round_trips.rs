@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message as _;
+use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, Referring, SignedRecord};
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, Push, Sync, SyncBound, SyncContent,
@@ -195,6 +196,7 @@ fn message() -> impl Strategy<Value = Message> {
                         keeps_nothing: incarnation.is_multiple_of(2),
                         codings: if number.is_multiple_of(2) { Codings::ALL } else { Codings::NONE },
                         references: number.is_multiple_of(3),
+                        offers: number.is_multiple_of(5),
                         holds,
                     })
                 }
@@ -226,6 +228,8 @@ fn message() -> impl Strategy<Value = Message> {
                 let proof = proof.into_iter().map(Hash::from_bytes).collect();
                 Message::Chunk { id, index, data, proof }
             }),
+        (id(), proptest::collection::vec(any::<u8>(), 0..=2048))
+            .prop_map(|(id, chunks)| Message::ChunkOffer { id, chunks: ChunkSet(chunks) }),
         ids().prop_map(|ids| Message::Unavailable { ids }),
         ids().prop_map(|ids| Message::HoldsRequest { ids }),
         ids().prop_map(|ids| Message::Holds { ids }),
@@ -328,6 +332,8 @@ fn what_breaks_a_bound_is_named() {
         announce(),
         "announce.short_ids is 1025, more than 1024",
     );
+    let offer = Message::ChunkOffer { id: TxId::from_bytes([1; 32]), chunks: ChunkSet(vec![0; 2049]) };
+    check(|_| {}, offer, "chunk_offer.chunks is 2049, more than 2048");
     let request = Message::ChunkRequest { id: TxId::from_bytes([1; 32]), first: 0, count: 1 };
     check(
         |body| {
@@ -376,6 +382,7 @@ fn what_breaks_a_bound_is_named() {
         keeps_nothing: false,
         codings: Codings::NONE,
         references: false,
+        offers: false,
         holds: None,
     });
     check(

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use serde_json::{Value, json};
+use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord, certificate_digest};
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Message, Missing, Push, Sync, SyncBound, SyncContent,
@@ -121,6 +122,7 @@ fn hello(codings: Codings, references: bool) -> Hello {
         keeps_nothing: false,
         codings,
         references,
+        offers: false,
         holds: None,
     }
 }
@@ -290,9 +292,20 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
             json!({"nonce": 99, "members": 7, "clock_unix_ms": 1_700_000_000_123_u64}),
             Message::Pong { nonce: 99, members: 7, clock: Some(WallTime::from_unix_ms(1_700_000_000_123)) },
         ),
+        (
+            "hello_offers",
+            json!({"rows": 8, "codings": [], "references": false, "extensions": [39]}),
+            Message::Hello(Hello { offers: true, ..hello(Codings::NONE, false) }),
+        ),
+        (
+            "chunk_offer",
+            json!({"id": long_id.to_string(), "chunks": [0, 2, 3]}),
+            Message::ChunkOffer { id: long_id, chunks: ChunkSet::from_iter([0, 2, 3]) },
+        ),
     ];
     let number = |(at, (name, says, message))| {
-        let sequence = if message == Message::Ack { 0 } else { at as u64 + 1 };
+        let sequence =
+            if matches!(message, Message::Ack | Message::ChunkOffer { .. }) { 0 } else { at as u64 + 1 };
         (name, says, Frame { sequence, ack: 12, ack_bits: 0b101, message })
     };
     messages.into_iter().enumerate().map(number).collect()

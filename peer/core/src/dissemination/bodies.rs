@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::transfer::{CHUNK_WAIT_MIN, Request, Transfer, VerifiedChunk};
+use super::swarm::{CHUNK_WAIT_MIN, Swarm};
+use super::transfer::{Request, Transfer, VerifiedChunk};
 use crate::tree::Body;
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 use crate::view::Size;
@@ -84,6 +85,25 @@ impl Bodies {
         }
     }
 
+    /// Lets a transfer take its chunks from a swarm, unless it waits for memory.
+    pub(super) fn join_swarm(&mut self, id: &TxId, salt: u32, now: Time) {
+        if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
+            transfer.join_swarm(salt, now);
+        }
+    }
+
+    pub(super) fn has_swarm(&self, id: &TxId) -> bool {
+        self.transfers.get(id).is_some_and(|transfer| transfer.swarm.is_some())
+    }
+
+    pub(super) fn swarm(&mut self, id: &TxId) -> Option<&mut Swarm> {
+        self.transfers.get_mut(id)?.swarm.as_mut()
+    }
+
+    pub(super) fn swarms(&mut self) -> impl Iterator<Item = (&TxId, &mut Swarm)> {
+        self.transfers.iter_mut().filter_map(|(id, transfer)| Some((id, transfer.swarm.as_mut()?)))
+    }
+
     /// A received chunk of an incomplete body.
     pub(crate) fn piece(&self, id: &TxId, index: u32) -> Option<VerifiedChunk> {
         self.transfers.get(id)?.piece(index).cloned()
@@ -94,7 +114,15 @@ impl Bodies {
         self.transfers.get_mut(id).is_some_and(|transfer| transfer.wait_for(index, link))
     }
 
-    /// Adds a peer that has the whole body.
+    /// Adds a peer that has announced the transaction, and so has every chunk now.
+    pub(crate) fn add_announcer(&mut self, id: &TxId, announcer: PeerId) {
+        self.add_holder(id, announcer);
+        if let Some(swarm) = self.swarm(id) {
+            swarm.add_offer(announcer, &(0..swarm.count()).collect());
+        }
+    }
+
+    /// Adds a peer that has the whole body, or will have it.
     pub(crate) fn add_holder(&mut self, id: &TxId, holder: PeerId) {
         if let Some(transfer) = self.transfers.get_mut(id) {
             transfer.add_holder(holder);
@@ -151,6 +179,9 @@ impl Bodies {
             transfer.drop_holder(from);
             return ChunkOutcome::Bad;
         };
+        if let Some(swarm) = &mut transfer.swarm {
+            swarm.add_chunk(index, from, now);
+        }
         if !transfer.is_whole() {
             return ChunkOutcome::Progress(waiting);
         }

@@ -63,8 +63,10 @@ impl Dissemination {
         let (header, now) = (incoming.push.envelope.header(), net.ctx.now.time);
         let body = (header.body_bytes, header.body_root);
         if self.bodies.start(id, body, &header.origin, &incoming.holders, now) {
-            if incoming.push.chunks_follow {
+            if incoming.push.chunks_follow && self.follows(&id) {
                 self.bodies.follow(&id, &incoming.from, now);
+            } else if incoming.push.chunks_follow {
+                self.join_swarm(&id, net.links, net.ctx);
             }
             self.request_chunks(net.links, net.ctx);
         } else {
@@ -120,6 +122,7 @@ impl Dissemination {
         if self.intake.keep_early(&id, &from, index, &piece) {
             return;
         }
+        let is_offered = self.bodies.has_swarm(&id);
         let waiting = match self.bodies.chunk(&id, &from, index, piece, net.ctx.now.time) {
             ChunkOutcome::Nothing => return,
             ChunkOutcome::Bad => {
@@ -130,6 +133,9 @@ impl Dissemination {
             ChunkOutcome::Progress(waiting) => waiting,
             ChunkOutcome::Whole(body, pieces, waiting) => {
                 self.complete(id, body, pieces, net);
+                if is_offered {
+                    self.offer_whole(id, net.links, net.ctx);
+                }
                 waiting
             }
         };
@@ -139,6 +145,7 @@ impl Dissemination {
             self.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), live, net);
         }
         net.ctx.signal(Signal::Progressed { id });
+        self.request_from(&from, &id, net.links, net.ctx);
         self.request_chunks(net.links, net.ctx);
     }
 

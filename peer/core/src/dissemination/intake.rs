@@ -143,7 +143,7 @@ impl Intake {
         let is_expected = matches!(incoming.verified, VerifiedPart::Nothing)
             && incoming.push.chunks_follow
             && incoming.from == *from
-            && index < CHUNKS_PUSHED_MAX
+            && incoming.early.len() < CHUNKS_PUSHED_MAX as usize
             && chunk.data.len() <= CHUNK_BYTES
             && incoming.early.iter().all(|(known, _)| *known != index);
         if !is_expected || self.early.len() >= EARLY_MAX && !self.early.contains(id) {
@@ -284,10 +284,10 @@ mod tests {
         let (id, silent) = (take(&mut intake, 1, true), take(&mut intake, 2, false));
         assert!(intake.keep_early(&id, &from, 3, &piece));
         assert!(!intake.keep_early(&id, &from, 3, &piece), "it is there");
-        assert!(!intake.keep_early(&id, &from, CHUNKS_PUSHED_MAX, &piece), "too many");
         assert!(!intake.keep_early(&id, &other, 0, &piece), "it has announced nothing");
         assert!(!intake.keep_early(&silent, &from, 0, &piece), "nothing was announced");
-        assert_eq!(intake.take_early(&id).len(), 1);
+        assert_eq!((100..200).filter(|index| intake.keep_early(&id, &from, *index, &piece)).count(), 3);
+        assert_eq!(intake.take_early(&id).len(), CHUNKS_PUSHED_MAX as usize);
 
         let kept = (3..1000).filter(|number| {
             let id = take(&mut intake, *number, true);

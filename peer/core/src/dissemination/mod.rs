@@ -6,15 +6,18 @@ mod chunks;
 mod fetch;
 mod intake;
 mod misses;
+mod offers;
 mod origins;
 mod private;
 mod push;
 mod receive;
 mod references;
 mod repair;
+mod seeding;
 mod seen;
 mod send;
 mod serve;
+mod swarm;
 mod transfer;
 mod unresolved;
 
@@ -28,6 +31,7 @@ use self::intake::Intake;
 use self::misses::LossEstimate;
 use self::origins::OriginSequences;
 use self::references::CertificateDigests;
+use self::seeding::Seeding;
 use self::seen::RecentTransactions;
 use self::unresolved::UnresolvedPushes;
 use crate::context::{Context, Operations};
@@ -82,6 +86,8 @@ pub(crate) struct Dissemination {
     unresolved: UnresolvedPushes,
     digests: CertificateDigests,
     pub(crate) bodies: Bodies,
+    /// The large bodies of this peer that it is handing out.
+    seedings: BTreeMap<TxId, (Arc<Envelope>, Seeding)>,
     origins: OriginSequences,
     /// Links that wait for a chunk that is being read from the store. Each link has at most `LOADS_MAX` reads in progress.
     chunk_loads: BTreeMap<(TxId, u32), Vec<LinkId>>,
@@ -99,6 +105,7 @@ impl Dissemination {
             unresolved: UnresolvedPushes::default(),
             digests: CertificateDigests::default(),
             bodies: Bodies::new(fetch_bytes_max),
+            seedings: BTreeMap::new(),
             origins: OriginSequences::default(),
             chunk_loads: BTreeMap::new(),
             operations: Operations::default(),
@@ -119,19 +126,20 @@ impl Dissemination {
     /// Pushes a transaction of this peer: hop 1.
     pub(crate) fn publish(&mut self, envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
         let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
-        let header = push.envelope.header();
-        if header.private.is_some() {
-            return self.push_to(&private::targets(header, net), push, net);
-        }
+        let (id, header) = (push.envelope.id(), push.envelope.header());
         let origin = push::Origin {
             me: &net.ctx.me,
             reachable: !net.ctx.config.advertise.is_empty(),
             grid: &net.directory.in_use,
             heads: self.misses.heads(),
         };
-        let targets =
-            push::from_origin(&origin, &push.envelope.id(), &send::neighbours(header, net.links, net.ctx));
+        let mut targets = match header.private {
+            Some(_) => private::targets(header, net),
+            None => push::from_origin(&origin, &id, &send::neighbours(header, net.links, net.ctx)),
+        };
+        self.start_seeding(&push.envelope, &mut targets, net);
         self.push_to(&targets, push, net);
+        self.hand_out(id, net);
     }
 
     /// Forgets transactions that were corrupted on disk and are no longer stored.
@@ -153,6 +161,11 @@ impl Dissemination {
         let several = [&self.seen.sizes()[..], &self.intake.sizes(), &self.misses.sizes()].concat();
         let single =
             [self.announcements.size(), self.fetches.size(), self.unresolved.size(), self.bodies.size()];
-        several.into_iter().chain(single).collect()
+        let seedings = Size {
+            name: "large bodies being handed out",
+            len: self.seedings.len(),
+            max: offers::SEEDINGS_MAX,
+        };
+        several.into_iter().chain(single).chain([seedings]).collect()
     }
 }

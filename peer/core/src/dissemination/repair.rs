@@ -162,7 +162,7 @@ impl Dissemination {
         let wait = links.mean_delay().mul_f64(delays).max(FETCH_WAIT_MIN);
         for short in short_ids {
             if let Some(id) = self.seen.by_short(salt, *short) {
-                self.bodies.add_holder(&id, peer);
+                self.bodies.add_announcer(&id, peer);
             } else {
                 let due = self.fetches.announced((salt, *short), link, ctx.now.time + wait);
                 ctx.wake_at(Timer::Fetch, due);

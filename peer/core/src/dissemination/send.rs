@@ -55,7 +55,8 @@ impl Dissemination {
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);
         // Under high loss each push goes to several heads, so chunks are then sent only on request.
         let chunks_follow = body.is_none() && chunks <= CHUNKS_PUSHED_MAX && !self.misses.is_lossy();
-        let push = Push { body, chunks_follow, ..push };
+        let push =
+            Push { body, chunks_follow: chunks_follow || self.is_offered(&push.envelope.id()), ..push };
         for Target { link, head, rows } in targets.iter().copied() {
             send_push(link, Push { rows, head, ..push.clone() }, reference.as_ref(), 1, net);
             if chunks_follow {
@@ -101,7 +102,7 @@ impl Dissemination {
 
 /// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full certificate, in case the
 /// reference caused the failure. Without a grid a push is retried until it is acknowledged; in a grid announcements repair losses.
-fn send_push(link: LinkId, push: Push, reference: Option<&Referring>, sends: u8, net: &mut Network<'_>) {
+fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends: u8, net: &mut Network<'_>) {
     // Also a retry, for a declaration may have changed since.
     let header = push.envelope.header();
     if !net.ctx.registers.is_valid(header)
@@ -109,6 +110,8 @@ fn send_push(link: LinkId, push: Push, reference: Option<&Referring>, sends: u8,
     {
         return;
     }
+    push.chunks_follow &= tree::chunk_count(header.body_bytes) <= CHUNKS_PUSHED_MAX.into()
+        || net.links.get(link).is_some_and(|session| session.reads_offers);
     let watched = net.directory.in_use.rows <= 1 || header.private.is_some();
     let again = watched.then(|| (Box::new(push.clone()), sends));
     // The acknowledgement of a header alone promises nothing.

@@ -137,7 +137,10 @@ impl Dissemination {
             | Item::Chunk(id, _) => id,
         };
         let is_whole = matches!(item, Item::Whole(_));
-        let found = found.or_else(|| self.passed_on(&id).filter(|_| is_whole));
+        let chunks_follow = session.reads_offers && self.bodies.has_swarm(&id);
+        let is_passed_on =
+            is_whole || session.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
+        let found = found.or_else(|| self.passed_on(&id).filter(|_| is_passed_on));
         // A peer that is no member gets the same answer as for a transaction that does not exist.
         let found = found.filter(|found| match found {
             Loaded::Envelope { envelope, .. } => {
@@ -160,7 +163,7 @@ impl Dissemination {
                 let class = if is_bulk { SendPriority::Bulk } else { SendPriority::Push };
                 // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
                 let rows = net.directory.in_use.rows;
-                let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow: false };
+                let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow };
                 (class, Message::Push(push), bytes)
             }
             (Item::Chunk(_, index), Some(Loaded::Chunk { data, proof, .. })) => {
@@ -187,11 +190,14 @@ impl Dissemination {
         }
     }
 
-    /// Returns a verified transaction that is not durable yet, which this peer may already have relayed.
+    /// Returns a verified transaction that is not durable yet, which this peer may already have relayed or offered.
     fn passed_on(&self, id: &TxId) -> Option<Loaded> {
         let incoming = self.intake.get(id)?;
-        let VerifiedPart::Whole(body, _) = incoming.verified.clone() else { return None };
-        let body = (body.len() <= PUSH_BODY_BYTES_MAX).then_some(body);
+        let body = match &incoming.verified {
+            VerifiedPart::Whole(body, _) => (body.len() <= PUSH_BODY_BYTES_MAX).then(|| body.clone()),
+            VerifiedPart::Header if self.bodies.has_swarm(id) => None,
+            VerifiedPart::Header | VerifiedPart::Nothing => return None,
+        };
         Some(Loaded::Envelope { envelope: incoming.push.envelope.clone(), body })
     }
 

@@ -6,17 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::swarm::{CHUNK_WAIT_MIN, Swarm, WINDOW_CHUNKS};
 use crate::payload::Payload;
 use crate::tree::{self, Body};
 use crate::types::bounds::{CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX};
 use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 
-/// Outstanding chunks per holder: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
-const WINDOW_CHUNKS: usize = 32;
 /// Holders remembered for one body.
 const HOLDERS_MAX: usize = 16;
-/// Shortest timeout for a chunk: a holder serves other peers too.
-pub(super) const CHUNK_WAIT_MIN: Duration = Duration::from_secs(2);
 /// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row,
 /// each with a full window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
@@ -61,6 +58,8 @@ pub(super) struct Transfer {
     again: BTreeSet<u32>,
     asked: BTreeMap<u32, (PeerId, Time)>,
     holders: Vec<Holder>,
+    /// Set if neighbours offer the chunks. The holders are then asked only while it is stalled.
+    pub(super) swarm: Option<Swarm>,
     pub(super) progress: Time,
     /// Its memory is reserved, so chunks may be requested.
     pub(super) active: bool,
@@ -96,6 +95,14 @@ impl Transfer {
     /// Requeues the chunks that were requested from this peer.
     pub(super) fn unlinked(&mut self, peer: &PeerId) {
         self.take_back(|asked, _| asked == peer);
+        if let Some(swarm) = &mut self.swarm {
+            swarm.remove(peer);
+        }
+    }
+
+    pub(super) fn join_swarm(&mut self, salt: u32, now: Time) {
+        let held = (0..self.count).filter(|index| self.piece(*index).is_some()).collect();
+        self.swarm = Some(Swarm::new(self.count, held, salt, now));
     }
 
     /// Marks all chunks as requested from this peer, which pushes them after the header.
@@ -130,7 +137,9 @@ impl Transfer {
 
     /// Whether to accept this chunk from this peer. A second holder may push chunks unrequested; the first copy wins.
     pub(super) fn wants(&self, index: u32, from: &PeerId) -> bool {
-        let is_known = self.is_holder(from) || self.again.contains(&index);
+        let is_known = self.is_holder(from)
+            || self.again.contains(&index)
+            || self.swarm.as_ref().is_some_and(|swarm| swarm.is_neighbour(from));
         index < self.count && is_known && self.piece(index).is_none()
     }
 
@@ -186,6 +195,9 @@ impl Transfer {
         link: &impl Fn(&PeerId) -> Option<(LinkId, Duration)>,
         requests: &mut Vec<Request>,
     ) {
+        if self.swarm.as_ref().is_some_and(|swarm| !swarm.is_stalled(now)) {
+            return;
+        }
         self.expire(now, link);
         let mut near: Vec<(u32, bool, Duration, PeerId, LinkId)> = self
             .holders

@@ -32,6 +32,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         keeps_nothing: !ctx.config.durable,
         codings: ctx.config.codings,
         references: ctx.config.references_after.is_some(),
+        offers: ctx.config.swarm_chunks_min.is_some(),
         holds: Some(ctx.config.holds.clone()),
     }
 }
@@ -155,6 +156,7 @@ impl Links {
         session.keeps = !theirs.keeps_nothing;
         session.knows_registers = theirs.holds.is_some();
         session.holds = theirs.holds.clone().unwrap_or_default();
+        session.reads_offers = theirs.offers && ours.offers;
         session.codings = theirs.codings.and(ours.codings);
         let references = ctx.config.references_after.filter(|_| theirs.references);
         session.refers_from = references.map(|after| ctx.now.time + after);

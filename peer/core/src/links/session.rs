@@ -200,6 +200,8 @@ pub(crate) struct Session {
     pub(crate) keeps: bool,
     /// The remote peer supports private registers, chosen ones and relays.
     pub(crate) knows_registers: bool,
+    /// Both peers read offers of chunks.
+    pub(crate) reads_offers: bool,
     /// The open registers that the remote peer holds.
     pub(crate) holds: OpenRegisters,
     /// Shared private registers whose declarations the remote peer has refused, each with the time until which it is left out.
@@ -317,6 +319,7 @@ impl Session {
             | Message::RecordsRequest { .. }
             | Message::Records { .. }
             | Message::Missed { .. }
+            | Message::ChunkOffer { .. }
             | Message::RegisterDigest { .. }
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. } => 0,

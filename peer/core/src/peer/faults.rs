@@ -68,6 +68,7 @@ fn hello(network: &str) -> Message {
         keeps_nothing: false,
         codings: Codings::NONE,
         references: false,
+        offers: false,
         holds: None,
     })
 }

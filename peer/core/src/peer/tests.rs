@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::Peer;
+use crate::chunk_set::ChunkSet;
 use crate::config::{Config, Identity};
 use crate::envelope::{Carried, Envelope, Header, SignedRecord};
 use crate::event::{
@@ -112,6 +113,7 @@ fn message() -> impl Strategy<Value = Message> {
                 keeps_nothing: false,
                 codings: Codings::ALL,
                 references: true,
+                offers: true,
                 holds: Some(OpenRegisters::All),
             })
         },
@@ -135,6 +137,8 @@ fn message() -> impl Strategy<Value = Message> {
         (salt(), shorts()).prop_map(|(salt, short_ids)| Message::Announce { salt, short_ids }),
         (proptest::collection::vec(id(), 0..4), salt(), shorts(), any::<bool>())
             .prop_map(|(ids, salt, short_ids, whole)| Message::Fetch { ids, salt, short_ids, whole }),
+        (id(), proptest::collection::vec(any::<u8>(), 0..4))
+            .prop_map(|(id, chunks)| Message::ChunkOffer { id, chunks: ChunkSet(chunks) }),
         (id(), any::<u32>(), 0_u32..64).prop_map(|(id, first, count)| Message::ChunkRequest {
             id,
             first,
@@ -291,6 +295,7 @@ fn hello() -> Message {
         keeps_nothing: false,
         codings: Codings::ALL,
         references: true,
+        offers: true,
         holds: Some(OpenRegisters::All),
     })
 }

@@ -178,7 +178,7 @@ impl Secrecy {
         let whole = |ids: &[TxId]| ids.iter().copied().map(Secret::Id).collect::<Vec<_>>();
         match message {
             Message::Push(push) => claimed.push(Secret::Id(push.envelope.id())),
-            Message::Chunk { id, .. } => claimed.push(Secret::Id(*id)),
+            Message::Chunk { id, .. } | Message::ChunkOffer { id, .. } => claimed.push(Secret::Id(*id)),
             Message::ChunkRequest { id, .. } => asked.push(Secret::Id(*id)),
             Message::Holds { ids } => claimed = whole(ids),
             Message::HoldsRequest { ids } | Message::Unavailable { ids } => asked = whole(ids),

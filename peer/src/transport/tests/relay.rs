@@ -44,6 +44,7 @@ fn hello() -> Frame {
         keeps_nothing: false,
         codings: Codings::NONE,
         references: false,
+        offers: false,
         holds: None,
     };
     Frame { sequence: 0, ack: 0, ack_bits: 0, message: Message::Hello(hello) }

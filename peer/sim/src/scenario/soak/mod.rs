@@ -115,6 +115,8 @@ impl Soak {
         let references_after = Some(REFERENCES_AFTER);
         let retention_age = (mix.retention_seconds > 0).then(|| Duration::from_secs(mix.retention_seconds));
         let mut config = Config { references_after, retention_age, ..self.settings.config.clone() };
+        // The bodies here are small, and are to be exchanged all the same.
+        config.swarm_chunks_min = Some(0);
         config.trust_domains.extend(registers::DOMAINS.map(str::to_owned));
         if self.injected == Some(InjectedFault::UndeclaredPublished) {
             config.open_labels.extend(registers::PRIVATE.map(|register| register.name.to_owned()));

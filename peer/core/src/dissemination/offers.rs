@@ -1,0 +1,229 @@
+//! Spreads large bodies without loading their origin: it hands each chunk to one neighbour, and the receivers offer what they have
+//! to one another and request what they lack (docs/internals/dissemination.md).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::Rng;
+
+use super::push::Target;
+use super::seeding::Seeding;
+use super::send::is_neighbour;
+use super::swarm::Swarm;
+use super::{Dissemination, announce};
+use crate::chunk_set::ChunkSet;
+use crate::context::Context;
+use crate::envelope::{Envelope, Header};
+use crate::event::SendPriority;
+use crate::links::budget::Item;
+use crate::links::{Links, Session};
+use crate::membership::Network;
+use crate::message::{Message, short_id};
+use crate::timers::Timer;
+use crate::tree;
+use crate::types::bounds::CHUNKS_PUSHED_MAX;
+use crate::types::{PeerId, TxId};
+
+/// Bodies that an origin hands out at once; the receivers of further ones request them from it.
+pub(super) const SEEDINGS_MAX: usize = 256;
+/// The nearest neighbours that are handed chunks. Guess: enough connections to fill a line while TCP's windows are still small.
+const SEEDS_MAX: usize = 64;
+/// Rounds of offers in one mean one-way delay, and the shortest round. Guess: waiting for a round adds little to a hop of three delays.
+const ROUNDS_PER_DELAY: u32 = 6;
+const ROUND_MIN: Duration = Duration::from_millis(5);
+
+/// Whether this peer and the remote one exchange the chunks of a transaction.
+fn exchanges(session: &Session, header: &Header, ctx: &Context) -> bool {
+    session.reads_offers
+        && if header.private.is_some() {
+            session.takes(header, ctx)
+        } else {
+            is_neighbour(session, header, ctx)
+        }
+}
+
+fn chunk_count(header: &Header) -> u32 {
+    tree::chunk_count(header.body_bytes) as u32
+}
+
+/// The time between two rounds of offers.
+fn round_interval(links: &Links) -> Duration {
+    (links.mean_delay() / ROUNDS_PER_DELAY).max(ROUND_MIN)
+}
+
+/// Requests chunks from one neighbour, as far as its window allows.
+fn request(swarm: &mut Swarm, envelope: &Envelope, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
+    // It may have been removed from the register since its offer.
+    let Some(session) = links.of(peer).filter(|session| session.may_know(envelope.header().private, ctx))
+    else {
+        return swarm.remove(peer);
+    };
+    let link = session.link;
+    for run in swarm.choose_requests(peer, ctx.now.time).chunk_by(|one, next| one + 1 == *next) {
+        let request = Message::ChunkRequest { id: envelope.id(), first: run[0], count: run.len() as u32 };
+        links.send(link, SendPriority::Control, request, ctx);
+    }
+}
+
+impl Dissemination {
+    /// Prepares to hand out the chunks of this peer's transaction, if that saves enough, and adds the seeds to the targets of its header.
+    pub(super) fn start_seeding(
+        &mut self,
+        envelope: &Arc<Envelope>,
+        targets: &mut Vec<Target>,
+        net: &mut Network<'_>,
+    ) {
+        let (header, ctx) = (envelope.header(), &mut *net.ctx);
+        let (count, now) = (chunk_count(header), ctx.now.time);
+        let is_large =
+            ctx.config.swarm_chunks_min.is_some_and(|least| count as usize * targets.len() >= least);
+        // Most peers have a transaction that is published again.
+        if !is_large
+            || count <= CHUNKS_PUSHED_MAX
+            || envelope.again().is_some()
+            || self.seedings.len() >= SEEDINGS_MAX
+        {
+            return;
+        }
+        // A peer that cannot be dialled may have no link to the other receivers.
+        let serves = |session: &&Session| {
+            exchanges(session, header, ctx)
+                && session.reachable
+                && !session.is_suspect(now, ctx.config.heartbeat_interval)
+                && !ctx.reputation.is_graylisted(&session.peer.id, now)
+        };
+        let mut seeds: Vec<&Session> = net.links.standing().filter(serves).collect();
+        if seeds.len() < 2 {
+            return;
+        }
+        seeds.sort_by_key(|seed| seed.rtt.answer());
+        seeds.truncate(SEEDS_MAX.min(count as usize));
+        for seed in &seeds {
+            if targets.iter().all(|target| target.link != seed.link) {
+                targets.push(Target { link: seed.link, head: false, rows: net.directory.in_use.rows });
+            }
+        }
+        let seeds: Vec<PeerId> = seeds.iter().map(|seed| seed.peer.id).collect();
+        self.seedings.insert(envelope.id(), (envelope.clone(), Seeding::new(count, &seeds, now)));
+        ctx.wake_in(Timer::Offers, round_interval(net.links));
+    }
+
+    /// Sends the seeds of a body as many chunks as their windows allow.
+    pub(super) fn hand_out(&mut self, id: TxId, net: &mut Network<'_>) {
+        let Some((envelope, seeding)) = self.seedings.get_mut(&id) else { return };
+        let private = envelope.header().private;
+        for (peer, index) in seeding.hand_out() {
+            if let Some(session) = net.links.of(&peer).filter(|session| session.may_know(private, net.ctx)) {
+                self.queue_bulk(session.link, std::iter::once(Item::Chunk(id, index)), false, net);
+            }
+        }
+    }
+
+    /// Whether the chunks of this body are handed out or offered here.
+    pub(super) fn is_offered(&self, id: &TxId) -> bool {
+        self.seedings.contains_key(id) || self.bodies.has_swarm(id)
+    }
+
+    /// Begins to exchange the chunks of an arriving body with the neighbours.
+    pub(super) fn join_swarm(&mut self, id: &TxId, links: &Links, ctx: &mut Context) {
+        if !self.bodies.has_swarm(id) && ctx.config.swarm_chunks_min.is_some() {
+            self.bodies.join_swarm(id, ctx.rng.random(), ctx.now.time);
+            ctx.wake_in(Timer::Offers, round_interval(links));
+        }
+    }
+
+    /// Handles a neighbour's offer.
+    pub(crate) fn hear_offer(&mut self, from: PeerId, id: TxId, chunks: &ChunkSet, net: &mut Network<'_>) {
+        let Some(session) = net.links.of(&from).filter(|session| session.reads_offers) else { return };
+        let now = net.ctx.now;
+        if let Some((envelope, seeding)) = self.seedings.get_mut(&id) {
+            if session.takes(envelope.header(), net.ctx) {
+                seeding.add_offer(from, chunks, now.time);
+                self.hand_out(id, net);
+            }
+        } else if let Some(incoming) = self.intake.get(&id) {
+            if session.takes(incoming.push.envelope.header(), net.ctx) {
+                self.join_swarm(&id, net.links, net.ctx);
+                if self.bodies.swarm(&id).is_some_and(|swarm| swarm.add_offer(from, chunks)) {
+                    self.request_from(&from, &id, net.links, net.ctx);
+                }
+            }
+        } else {
+            // The push of the header may be lost, so the offer counts as an announcement.
+            let salt = announce::salt(&net.ctx.config.network, now.wall);
+            self.hear_announcement(session.link, salt, &[short_id(salt, &id)], net.links, net.ctx);
+        }
+    }
+
+    /// Requests further chunks from a neighbour that has offered or delivered some.
+    pub(super) fn request_from(&mut self, peer: &PeerId, id: &TxId, links: &mut Links, ctx: &mut Context) {
+        if let Some((swarm, incoming)) = self.bodies.swarm(id).zip(self.intake.get(id)) {
+            request(swarm, &incoming.push.envelope, peer, links, ctx);
+        }
+    }
+
+    /// Offers a body that has just become complete to all neighbours.
+    pub(super) fn offer_whole(&self, id: TxId, links: &mut Links, ctx: &mut Context) {
+        let Some(header) = self.intake.get(&id).map(|incoming| incoming.push.envelope.header()) else {
+            return;
+        };
+        let chunks: ChunkSet = (0..chunk_count(header)).collect();
+        let neighbours = links.standing().filter(|session| exchanges(session, header, ctx));
+        for link in neighbours.map(|session| session.link).collect::<Vec<_>>() {
+            links.send(link, SendPriority::Announce, Message::ChunkOffer { id, chunks: chunks.clone() }, ctx);
+        }
+    }
+
+    /// Runs one round for every body that is handed out or exchanged.
+    pub(crate) fn exchange_offers(&mut self, net: &mut Network<'_>) {
+        let (delay, now) = (net.links.mean_delay(), net.ctx.now.time);
+        self.seedings.retain(|_, (_, seeding)| seeding.repair(delay, now));
+        for id in self.seedings.keys().copied().collect::<Vec<_>>() {
+            self.hand_out(id, net);
+        }
+        let mut is_busy = !self.seedings.is_empty();
+        for (id, swarm) in self.bodies.swarms() {
+            let Some(incoming) = self.intake.get(id) else { continue };
+            request_all(swarm, &incoming.push.envelope, net.links, net.ctx);
+            offer(swarm, &incoming.push.envelope, net.links, net.ctx);
+            is_busy = true;
+        }
+        if is_busy {
+            net.ctx.wake_in(Timer::Offers, round_interval(net.links));
+        }
+    }
+}
+
+/// Requests overdue chunks and others that are open, from the nearest neighbours first.
+fn request_all(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Context) {
+    swarm.expire(ctx.now.time);
+    let mut sources: Vec<(bool, PeerId)> = swarm.sources().collect();
+    sources
+        .sort_by_cached_key(|(is_late, peer)| (*is_late, links.of(peer).map(|session| session.rtt.answer())));
+    for (_, peer) in sources {
+        request(swarm, envelope, &peer, links, ctx);
+    }
+}
+
+/// Offers the chunks received so far to the origin, which follows their spread, and to a few neighbours at random, near ones more often.
+fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Context) {
+    let header = envelope.header();
+    let told = swarm.choose_told(|| {
+        let mut neighbours: Vec<&Session> =
+            links.standing().filter(|session| exchanges(session, header, ctx)).collect();
+        neighbours.sort_by_cached_key(|session| {
+            let lot = session
+                .rtt
+                .answer()
+                .as_micros()
+                .saturating_pow(2)
+                .saturating_mul(ctx.rng.random::<u16>().into());
+            (session.peer.id != header.origin, lot)
+        });
+        neighbours.iter().map(|session| session.peer.id).collect()
+    });
+    for link in told.iter().filter_map(|peer| Some(links.of(peer)?.link)).collect::<Vec<_>>() {
+        let offer = Message::ChunkOffer { id: envelope.id(), chunks: swarm.held.clone() };
+        links.send(link, SendPriority::Announce, offer, ctx);
+    }
+}

@@ -1,0 +1,280 @@
+//! What one receiver of a large body knows of its neighbours' chunks: which chunk to request from which, and to which to offer its own
+//! (docs/internals/dissemination.md).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::chunk_set::ChunkSet;
+use crate::types::{PeerId, Time};
+
+/// Most outstanding chunks per neighbour: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
+pub(super) const WINDOW_CHUNKS: usize = 32;
+/// Outstanding chunks of all neighbours together: 4 MiB fill 100 Mbit/s at 330 ms.
+const ASKED_MAX: usize = 256;
+/// Neighbours whose offers are kept; a peer in the largest network has about 400 links.
+const NEIGHBOURS_MAX: usize = 512;
+/// The rarest chunk is chosen among this many, which bounds the work for the largest bodies.
+const CANDIDATES_MAX: usize = 256;
+/// Shortest timeout for a chunk that only one peer is known to have: a holder serves other peers too.
+pub(super) const CHUNK_WAIT_MIN: Duration = Duration::from_secs(2);
+/// Shortest timeout otherwise, however short the delays are: covers a busy processor or disk. Guess.
+pub(super) const OVERDUE_MIN: Duration = Duration::from_millis(100);
+/// A chunk that takes this much longer than the fastest from its neighbour has waited in a queue. Guess: about a round trip of a WAN,
+/// which a chunk may wait for TCP's window.
+const QUEUED_FROM: Duration = Duration::from_millis(100);
+/// Offers that a receiver sends in one round. Each names all its chunks, so few and frequent ones spread them fastest (simulated).
+const OFFERS_PER_ROUND: usize = 6;
+/// A body waits one round or one new chunk between its offers for each this many of its chunks. That keeps the bitmaps of the
+/// largest bodies below a tenth of their traffic.
+const CHUNKS_PER_PAUSE: u32 = 1024;
+
+#[derive(Debug, Default)]
+struct Neighbour {
+    has: ChunkSet,
+    /// Chunks that may be outstanding; one always may. It grows by one with each prompt chunk, just behind TCP's own window, so that
+    /// requests and offers do not wait behind chunks.
+    window: usize,
+    /// The shortest time from a request to its chunk.
+    fastest: Option<Duration>,
+    delivered_at: Time,
+    asked: usize,
+    /// A request has timed out, and no chunk has come since.
+    is_late: bool,
+    /// How many chunks this peer had when it last sent this neighbour an offer.
+    told: u32,
+}
+
+impl Neighbour {
+    fn adapt_window(&mut self, took: Duration) {
+        let fastest = *self.fastest.insert(self.fastest.map_or(took, |fastest| fastest.min(took)));
+        let is_queued = took > fastest + QUEUED_FROM;
+        self.window =
+            if is_queued { self.window.saturating_sub(1) } else { (self.window + 1).min(WINDOW_CHUNKS) };
+    }
+}
+
+/// The exchange of one body's chunks, as one receiver sees it.
+#[derive(Debug, Default)]
+pub(super) struct Swarm {
+    pub(super) held: ChunkSet,
+    held_count: u32,
+    /// Chunks that are neither held nor requested.
+    open: ChunkSet,
+    asked: BTreeMap<u32, (PeerId, Time)>,
+    /// For each chunk, how many neighbours have offered it.
+    offers: Vec<u16>,
+    neighbours: BTreeMap<PeerId, Neighbour>,
+    /// Smoothed time from a request to its chunk.
+    latency: Option<Duration>,
+    /// When the swarm began, or last delivered a chunk.
+    progress: Time,
+    /// Rounds and new chunks since the last offers; `None` if all neighbours know of every chunk.
+    untold: Option<u32>,
+    /// Makes peers choose differently among equally rare chunks.
+    salt: u32,
+}
+
+impl Swarm {
+    pub(super) fn new(count: u32, held: ChunkSet, salt: u32, now: Time) -> Self {
+        let open: ChunkSet = (0..count).filter(|index| !held.contains(*index)).collect();
+        let held_count = held.iter().count() as u32;
+        Self {
+            held,
+            held_count,
+            open,
+            offers: vec![0; count as usize],
+            progress: now,
+            salt,
+            ..Self::default()
+        }
+    }
+
+    /// Whether no neighbour has delivered anything for so long that the holders of the whole body are to be asked.
+    pub(super) fn is_stalled(&self, now: Time) -> bool {
+        now.since(self.progress) >= CHUNK_WAIT_MIN
+    }
+
+    pub(super) fn count(&self) -> u32 {
+        self.offers.len() as u32
+    }
+
+    pub(super) fn is_neighbour(&self, peer: &PeerId) -> bool {
+        self.neighbours.contains_key(peer)
+    }
+
+    /// The neighbours that have a chunk which is not requested yet, each with whether it is late.
+    pub(super) fn sources(&self) -> impl Iterator<Item = (bool, PeerId)> {
+        let useful =
+            self.neighbours.iter().filter(|(_, it)| it.has.intersection(&self.open).next().is_some());
+        useful.map(|(peer, neighbour)| (neighbour.is_late, *peer))
+    }
+
+    /// Records an offer. Returns whether to request from this neighbour at once; a late one gets only what the others leave.
+    pub(super) fn add_offer(&mut self, from: PeerId, chunks: &ChunkSet) -> bool {
+        let count = self.count();
+        let Some(neighbour) = entry(&mut self.neighbours, from) else { return false };
+        for index in chunks.difference(&neighbour.has).take_while(|index| *index < count).collect::<Vec<_>>()
+        {
+            neighbour.has.insert(index);
+            self.offers[index as usize] = self.offers[index as usize].saturating_add(1);
+        }
+        !neighbour.is_late
+    }
+
+    /// Forgets a neighbour. Its outstanding chunks are requested from others.
+    pub(super) fn remove(&mut self, peer: &PeerId) {
+        let Some(neighbour) = self.neighbours.remove(peer) else { return };
+        for index in neighbour.has.difference(&self.held) {
+            self.offers[index as usize] = self.offers[index as usize].saturating_sub(1);
+        }
+        for (index, _) in self.asked.extract_if(.., |_, (asked, _)| asked == peer) {
+            self.open.insert(index);
+        }
+    }
+
+    /// Records a verified chunk that was missing.
+    pub(super) fn add_chunk(&mut self, index: u32, from: &PeerId, now: Time) {
+        self.held.insert(index);
+        self.held_count += 1;
+        *self.untold.get_or_insert(0) += 1;
+        self.open.remove(index);
+        if let Some((peer, at)) = self.asked.remove(&index)
+            && let Some(neighbour) = self.neighbours.get_mut(&peer)
+        {
+            neighbour.asked -= 1;
+            if peer == *from {
+                let took = now.since(at);
+                neighbour.adapt_window(took);
+                self.latency = Some(self.latency.map_or(took, |latency| (latency * 7 + took) / 8));
+            }
+        }
+        if let Some(neighbour) = self.neighbours.get_mut(from).filter(|it| it.has.contains(index)) {
+            (neighbour.delivered_at, neighbour.is_late) = (now, false);
+            self.progress = now;
+        }
+    }
+
+    /// Chooses the chunks to request from a neighbour now, the rarest first.
+    pub(super) fn choose_requests(&mut self, peer: &PeerId, now: Time) -> Vec<u32> {
+        let Some(neighbour) = self.neighbours.get_mut(peer) else { return Vec::new() };
+        let room = neighbour.window.max(1).saturating_sub(neighbour.asked).min(ASKED_MAX - self.asked.len());
+        if room == 0 {
+            return Vec::new();
+        }
+        let mut chosen: Vec<u32> = neighbour.has.intersection(&self.open).take(CANDIDATES_MAX).collect();
+        chosen.sort_unstable_by_key(|index| (self.offers[*index as usize], index ^ self.salt));
+        chosen.truncate(room);
+        chosen.sort_unstable();
+        neighbour.asked += chosen.len();
+        for index in &chosen {
+            self.open.remove(*index);
+            self.asked.insert(*index, (*peer, now));
+        }
+        chosen
+    }
+
+    /// Reopens the chunks whose neighbour has delivered nothing for too long. The timeout is short only if another neighbour has the chunk.
+    pub(super) fn expire(&mut self, now: Time) {
+        let short = self.latency.map_or(CHUNK_WAIT_MIN, |latency| (latency * 2).max(OVERDUE_MIN));
+        self.asked.retain(|index, (peer, at)| {
+            let Some(neighbour) = self.neighbours.get_mut(peer) else { return false };
+            let wait = if self.offers[*index as usize] > 1 { short } else { short.max(CHUNK_WAIT_MIN) };
+            let is_overdue = now.since(neighbour.delivered_at.max(*at)) >= wait;
+            if is_overdue {
+                (neighbour.asked, neighbour.window, neighbour.is_late) = (neighbour.asked - 1, 0, true);
+                self.open.insert(*index);
+            }
+            !is_overdue
+        });
+    }
+
+    /// Chooses the peers to send an offer in this round: the first of `candidates` that have not heard of the latest chunks, and may
+    /// lack some.
+    pub(super) fn choose_told(&mut self, candidates: impl FnOnce() -> Vec<PeerId>) -> Vec<PeerId> {
+        self.untold = self.untold.map(|untold| untold + 1);
+        if self.untold.is_none_or(|untold| untold < self.count() / CHUNKS_PER_PAUSE) {
+            return Vec::new();
+        }
+        let is_news = |peer: &PeerId| {
+            entry(&mut self.neighbours, *peer).is_some_and(|neighbour| {
+                std::mem::replace(&mut neighbour.told, self.held_count) < self.held_count
+                    && self.held.difference(&neighbour.has).next().is_some()
+            })
+        };
+        let told: Vec<PeerId> = candidates().into_iter().filter(is_news).take(OFFERS_PER_ROUND).collect();
+        self.untold = (!told.is_empty()).then_some(0);
+        told
+    }
+}
+
+fn entry(neighbours: &mut BTreeMap<PeerId, Neighbour>, peer: PeerId) -> Option<&mut Neighbour> {
+    let has_room = neighbours.len() < NEIGHBOURS_MAX || neighbours.contains_key(&peer);
+    has_room.then(|| neighbours.entry(peer).or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(ms: u64) -> Time {
+        Time::from_micros(ms * 1000)
+    }
+
+    fn swarm(count: u32, offers: &[(PeerId, std::ops::Range<u32>)]) -> Swarm {
+        let mut swarm = Swarm::new(count, ChunkSet::default(), 0, at(0));
+        for (peer, chunks) in offers {
+            swarm.add_offer(*peer, &chunks.clone().collect());
+        }
+        swarm
+    }
+
+    #[test]
+    fn the_rarest_chunk_is_requested_first_and_an_overdue_one_from_another_neighbour() {
+        let [good, silent] = ["good", "silent"].map(PeerId::of_uri);
+        let mut swarm = swarm(2, &[(good, 0..900), (silent, 0..1)]);
+        assert_eq!(
+            (swarm.choose_requests(&good, at(0)), swarm.choose_requests(&silent, at(0))),
+            (vec![1], vec![0])
+        );
+        swarm.add_chunk(1, &good, at(100));
+        swarm.expire(at(199));
+        assert_eq!(swarm.sources().count(), 0);
+        swarm.expire(at(200));
+        assert_eq!(swarm.sources().min(), Some((false, good)));
+        assert_eq!(swarm.choose_requests(&good, at(200)), [0]);
+    }
+
+    #[test]
+    fn a_window_grows_until_chunks_queue_up() {
+        let peer = PeerId::of_uri("peer");
+        let (mut swarm, mut now) = (swarm(1000, &[(peer, 0..1000)]), 0);
+        let windows = [50, 50, 50, 50, 50, 50, 50, 50, 500].map(|took| {
+            let asked = swarm.choose_requests(&peer, at(now));
+            now += took;
+            for index in &asked {
+                swarm.add_chunk(*index, &peer, at(now));
+            }
+            asked.len()
+        });
+        assert_eq!(windows, [1, 1, 2, 4, 8, 16, 32, 32, 32]);
+        assert_eq!(swarm.choose_requests(&peer, at(now)).len(), 1);
+    }
+
+    #[test]
+    fn a_neighbour_is_told_once_and_only_of_what_it_may_lack() {
+        let [source, other] = ["source", "other"].map(PeerId::of_uri);
+        let mut swarm = swarm(9, &[(source, 0..9)]);
+        assert_eq!(swarm.choose_told(|| vec![source, other]), []);
+        swarm.add_chunk(3, &source, at(1));
+        assert_eq!(swarm.choose_told(|| vec![source, other]), [other]);
+        assert_eq!(swarm.choose_told(|| vec![source, other]), []);
+    }
+
+    #[test]
+    fn neighbours_and_requests_are_bounded() {
+        let peers: Vec<_> = (0..600).map(|number| (PeerId::of_uri(&number.to_string()), 0..1000)).collect();
+        let mut swarm = swarm(1000, &peers);
+        let asked: usize = peers.iter().map(|(peer, _)| swarm.choose_requests(peer, at(0)).len()).sum();
+        assert_eq!((swarm.neighbours.len(), asked), (NEIGHBOURS_MAX, ASKED_MAX));
+    }
+}

@@ -1,0 +1,17 @@
+# Every connection can send at the speed of the line at once.
+name: 4 MiB, warm connections
+peers: [20, 100, 1000]
+delayMs: [60]
+mbps: 100
+bodyBytes: 4194304
+warmUp: 0
+spacingMs: 5000
+repairRounds: 0
+transactions: 5
+seeds: 1
+warmStart: true
+bars:
+- { reach3S: 1.0, copies: 1.1, originCopies: 1.3 }
+- { peers: [20], p95Ms: 1000 }
+- { peers: [100], p95Ms: 1250 }
+- { peers: [1000], p95Ms: 1500 }
