@@ -107,7 +107,7 @@ impl Peer {
             Input::Tick => self.tick(),
             Input::Submit(submit) => submissions.submit(submit, ctx),
             Input::AwaitHolders { token, id, wanted, wait } => {
-                durability.await_holders(token, id, wanted, wait, ctx);
+                durability.await_holders(token, id, wanted, wait, links, ctx);
             }
             Input::Declare { token, declaration } => {
                 registers.consider(declaration, Source::Caller(token), links, ctx);

@@ -314,6 +314,26 @@ fn whoever_waits_for_a_holder_has_its_answer_within_a_round_trip_whatever_the_si
 }
 
 #[test]
+fn a_caller_that_waits_alone_waits_for_one_round_trip_and_no_timer() {
+    // Without and with a grid.
+    for peers in [2, 5, 40] {
+        let mut network = Network::new(peers);
+        network.delay = Duration::from_micros(100);
+        network.run_for(30 * SECOND);
+        let cases = [200, 4_096, 60_000].into_iter().flat_map(|bytes| [(bytes, 1), (bytes, 3)]);
+        for (token, (bytes, wanted)) in (1..).zip(cases) {
+            let wanted = wanted.min(peers as u32 - 1);
+            network.submit(1, token, vec![token as u8; bytes]);
+            let id = network.accepted(1, token);
+            await_holders(&mut network, 1, token, id, wanted, 3 * SECOND);
+            // These disks take no time.
+            let took = network.run_until(SECOND, "it is told", |network| told(network, 1, token).is_some());
+            assert_eq!(took, 2 * network.delay, "{peers} peers, {bytes} bytes, {wanted} holders");
+        }
+    }
+}
+
+#[test]
 fn a_disk_that_is_still_writing_answers_as_soon_as_it_is_done() {
     let mut network = linked(2);
     network.nodes[1].disk.slow = true;

@@ -114,13 +114,14 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
         || net.links.get(link).is_some_and(|session| session.reads_offers);
     let watched = net.directory.in_use.rows <= 1 || header.private.is_some();
     let again = watched.then(|| (Box::new(push.clone()), sends));
+    let last_own = (header.origin == net.ctx.me).then(|| push.envelope.id());
     // The acknowledgement of a header alone promises nothing.
-    let own = push.body.is_some() && push.envelope.header().origin == net.ctx.me;
-    let own = own.then(|| push.envelope.id());
+    let own = last_own.filter(|_| push.body.is_some());
     let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
     net.links.send(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
+    session.last_own = last_own.or(session.last_own);
     if watched || own.is_some() {
         net.ctx.wake_at(Timer::Resend, session.watch(net.ctx.now.time, 0, again, own));
     }

@@ -17,7 +17,8 @@ pub(crate) const HOLDERS_MAX: usize = 64;
 const LOOKED_AT_MAX: usize = 32;
 /// Concurrent waits; a further one is answered at once with the current count.
 const WAITS_MAX: usize = 8192;
-/// Delay before peers are first queried, so that transactions submitted together share one frame. Guess: less than one disk write.
+/// Delay before peers are first queried while other callers wait too, so that their transactions share one frame. Guess: less than one
+/// disk write.
 const ASK_AFTER: Duration = Duration::from_millis(2);
 /// Initial backoff between queries about one transaction; it doubles up to `ASK_AGAIN_MAX`. A peer that is writing the transaction answers
 /// again when it is durable, but older versions do not. Guess: one disk write.
@@ -119,9 +120,11 @@ impl Holders {
             return Some((token, known));
         }
         let until = now + wait.min(WAIT_MAX);
+        let is_alone = self.waits.is_empty() && self.presence(&id).is_some();
+        let first_ask_at = if is_alone { now } else { now + ASK_AFTER };
         let entry = self.entry(id, now);
         if entry.waits.is_empty() {
-            (entry.ask_at, entry.asked) = (now + ASK_AFTER, 0);
+            (entry.ask_at, entry.asked) = (first_ask_at, 0);
         }
         entry.waits.push(token);
         let ask_at = entry.ask_at;
@@ -256,7 +259,7 @@ mod tests {
         holders.confirmed(&peer(4), &id(1));
         let near = Duration::from_millis(1);
         let asked: Vec<u64> = (0..900).filter(|ms| !holders.due(near, at(*ms)).is_empty()).collect();
-        assert_eq!(asked, [2, 12, 32, 72, 152, 312, 632]);
+        assert_eq!(asked, [0, 10, 30, 70, 150, 310, 630]);
         assert_eq!(holders.next(), Some(at(1_000)));
         assert_eq!(holders.expired(at(1_000)), [(1, 1)]);
         assert_eq!(holders.wait(2, id(1), 3, Duration::ZERO, at(1_000)), Some((2, 1)), "only a look");
@@ -270,6 +273,18 @@ mod tests {
         let asked: Vec<u64> = (0..900).filter(|ms| !holders.due(far, at(*ms)).is_empty()).collect();
         assert_eq!(asked, [2, 302, 602]);
         assert_eq!(holders.due(far, at(902)), [(id(1), 3)]);
+    }
+
+    #[test]
+    fn callers_that_wait_together_share_their_questions() {
+        let mut holders = Holders::default();
+        let mut asked = Vec::new();
+        for number in 0..3 {
+            holders.accepted(id(number), None, at(0));
+            assert_eq!(holders.wait(number, id(number), 1, SECOND, at(0)), None);
+            asked.push(holders.due(Duration::ZERO, at(0)).len());
+        }
+        assert_eq!((asked, holders.due(Duration::ZERO, at(2)).len()), (vec![1, 0, 0], 2));
     }
 
     #[test]

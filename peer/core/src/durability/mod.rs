@@ -244,19 +244,20 @@ impl Durability {
         id: TxId,
         wanted: u32,
         wait: Duration,
+        links: &mut Links,
         ctx: &mut Context,
     ) {
         answer_holders(self.holders.wait(token, id, wanted, wait, ctx.now.time), ctx);
-        ctx.wake_at(Timer::Holders, self.holders.next());
-        if wait.is_zero() || self.holders.presence(&id).is_some() {
-            return;
+        if !wait.is_zero() && self.holders.presence(&id).is_none() {
+            if ctx.registers.is_empty() {
+                self.holders.set_presence(&id, Presence::Open);
+            } else {
+                let op = self.operations.begin(Operation::LookUp(id), ctx);
+                ctx.output(Output::Lookup { op, ids: vec![id] });
+            }
         }
-        if ctx.registers.is_empty() {
-            self.holders.set_presence(&id, Presence::Open);
-        } else {
-            let op = self.operations.begin(Operation::LookUp(id), ctx);
-            ctx.output(Output::Lookup { op, ids: vec![id] });
-        }
+        // Not by the timer: the driver's timers fire up to a millisecond late, also those that are due.
+        self.ask_for_holders(links, ctx);
     }
 
     /// Handles the store's answer about a transaction that a caller waits for.

@@ -225,6 +225,8 @@ pub(crate) struct Session {
     /// The time of this link's entry in `Links::acks_due`.
     pub(super) ack_listed: Option<Time>,
     watched: VecDeque<Watched>,
+    /// This peer's own transaction that was pushed last, with or without its body.
+    pub(crate) last_own: Option<TxId>,
     /// Why this side ended it.
     pub(crate) ended: Option<String>,
     /// The remote peer violated the protocol.

@@ -105,9 +105,10 @@ impl Session {
         found
     }
 
-    /// Whether this peer's own transaction was recently sent in full on this link and is still unacknowledged.
+    /// Whether this peer's own transaction is the last one pushed on this link, or a recent one that is still unacknowledged.
     pub(crate) fn was_sent(&self, id: &TxId) -> bool {
-        self.watched.iter().rev().take(LOOKED_AT_MAX).any(|watched| watched.own.as_ref() == Some(id))
+        self.last_own.as_ref() == Some(id)
+            || self.watched.iter().rev().take(LOOKED_AT_MAX).any(|watched| watched.own.as_ref() == Some(id))
     }
 
     /// Handles overdue frames: returns pushes for resending and drops the rest. While the remote peer is silent, pushes wait,
