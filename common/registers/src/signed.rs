@@ -103,7 +103,8 @@ impl Declarations {
             // It refuses the owner that removed it: it needs another owner's word.
             let counted = self.counted();
             self.earliest(|one| {
-                counted.iter().any(|other| ***other == *one) && one.changes(peer, Role::Member) == changes
+                counted.iter().any(|other| ***other == *one)
+                    && one.changes(peer, Role::Member).len() == changes.len()
             })
         } else {
             None

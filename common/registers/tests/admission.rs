@@ -148,6 +148,16 @@ fn a_peer_that_refuses_its_remover_is_sent_the_word_of_another_owner() {
 }
 
 #[test]
+fn another_owner_repeats_a_removal_also_if_it_knows_another_version_of_the_grant() {
+    let first = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
+    let without_bob = changed(&first, "alice", &[("bob", None), ("rita", Some(READER))]);
+    let granted = changed(&changed(&first, "carol", &[]), "carol", &[("rita", Some(READER))]);
+    let repeated = changed(&changed(&granted, "bob", &[("rita", None)]), "carol", &[]);
+    let informed = member(&[&first, &repeated, &without_bob]);
+    assert_eq!(informed.correction(&without_bob, &uri("rita")).last(), Some(&signed(&repeated)));
+}
+
+#[test]
 fn the_removal_by_an_owner_that_then_resigns_voids_a_concurrent_one() {
     let first = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
     let without_alice = changed(&first, "carol", &[("alice", None)]);

@@ -254,5 +254,6 @@ fn tells_of_removal(
     let refuses_remover = removal
         .is_some_and(|removal| believed.iter().any(|one| one.changes(&removal.by, Role::Owner).len() > 1));
     is_notice
-        || refuses_remover && (sent.has(uri, Role::Member) || sent.changes(uri, Role::Member) == changes)
+        || refuses_remover
+            && (sent.has(uri, Role::Member) || sent.changes(uri, Role::Member).len() == changes.len())
 }
