@@ -205,7 +205,7 @@ fn small_and_large_sets_in_a_grid_hold_everything() {
         let reach = cells[0].reach.clone();
         let report =
             Reach { peers: 40, members: reach.members.min(30), transactions: 5, warm_up: 3, ..reach }.run();
-        assert_eq!((report.accepted, report.incomplete), (5, 0), "{report}");
+        assert_eq!((report.accepted, report.incomplete, report.outsiders_holding), (5, 0, 0), "{report}");
         assert!(report.reach_3_s >= 1.0 && report.evidence.is_empty(), "{report}");
     }
 }

@@ -159,6 +159,11 @@ impl Reach {
             })
             .collect();
         let spread = Spread::of(&samples);
+        let outsiders = world
+            .machines
+            .iter()
+            .filter(|machine| !is_member(&machine.number))
+            .map(|machine| &machine.disk.store);
         let peers = live.len() as f64;
         let sum =
             |count: fn(&Journey) -> u64| journeys.iter().map(|journey| count(journey)).sum::<u64>() as f64;
@@ -184,6 +189,9 @@ impl Reach {
             reach_90_ms: Quantiles::of(spread.most),
             reach_last_ms: Quantiles::of(spread.last),
             incomplete: spread.incomplete,
+            outsiders_holding: outsiders
+                .filter(|store| !store.transactions.is_empty() || !store.registers.is_empty())
+                .count(),
             reach_3_s: spread.by_3_s,
             reach_repaired: spread.at_all,
             reach_over_time: spread.over_time,

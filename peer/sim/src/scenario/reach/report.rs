@@ -36,6 +36,8 @@ pub struct ReachReport {
     pub reach_last_ms: Quantiles,
     /// Transactions that had not reached every live peer at the end.
     pub incomplete: usize,
+    /// Peers that are no members of the private register, and have stored any of its transactions or declarations.
+    pub outsiders_holding: usize,
     /// Share of live peers that hold a transaction 3 s after its submission.
     pub reach_3_s: f64,
     /// The same at the end, after the rounds of reconciliation that were asked for.
@@ -109,7 +111,11 @@ impl fmt::Display for ReachReport {
             c.seed,
         )?;
         if c.members > 0 {
-            writeln!(f, "in a private register; the figures are of its {} members\n", c.members)?;
+            let (members, outsiders) = (c.members, self.outsiders_holding);
+            writeln!(
+                f,
+                "in a private register; the figures are of its {members} members; {outsiders} other peers hold any of it\n"
+            )?;
         }
         writeln!(f, "{:<44}{:>9}{:>9}{:>9}{:>9}", "", "p50", "p95", "p99", "max")?;
         writeln!(f, "{:<44}{}", "to 90 % of live peers, ms", self.reach_90_ms)?;
