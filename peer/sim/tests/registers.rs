@@ -180,7 +180,7 @@ fn members_exchange_the_chunks_of_a_large_body_and_other_peers_get_none() {
     const MEMBERS: usize = 7;
     let holds = OpenRegisters::chosen([RegisterId::of_open("other")]);
     let mut world = network(MEMBERS + 2, true, |world| world.machines[MEMBERS].holds = holds);
-    change(&mut world, 0, &(1..MEMBERS).map(|peer| (peer, Some(WRITER))).collect::<Vec<_>>());
+    change(&mut world, 0, &(0..MEMBERS).map(|peer| (peer, Some(OWNER))).collect::<Vec<_>>());
     wait(&mut world, 10);
     for (register, strangers) in [(NAME, MEMBERS..MEMBERS + 2), ("sim", MEMBERS..MEMBERS + 1)] {
         world.ledger.chunks.clear();
