@@ -128,13 +128,16 @@ async fn a_report_tells_nothing_of_private_transactions() {
     let reports = reports_of(&bob);
     let asking = async {
         loop {
-            if let Some(report) = reports.collect(false).await.expect("it runs").others.values().next() {
-                return (report.transactions, report.outbox);
+            // The open transaction leaves the outbox; the private one has no other holder, and stays.
+            let round = reports.collect(false).await.expect("it runs");
+            if let Some(report) = round.others.values().find(|report| report.outbox == 0) {
+                return report.transactions;
             }
             sleep(HEARTBEAT).await;
         }
     };
-    assert_eq!(timeout(SOON, asking).await.expect("an answer"), (1, 0));
+    assert_eq!(timeout(SOON, asking).await.expect("a report with an empty outbox"), 1);
+    assert_eq!(alice.node.status().await.expect("it runs").outbox, 1);
     serving.abort();
 }
 
