@@ -66,6 +66,8 @@ pub(crate) struct Evidence {
 pub(crate) enum Signal {
     /// A transaction has arrived by any route, and was either stored durably or dropped.
     Arrived { id: TxId, is_kept: bool },
+    /// A transaction that reconciliation waits for has come by a push; [`Signal::Arrived`] follows.
+    Pushed { id: TxId },
     /// A part of a transaction has come in.
     Progressed { id: TxId },
     /// A transaction refers to a certificate that is not known here.

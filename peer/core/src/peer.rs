@@ -23,7 +23,7 @@ use crate::message::{Frame, Message, Sync};
 use crate::register::Scope;
 use crate::register_table::RegisterTable;
 use crate::registers::{self, Registers, Source};
-use crate::submission::Submissions;
+use crate::submission::{self, Submissions};
 use crate::sync::{self, Reconciliation};
 use crate::timers::Timer;
 use crate::trust::{self, Trust};
@@ -105,7 +105,10 @@ impl Peer {
         } = self;
         match input {
             Input::Tick => self.tick(),
-            Input::Submit(submit) => submissions.submit(submit, ctx),
+            Input::Submit(submit) => match durability.overload(&submit, links, ctx) {
+                Some(waiting) => submission::refuse_as_busy(&submit, waiting, ctx),
+                None => submissions.submit(submit, ctx),
+            },
             Input::AwaitHolders { token, id, wanted, wait } => {
                 durability.await_holders(token, id, wanted, wait, links, ctx);
             }
@@ -231,6 +234,7 @@ impl Peer {
             Timer::Delivered => durability.tell_delivered(ctx),
             Timer::Drain => self.go_on_draining(),
             Timer::Holders => durability.ask_for_holders(links, ctx),
+            Timer::Holds => dissemination.confirm_stored(links, ctx),
             Timer::Quarantine => self.release_quarantine(),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => durability.retention.expire(links, ctx),
@@ -255,6 +259,7 @@ impl Peer {
                 Signal::Arrived { id, is_kept } => {
                     sync.schedule.arrived(&id, is_kept, ctx.now.time);
                 }
+                Signal::Pushed { id } => sync.schedule.pushed(&id),
                 Signal::Progressed { id } => sync.schedule.progressed(&id, ctx.now.time),
                 Signal::UnknownCertificate { link, from } => {
                     // Other peers have had the origin's record for a while, so this peer has missed it.

@@ -30,6 +30,7 @@ pub(crate) enum Timer {
     Retention,
     Bans,
     Registers,
+    Holds,
 }
 
 impl Timer {
@@ -51,6 +52,7 @@ impl Timer {
             | Self::Delivered
             | Self::Drain
             | Self::Holders
+            | Self::Holds
             | Self::Registers => Wake::Sync,
             Self::Forget | Self::Quarantine | Self::Bans => Wake::Membership,
             Self::Retention => Wake::Retention,

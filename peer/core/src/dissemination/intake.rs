@@ -128,13 +128,13 @@ impl Intake {
     }
 
     /// The remote peer of `link` has asked whether this peer stores the transaction. It is answered once that is the case.
-    pub(crate) fn note_question(&mut self, id: &TxId, link: LinkId) {
-        if let Some(incoming) = self.pending.get_mut(id)
-            && incoming.asked.len() < HOLDERS_MAX
-            && !incoming.asked.contains(&link)
-        {
-            incoming.asked.push(link);
+    /// Returns whether the link will be told.
+    pub(crate) fn note_question(&mut self, id: &TxId, link: LinkId) -> bool {
+        let Some(Incoming { asked, .. }) = self.pending.get_mut(id) else { return false };
+        if asked.len() < HOLDERS_MAX && !asked.contains(&link) {
+            asked.push(link);
         }
+        asked.contains(&link)
     }
 
     /// Buffers a chunk of a transaction whose header is not checked yet, if the sender of the header has announced it. Returns whether it did.

@@ -40,6 +40,7 @@ use crate::links::budget::Item;
 use crate::membership::Network;
 use crate::message::Push;
 use crate::payload::Payload;
+use crate::register::RegisterId;
 use crate::timers::Timer;
 use crate::types::{LinkId, Now, PeerId, TxId};
 use crate::view::Size;
@@ -91,6 +92,9 @@ pub(crate) struct Dissemination {
     origins: OriginSequences,
     /// Links that wait for a chunk that is being read from the store. Each link has at most `LOADS_MAX` reads in progress.
     chunk_loads: BTreeMap<(TxId, u32), Vec<LinkId>>,
+    /// Transactions that have just become durable, each with its private register, for the links that asked about them before. They are sent
+    /// together after the inputs of this moment.
+    confirmations: BTreeMap<LinkId, Vec<(TxId, Option<RegisterId>)>>,
     pub(crate) operations: Operations<Operation>,
 }
 
@@ -108,6 +112,7 @@ impl Dissemination {
             seedings: BTreeMap::new(),
             origins: OriginSequences::default(),
             chunk_loads: BTreeMap::new(),
+            confirmations: BTreeMap::new(),
             operations: Operations::default(),
         }
     }

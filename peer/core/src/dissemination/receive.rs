@@ -8,11 +8,11 @@ use super::transfer::VerifiedChunk;
 use super::{Dissemination, Operation, TransactionStatus};
 use crate::context::{Context, Signal};
 use crate::envelope::{Carried, Header, SyncKey};
-use crate::event::{Event, EvidenceKind, LoadWhat, Output, SendPriority, Verdict, Verifiable};
+use crate::event::{Event, EvidenceKind, LoadWhat, Output, Verdict, Verifiable};
 use crate::links::Links;
 use crate::links::session::AckTiming;
 use crate::membership::Network;
-use crate::message::{Message, Push};
+use crate::message::Push;
 use crate::register::Presence;
 use crate::timers::Timer;
 use crate::tree::Body;
@@ -372,6 +372,9 @@ impl Dissemination {
         let (header, now) = (incoming.push.envelope.header(), net.ctx.now);
         self.seen.held(id, incoming.key().published, now.time);
         let is_wanted = is_wanted(&id);
+        if is_wanted && incoming.pushed {
+            net.ctx.signal(Signal::Pushed { id });
+        }
         net.ctx.signal(Signal::Arrived { id, is_kept: true });
         // The origin may have been removed meanwhile. The transaction is then set aside, and this peer does not count as a holder.
         if !net.ctx.registers.is_valid(header) {
@@ -388,9 +391,8 @@ impl Dissemination {
         }
         acknowledge_all(&incoming, net.links, net.ctx);
         for link in &incoming.asked {
-            if net.links.get(*link).is_some_and(|session| session.may_know(header.private, net.ctx)) {
-                net.links.send(*link, SendPriority::Push, Message::Holds { ids: vec![id] }, net.ctx);
-            }
+            self.confirmations.entry(*link).or_default().push((id, header.private));
+            net.ctx.wake_at(Timer::Holds, now.time);
         }
         let age_ms = now.wall.as_unix_ms().saturating_sub(header.published.as_unix_ms());
         let (hops, body_bytes) = (incoming.push.hops, header.body_bytes);

@@ -30,6 +30,11 @@ const WAVE_DELAYS: f64 = 1.5;
 const WAVE_DELAYS_LOSSY: f64 = 0.75;
 /// Shortest wait for an announced transaction whose push may be in flight; covers a scheduling delay. Guess.
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(10);
+/// An announcement of more ids than this shows that the network is under load. Pushes may then be queued, and fetching them would double the
+/// load just when there is too much of it. The wait grows with each further id. Guesses.
+const IDS_WITHOUT_LOAD: usize = 8;
+const WAIT_PER_ID: Duration = Duration::from_millis(10);
+const LOAD_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Time that an announcer needs to answer, on top of the round trip: one read from its store. Guess.
 const ANSWER_TIME: Duration = Duration::from_millis(30);
 /// Peers asked for transactions that the disk has lost: one peer may not hold them, and reconciliation covers all others (guess).
@@ -159,7 +164,9 @@ impl Dissemination {
             return;
         }
         let delays = WAIT_DELAYS + (WAIT_DELAYS_LOSSY - WAIT_DELAYS) * self.misses.lossiness();
-        let wait = links.mean_delay().mul_f64(delays).max(FETCH_WAIT_MIN);
+        let load_wait =
+            (WAIT_PER_ID * short_ids.len().saturating_sub(IDS_WITHOUT_LOAD) as u32).min(LOAD_WAIT_MAX);
+        let wait = links.mean_delay().mul_f64(delays).max(FETCH_WAIT_MIN) + load_wait;
         for short in short_ids {
             if let Some(id) = self.seen.by_short(salt, *short) {
                 self.bodies.add_announcer(&id, peer);

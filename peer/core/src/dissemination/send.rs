@@ -54,12 +54,12 @@ impl Dissemination {
         let chunks = tree::chunk_count(push.envelope.header().body_bytes) as u32;
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);
         // Under high loss each push goes to several heads, so chunks are then sent only on request.
-        let chunks_follow = body.is_none() && chunks <= CHUNKS_PUSHED_MAX && !self.misses.is_lossy();
+        let pushes_chunks = body.is_none() && chunks <= CHUNKS_PUSHED_MAX && !self.misses.is_lossy();
         let push =
-            Push { body, chunks_follow: chunks_follow || self.is_offered(&push.envelope.id()), ..push };
+            Push { body, chunks_follow: pushes_chunks || self.is_offered(&push.envelope.id()), ..push };
         for Target { link, head, rows } in targets.iter().copied() {
             send_push(link, Push { rows, head, ..push.clone() }, reference.as_ref(), 1, net);
-            if chunks_follow {
+            if pushes_chunks {
                 self.serve_chunks(link, push.envelope.id(), 0..chunks, true, net);
             }
         }

@@ -4,14 +4,16 @@ use super::intake::VerifiedPart;
 use super::references::carried_on;
 use super::transfer::VerifiedChunk;
 use super::{Dissemination, Operation, announce};
+use crate::context::Context;
 use crate::event::{LoadWhat, Loaded, Output, SendPriority};
+use crate::links::Links;
 use crate::links::budget::Item;
 use crate::membership::Network;
 use crate::message::{Message, Push};
 use crate::payload::Payload;
 use crate::register::Presence;
 use crate::timers::Timer;
-use crate::types::bounds::PUSH_BODY_BYTES_MAX;
+use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, OpId, TxId};
 
 /// Approximate bytes of a bulk frame in addition to its payload.
@@ -137,7 +139,7 @@ impl Dissemination {
             | Item::Chunk(id, _) => id,
         };
         let is_whole = matches!(item, Item::Whole(_));
-        let chunks_follow = session.reads_offers && self.bodies.has_swarm(&id);
+        let offers_follow = session.reads_offers && self.bodies.has_swarm(&id);
         let is_passed_on =
             is_whole || session.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
         let found = found.or_else(|| self.passed_on(&id).filter(|_| is_passed_on));
@@ -163,7 +165,7 @@ impl Dissemination {
                 let class = if is_bulk { SendPriority::Bulk } else { SendPriority::Push };
                 // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
                 let rows = net.directory.in_use.rows;
-                let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow };
+                let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow: offers_follow };
                 (class, Message::Push(push), bytes)
             }
             (Item::Chunk(_, index), Some(Loaded::Chunk { data, proof, .. })) => {
@@ -204,13 +206,26 @@ impl Dissemination {
     /// Handles the remote peer's question which of these transactions are stored here.
     pub(crate) fn answer_holds(&mut self, link: LinkId, ids: Vec<TxId>, net: &mut Network<'_>) {
         let Some(session) = net.links.get_mut(link) else { return };
-        // Transactions that are still being written are reported once they are durable.
-        for id in &ids {
-            self.intake.note_question(id, link);
+        // Transactions that are still being written are reported once they are durable. If all are, there is nothing to say before.
+        let pending = ids.iter().filter(|id| self.intake.note_question(id, link)).count();
+        if pending > 0 && pending == ids.len() {
+            return;
         }
         let Some(ids) = session.begin_question(ids) else { return };
         let op = self.operations.begin(Operation::AnswerHolds { link, ids: ids.clone() }, net.ctx);
         net.ctx.output(Output::Lookup { op, ids });
+    }
+
+    /// Tells the links that asked too early which of the transactions have become durable.
+    pub(crate) fn confirm_stored(&mut self, links: &mut Links, ctx: &mut Context) {
+        for (link, stored) in std::mem::take(&mut self.confirmations) {
+            let Some(session) = links.get(link) else { continue };
+            let known = stored.into_iter().filter(|(_, private)| session.may_know(*private, ctx));
+            let ids: Vec<TxId> = known.map(|(id, _)| id).collect();
+            for ids in ids.chunks(IDS_PER_FRAME_MAX) {
+                links.send(link, SendPriority::Push, Message::Holds { ids: ids.to_vec() }, ctx);
+            }
+        }
     }
 
     pub(super) fn say_held(

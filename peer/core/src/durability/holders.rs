@@ -23,8 +23,17 @@ const ASK_AFTER: Duration = Duration::from_millis(2);
 /// Initial backoff between queries about one transaction; it doubles up to `ASK_AGAIN_MAX`. A peer that is writing the transaction answers
 /// again when it is durable, but older versions do not. Guess: one disk write.
 const ASK_AGAIN_MIN: Duration = Duration::from_millis(10);
+/// The same while several callers wait. Other peers then commit in groups, and earlier questions would only add to their load. Guess: two
+/// such groups.
+const ASK_AGAIN_BUSY_MIN: Duration = Duration::from_millis(100);
 /// See `ASK_AGAIN_MIN`. Guess: a WAN round trip and a read of a store.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(500);
+/// From this many waits on, slow confirmations mean overload. Guess: more than a few clients keep in flight.
+const OVERLOAD_WAITS_MIN: usize = 256;
+/// A confirmation is slow if it takes this much longer than two round trips. Guess: several times what a group takes at both ends.
+const SLOW_FROM: Duration = Duration::from_millis(400);
+/// How long a slow confirmation counts. If none follows, the other peers are absent and not overloaded, and waits time out as usual.
+const SLOW_COUNTS_FOR: Duration = Duration::from_millis(500);
 /// Longest wait of a caller; to wait longer, the caller must ask again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
@@ -33,6 +42,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 struct Wait {
     id: TxId,
     wanted: usize,
+    since: Time,
     until: Time,
 }
 
@@ -48,6 +58,18 @@ struct Entry {
     ask_at: Time,
     /// How often they were asked since the first wait began.
     asked: u32,
+    /// They were asked for the submitter before its wait began.
+    is_asked_ahead: bool,
+}
+
+impl Entry {
+    /// Notes a question, and sets the time of the next one.
+    fn note_asked(&mut self, is_busy: bool, round_trip: Duration, now: Time) {
+        let first = if is_busy { ASK_AGAIN_BUSY_MIN } else { ASK_AGAIN_MIN };
+        let pause = first.saturating_mul(1 << self.asked.min(16)).min(ASK_AGAIN_MAX);
+        self.ask_at = now + pause.max(round_trip);
+        self.asked += 1;
+    }
 }
 
 /// Holder counts of all tracked transactions, and the callers that wait for them.
@@ -58,6 +80,10 @@ pub(crate) struct Holders {
     waits: BTreeMap<u64, Wait>,
     ends: BTreeSet<(Time, u64)>,
     asks: BTreeSet<(Time, TxId)>,
+    /// Transactions that were just accepted, each with the number of holders that its submitter is about to wait for.
+    expected: Vec<(TxId, usize)>,
+    /// When the last wait ended with enough holders, and how long it took.
+    last_confirmed: (Time, Duration),
 }
 
 /// An answer to a caller: its token, and the number of holders.
@@ -67,6 +93,12 @@ impl Holders {
     /// Starts to track a transaction of this peer that has become durable.
     pub(crate) fn accepted(&mut self, id: TxId, private: Option<RegisterId>, now: Time) {
         self.entry(id, now).presence = Some(Presence::of(private));
+    }
+
+    /// Notes that the submitter of a transaction is about to wait for holders. The next [`Self::due`] asks for them, so that the question
+    /// travels right behind the push.
+    pub(crate) fn expect_wait(&mut self, id: TxId, wanted: u32) {
+        self.expected.push((id, (wanted as usize).min(HOLDERS_MAX)));
     }
 
     /// Whether a tracked transaction is open or private; `None` if that is not known yet, or it is not tracked.
@@ -123,19 +155,19 @@ impl Holders {
         let is_alone = self.waits.is_empty() && self.presence(&id).is_some();
         let first_ask_at = if is_alone { now } else { now + ASK_AFTER };
         let entry = self.entry(id, now);
-        if entry.waits.is_empty() {
+        if !std::mem::take(&mut entry.is_asked_ahead) && entry.waits.is_empty() {
             (entry.ask_at, entry.asked) = (first_ask_at, 0);
         }
         entry.waits.push(token);
         let ask_at = entry.ask_at;
         self.asks.insert((ask_at, id));
         self.ends.insert((until, token));
-        self.waits.insert(token, Wait { id, wanted, until });
+        self.waits.insert(token, Wait { id, wanted, since: now, until });
         None
     }
 
     /// Records that `peer` holds a transaction. Returns the answers to the waits that this completes.
-    pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId) -> Vec<HoldersAnswer> {
+    pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId, now: Time) -> Vec<HoldersAnswer> {
         let Some(entry) = self.known.get_mut(id) else { return Vec::new() };
         if entry.peers.len() >= HOLDERS_MAX || entry.peers.contains(&peer.prefix()) {
             return Vec::new();
@@ -144,7 +176,17 @@ impl Holders {
         let held = entry.peers.len();
         let enough = |token: &u64| self.waits.get(token).is_some_and(|wait| wait.wanted <= held);
         let done: Vec<u64> = entry.waits.iter().copied().filter(enough).collect();
+        if let Some(wait) = done.first().and_then(|token| self.waits.get(token)) {
+            self.last_confirmed = (now, now.since(wait.since));
+        }
         done.into_iter().filter_map(|token| self.end(token)).collect()
+    }
+
+    /// The number of waits, if there are many and other peers confirm them slowly: more would only wait longer.
+    pub(crate) fn overload(&self, round_trip: Duration, now: Time) -> Option<usize> {
+        let (at, took) = self.last_confirmed;
+        let is_slow = took > SLOW_FROM + 2 * round_trip && now < at + SLOW_COUNTS_FOR;
+        (is_slow && self.waits.len() >= OVERLOAD_WAITS_MIN).then_some(self.waits.len())
     }
 
     /// Ends a wait and returns its answer.
@@ -166,6 +208,7 @@ impl Holders {
         began: Time,
         uncovered: &[TxId],
         is_compared: impl Fn(Presence) -> bool,
+        now: Time,
     ) -> Vec<HoldersAnswer> {
         let uncovered: BTreeSet<&TxId> = uncovered.iter().collect();
         let covered: Vec<TxId> = self
@@ -176,7 +219,7 @@ impl Holders {
             })
             .map(|(id, _)| *id)
             .collect();
-        covered.iter().flat_map(|id| self.confirmed(peer, id)).collect()
+        covered.iter().flat_map(|id| self.confirmed(peer, id, now)).collect()
     }
 
     /// Ends the waits that have timed out.
@@ -189,13 +232,20 @@ impl Holders {
     /// Transactions to query now, each with the number of holders still needed. A query is not repeated within `round_trip`.
     pub(crate) fn due(&mut self, round_trip: Duration, now: Time) -> Vec<(TxId, usize)> {
         let due: Vec<(Time, TxId)> = self.asks.iter().take_while(|(at, _)| *at <= now).copied().collect();
-        let mut questions = Vec::new();
+        let is_busy = self.expected.len() + self.waits.len() > 1;
+        let mut questions = std::mem::take(&mut self.expected);
+        questions.retain(|(id, _)| {
+            let Some(entry) = self.known.get_mut(id).filter(|entry| entry.waits.is_empty()) else {
+                return false;
+            };
+            entry.note_asked(is_busy, round_trip, now);
+            entry.is_asked_ahead = true;
+            true
+        });
         for (at, id) in due {
             self.asks.remove(&(at, id));
             let Some(entry) = self.known.get_mut(&id) else { continue };
-            let pause = ASK_AGAIN_MIN.saturating_mul(1 << entry.asked.min(16)).min(ASK_AGAIN_MAX);
-            entry.ask_at = now + pause.max(round_trip);
-            entry.asked += 1;
+            entry.note_asked(is_busy, round_trip, now);
             self.asks.insert((entry.ask_at, id));
             let wanted = entry.waits.iter().filter_map(|token| self.waits.get(token)).map(|wait| wait.wanted);
             questions.push((id, wanted.max().unwrap_or(0).saturating_sub(entry.peers.len())));
@@ -242,11 +292,11 @@ mod tests {
     fn a_wait_is_answered_when_enough_different_peers_hold_it() {
         let mut holders = Holders::default();
         holders.accepted(id(1), None, at(0));
-        assert_eq!(holders.confirmed(&peer(1), &id(1)), []);
+        assert_eq!(holders.confirmed(&peer(1), &id(1), at(1)), []);
         assert_eq!(holders.wait(7, id(1), 1, SECOND, at(1)), Some((7, 1)), "it is known already");
         assert_eq!(holders.wait(8, id(1), 2, SECOND, at(1)), None);
-        assert_eq!(holders.confirmed(&peer(1), &id(1)), [], "the same peer once more");
-        assert_eq!(holders.confirmed(&peer(2), &id(1)), [(8, 2)]);
+        assert_eq!(holders.confirmed(&peer(1), &id(1), at(1)), [], "the same peer once more");
+        assert_eq!(holders.confirmed(&peer(2), &id(1), at(1)), [(8, 2)]);
         assert_eq!(holders.expired(at(5_000)), []);
         assert_eq!(holders.next(), None);
     }
@@ -256,7 +306,7 @@ mod tests {
         let mut holders = Holders::default();
         holders.accepted(id(1), None, at(0));
         assert_eq!(holders.wait(1, id(1), 3, SECOND, at(0)), None);
-        holders.confirmed(&peer(4), &id(1));
+        holders.confirmed(&peer(4), &id(1), at(1));
         let near = Duration::from_millis(1);
         let asked: Vec<u64> = (0..900).filter(|ms| !holders.due(near, at(*ms)).is_empty()).collect();
         assert_eq!(asked, [0, 10, 30, 70, 150, 310, 630]);
@@ -288,6 +338,22 @@ mod tests {
     }
 
     #[test]
+    fn submitters_that_will_wait_are_asked_for_at_once_and_under_load_not_soon_again() {
+        for (submitters, again_ms) in [(1, 10), (3, 100)] {
+            let mut holders = Holders::default();
+            for number in 0..submitters {
+                holders.accepted(id(number), None, at(0));
+                holders.expect_wait(id(number), 2);
+            }
+            assert_eq!(holders.due(Duration::ZERO, at(0)).len() as u64, submitters);
+            for number in 0..submitters {
+                assert_eq!(holders.wait(number, id(number), 2, SECOND, at(1)), None);
+            }
+            assert_eq!(holders.next(), Some(at(again_ms)));
+        }
+    }
+
+    #[test]
     fn a_round_of_reconciliation_counts_for_what_was_held_when_it_began() {
         let mut holders = Holders::default();
         for number in 0..3 {
@@ -296,7 +362,7 @@ mod tests {
         for number in 0..3 {
             assert_eq!(holders.wait(number, id(number), 1, SECOND, at(200)), None);
         }
-        assert_eq!(holders.covered(&peer(1), at(150), &[id(1)], |_| true), [(0, 1)]);
+        assert_eq!(holders.covered(&peer(1), at(150), &[id(1)], |_| true, at(200)), [(0, 1)]);
     }
 
     #[test]
@@ -308,7 +374,26 @@ mod tests {
         }
         assert_eq!(holders.known.len(), KNOWN_MAX);
         assert_eq!(holders.order.len(), KNOWN_MAX);
-        assert_eq!(holders.confirmed(&peer(1), &id(0)), [(1, 1)]);
+        assert_eq!(holders.confirmed(&peer(1), &id(0), at(1)), [(1, 1)]);
+    }
+
+    #[test]
+    fn many_waits_that_are_confirmed_slowly_are_overload() {
+        let mut holders = Holders::default();
+        let many = OVERLOAD_WAITS_MIN as u64 + 3;
+        for token in 0..many {
+            assert_eq!(holders.wait(token, id(token), 1, 60 * SECOND, at(0)), None);
+        }
+        let near = Duration::ZERO;
+        assert_eq!(holders.overload(near, at(90)), None, "the other peers may be absent");
+        holders.confirmed(&peer(1), &id(0), at(100));
+        assert_eq!(holders.overload(near, at(100)), None, "it was quick");
+        holders.confirmed(&peer(1), &id(1), at(600));
+        assert_eq!(holders.overload(near, at(600)), Some(OVERLOAD_WAITS_MIN + 1));
+        assert_eq!(holders.overload(Duration::from_millis(300), at(600)), None, "the line is long");
+        assert_eq!(holders.overload(near, at(2_000)), None, "they have gone");
+        (2..4).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(2_000))));
+        assert_eq!(holders.overload(near, at(2_000)), None, "few are left");
     }
 
     #[test]

@@ -20,7 +20,7 @@ use self::outbox::{DELIVERED_MANY, FOLLOWED_MAX, Outbox};
 use self::retention::Retention;
 use crate::context::{Context, Operations, Signal};
 use crate::envelope::Envelope;
-use crate::event::{LoadWhat, Loaded, OutboxList, Output, SendPriority};
+use crate::event::{LoadWhat, Loaded, OutboxList, Output, SendPriority, Submit};
 use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
@@ -133,12 +133,21 @@ impl Durability {
         self.tell_delivered(ctx);
     }
 
-    /// Records that a transaction of this peer is durable.
-    pub(crate) fn accepted(&mut self, envelope: &Envelope, ctx: &mut Context) {
+    /// Records that a transaction of this peer is durable, and for how many holders its submitter will wait.
+    pub(crate) fn accepted(&mut self, envelope: &Envelope, holders_wanted: u32, ctx: &mut Context) {
         let private = envelope.header().private;
         self.outbox.accepted(envelope.key(), private, ctx.now.time);
         self.holders.accepted(envelope.id(), private, ctx.now.time);
+        if holders_wanted > 0 {
+            self.holders.expect_wait(envelope.id(), holders_wanted);
+            ctx.wake_at(Timer::Holders, ctx.now.time);
+        }
         self.wake_for_outbox(ctx);
+    }
+
+    /// The number of callers that wait for holders, if this submission would too and the other peers cannot keep up with them.
+    pub(crate) fn overload(&self, submit: &Submit, links: &Links, ctx: &Context) -> Option<usize> {
+        self.holders.overload(links.mean_delay() * 2, ctx.now.time).filter(|_| submit.holders_wanted > 0)
     }
 
     /// Sets when to ask about the outbox next.
@@ -157,7 +166,7 @@ impl Durability {
             {
                 continue;
             }
-            answer_holders(self.holders.confirmed(peer, id), ctx);
+            answer_holders(self.holders.confirmed(peer, id, ctx.now.time), ctx);
             let floor_of = |private| {
                 floor_now(private, ctx.store.floor, ctx).filter(|_| ctx.registers.may_tell(private, peer))
             };
@@ -197,7 +206,7 @@ impl Durability {
             Presence::Open => scope == Scope::Open && coverage.floor == WallTime::default(),
             Presence::Private(id) => coverage.floor_of(Some(id), ctx) == Some(WallTime::default()),
         };
-        answer_holders(self.holders.covered(&peer, began, uncovered, is_compared), ctx);
+        answer_holders(self.holders.covered(&peer, began, uncovered, is_compared, ctx.now.time), ctx);
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here that were not compared may exist nowhere else.
             let below = self.outbox.below(|private| coverage.floor_of(private, ctx));

@@ -100,12 +100,12 @@ impl Peer {
                 if let Some(id) = submissions.not_persisted(op, fault, ctx) {
                     dissemination.seen.release(&id);
                 }
-            } else if let Some((envelope, body)) = submissions.persisted(op, ctx) {
+            } else if let Some((envelope, submit)) = submissions.persisted(op, ctx) {
                 dissemination.own_persisted(&envelope, ctx);
-                durability.accepted(&envelope, ctx);
+                durability.accepted(&envelope, submit.holders_wanted, ctx);
                 ctx.event(Event::Accepted { id: envelope.id(), body_bytes: envelope.header().body_bytes });
                 let network = &mut membership.network(links, ctx);
-                dissemination.publish(envelope, Some(body.payload().clone()), network);
+                dissemination.publish(envelope, Some(submit.body.payload().clone()), network);
             }
         } else if durability.operations.contains(op) {
             let Some((envelope, body, is_pushed)) = durability.written_again(op) else { return };

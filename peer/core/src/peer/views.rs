@@ -87,7 +87,8 @@ impl Peer {
         self.context.registers.names().cloned().collect()
     }
 
-    /// All private registers that this peer is or was a member of, by id. Decodes every declaration, which would stall a driver.
+    /// All private registers that this peer is or was a member of, by id. For the simulator only: it decodes every declaration,
+    /// which would stall a driver.
     pub fn registers(&self) -> Vec<RegisterView> {
         self.context.registers.iter().map(|(id, register)| self.register_view(*id, register)).collect()
     }

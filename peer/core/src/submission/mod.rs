@@ -14,7 +14,7 @@ use self::numbers::{Numbering, Numbers};
 use crate::context::{Context, Operations, Phase};
 use crate::envelope::{Envelope, Header, SyncKey};
 use crate::event::{Accepted, Output, StoreFault, Submit, SubmitRefused};
-use crate::tree::Body;
+
 use crate::types::bounds::{BODY_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, REGISTER_BYTES_MAX};
 use crate::types::{OpId, TxId};
 
@@ -186,12 +186,12 @@ impl Submissions {
     }
 
     /// Answers the submission of a transaction that has become durable. Returns the transaction, to be published.
-    pub(crate) fn persisted(&mut self, op: OpId, ctx: &mut Context) -> Option<(Arc<Envelope>, Arc<Body>)> {
+    pub(crate) fn persisted(&mut self, op: OpId, ctx: &mut Context) -> Option<(Arc<Envelope>, Submit)> {
         let submission = self.take(op)?;
         let envelope = submission.envelope.clone()?;
         let published_unix_ms = envelope.header().published.as_unix_ms();
         answer(&submission, Ok(Accepted { id: envelope.id(), duplicate: false, published_unix_ms }), ctx);
-        Some((envelope, submission.submit.body))
+        Some((envelope, submission.submit))
     }
 
     /// Refuses the submission of a transaction that could not be persisted. Returns its id.
@@ -204,6 +204,12 @@ impl Submissions {
         answer(&submission, Err(SubmitRefused::Store(fault)), ctx);
         submission.envelope.map(|envelope| envelope.id())
     }
+}
+
+/// Refuses a submission because the network is overloaded, with `pending` callers that wait for it.
+pub(crate) fn refuse_as_busy(submit: &Submit, pending: usize, ctx: &mut Context) {
+    let result = Err(SubmitRefused::Busy { pending, retry_after: RETRY_AFTER });
+    ctx.output(Output::SubmitReply { token: submit.token, result });
 }
 
 /// Answers a submission, and all that followed it under the same key as duplicates of it.
@@ -222,6 +228,7 @@ mod tests {
     use super::*;
     use crate::config::{Config, Identity};
     use crate::context::StoreStatus;
+    use crate::tree::Body;
     use crate::types::{Now, WallTime};
 
     fn submit(token: u64, register: &str, bytes: usize, key: &str) -> Submit {

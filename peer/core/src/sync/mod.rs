@@ -157,8 +157,8 @@ impl Reconciliation {
             links.send(link, SendPriority::Control, fetch, ctx);
         }
         // If the round received something, there may be more. Having sent something is no reason for another round: the remote peer may be
-        // unable to store it, and otherwise asks again itself.
-        if round.received > 0 {
+        // unable to store it, and otherwise asks again itself. Nor are pushes that were on their way: under load every round finds some.
+        if round.received > if self.is_caught_up { round.pushed } else { 0 } {
             self.schedule.enqueue(round.peer, round.is_private());
         } else if side == Side::Own && round.fell_silent() && round.is_private() {
             self.enqueue_co_members(links, ctx);

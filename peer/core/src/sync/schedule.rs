@@ -62,6 +62,8 @@ pub(crate) struct Round {
     pub(crate) registers: Vec<RegisterId>,
     pub(crate) listed: Vec<ListedRange>,
     pub(crate) received: u64,
+    /// Those of the received transactions that a push brought.
+    pub(crate) pushed: u64,
     pub(crate) sent: u64,
     /// The two peers are still exchanging messages.
     pub(crate) talking: bool,
@@ -433,6 +435,13 @@ impl Schedule {
             round.progress = now;
         }
         true
+    }
+
+    /// Records that a wanted transaction was on its way as a push.
+    pub(crate) fn pushed(&mut self, id: &TxId) {
+        if let Some(round) = self.wanted.get(id).and_then(|key| self.rounds.get_mut(key)) {
+            round.pushed += 1;
+        }
     }
 
     /// Records that a part of a wanted transaction arrived.

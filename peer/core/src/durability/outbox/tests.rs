@@ -161,7 +161,7 @@ fn what_linked_peers_keep_denying_is_called_undeliverable_until_it_is_retried() 
         views.iter().map(|view| !view.undeliverable.is_empty()).collect()
     };
     assert_eq!(stuck(&outbox, 60_000), [false, false], "it is given a minute");
-    assert_eq!(stuck(&outbox, 60_001), [true, false], "nobody was asked about the other one");
+    assert_eq!(stuck(&outbox, 60_001), [true, false], "the peer `other` was not asked about the second one");
     assert!(outbox.retry(&id(1)) && !outbox.retry(&id(3)));
     assert_eq!(stuck(&outbox, 60_001), [false, false]);
 }

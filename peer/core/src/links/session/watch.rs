@@ -13,6 +13,11 @@ pub(super) const WATCHED_MAX: usize = 4096;
 const LOOKED_AT_MAX: usize = 64;
 /// Shortest wait for an acknowledgement: the other side verifies and syncs to disk before it acknowledges.
 const RESEND_AFTER_MIN: Duration = Duration::from_millis(300);
+/// More unacknowledged pushes than this probably wait in a queue of the remote peer, where second copies would double its load just when it
+/// has too much. The wait before a resend grows with each further one. Guesses.
+const PUSHES_WITHOUT_QUEUE: usize = 16;
+const TIME_PER_QUEUED_PUSH: Duration = Duration::from_millis(10);
+const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
 /// Maximum sends of an unacknowledged push on one link, including the first. The first three are evenly spaced, because lost frames
 /// are more common than slow peers (simulated, ten peers, a fifth of all frames lost, 60 seeds: the last of 10,800 deliveries took
 /// 1.8 s; with two evenly spaced, 4.8 s).
@@ -82,26 +87,20 @@ impl Session {
     /// Processes the remote peer's acknowledgements.
     pub(crate) fn acknowledged(&mut self, ack: u64, bits: u64) -> Acknowledged {
         let mut found = Acknowledged::default();
-        if self.watched.is_empty() || ack == 0 {
-            return found;
-        }
-        let bulk = &mut self.bulk;
-        self.watched.retain(|watched| {
-            let done = watched.sequence <= ack
-                && match ack - watched.sequence {
-                    0 => true,
-                    behind @ 1..=64 => bits >> (behind - 1) & 1 == 1,
-                    _ => false,
-                };
-            if done {
-                if watched.bulk_bytes > 0 {
-                    bulk.landed(watched.bulk_bytes);
-                    found.bulk = true;
-                }
-                found.own.extend(watched.own);
+        // Frames are watched in the order of their numbers, and an acknowledgement covers the 65 up to `ack`.
+        let mut at = self.watched.partition_point(|watched| watched.sequence < ack.saturating_sub(64));
+        while let Some(behind) = self.watched.get(at).and_then(|watched| ack.checked_sub(watched.sequence)) {
+            let is_done = behind == 0 || bits >> (behind - 1) & 1 == 1;
+            let Some(watched) = is_done.then(|| self.watched.remove(at)).flatten() else {
+                at += 1;
+                continue;
+            };
+            if watched.bulk_bytes > 0 {
+                self.bulk.landed(watched.bulk_bytes);
+                found.bulk = true;
             }
-            !done
-        });
+            found.own.extend(watched.own);
+        }
         found
     }
 
@@ -121,13 +120,17 @@ impl Session {
             |(push, sends): &(Box<Push>, u8)| *sends < SENDS_MAX && (!push.head || *sends > HEAD_SENDS);
         let mut found = Overdue::default();
         let mut kept = VecDeque::new();
+        let queued = self.watched.iter().filter(|watched| watched.again.is_some()).count();
+        let queue_time =
+            (TIME_PER_QUEUED_PUSH * queued.saturating_sub(PUSHES_WITHOUT_QUEUE) as u32).min(QUEUE_TIME_MAX);
         for mut watched in std::mem::take(&mut self.watched) {
             let sends = watched.again.as_ref().map_or(SENDS_MAX, |(_, sends)| *sends);
             if is_silent && watched.again.as_ref().is_some_and(can_wait) {
                 watched.at = now; // all at the same time, due or not, so that a silent link does not wake the peer often
                 found.ask = may_ask;
             }
-            let due = watched.at + self.resend_after(sends);
+            let queue_time = if watched.again.is_some() { queue_time } else { Duration::ZERO };
+            let due = watched.at + self.resend_after(sends) + queue_time;
             if due > now {
                 found.next = Some(found.next.map_or(due, |next: Time| next.min(due)));
                 kept.push_back(watched);
@@ -175,6 +178,22 @@ mod tests {
         session.watch(at(5_000), 0, Some((Box::new(push), SENDS_MAX)), None);
         session.heard_at(at(60_000), WallTime::default());
         assert!(session.overdue(at(60_000), interval).again.is_empty());
+    }
+
+    #[test]
+    fn the_more_pushes_are_unacknowledged_the_later_they_are_sent_again() {
+        let (interval, push) = (Duration::from_secs(10), crate::testing::push(1, 10));
+        let resent_at = |pushes: usize| {
+            let mut session = session();
+            for _ in 0..pushes {
+                session.stamp(push.clone().into());
+                session.watch(at(0), 0, Some((Box::new(push.clone()), 1)), None);
+            }
+            session.overdue(at(0), interval).next.expect("they are watched")
+        };
+        assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE), resent_at(1));
+        assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE + 100), resent_at(1) + Duration::from_secs(1));
+        assert_eq!(resent_at(WATCHED_MAX), resent_at(1) + QUEUE_TIME_MAX);
     }
 
     #[test]
