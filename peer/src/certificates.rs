@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::Input;
-use tokio::sync::mpsc::UnboundedSender;
 
 use crate::bans;
 use crate::clock::wall_now;
+use crate::completions::Completions;
 use crate::enrolment::Enrolment;
 use crate::readiness::Readiness;
 use crate::tls::{self, TlsState};
@@ -28,7 +28,7 @@ pub(crate) struct CertificateUsers {
     pub(crate) readiness: Readiness,
     pub(crate) transport: Transport,
     /// The driver; it may have ended.
-    pub(crate) inputs: UnboundedSender<Input>,
+    pub(crate) inputs: Completions,
     /// Where the denied peers are saved.
     pub(crate) state_directory: PathBuf,
 }
@@ -55,10 +55,10 @@ async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
     let mut loads = tls.loads();
     let mut certificate = tls.current().certificate_sha256;
     // There may have been a load since the core was created.
-    drop(inputs.send(Input::TrustDomains { domains: tls.current().trust_domains() }));
+    inputs.send(Input::TrustDomains { domains: tls.current().trust_domains() });
     while loads.changed().await.is_ok() {
         let credentials = tls.current();
-        drop(inputs.send(Input::TrustDomains { domains: credentials.trust_domains() }));
+        inputs.send(Input::TrustDomains { domains: credentials.trust_domains() });
         readiness.set_credentials(&credentials);
         let (transport, denied, state) =
             (transport.clone(), Arc::clone(&credentials), state_directory.clone());
@@ -72,7 +72,7 @@ async fn apply_reloads(tls: &TlsState, users: &CertificateUsers) {
         let before = std::mem::replace(&mut certificate, credentials.certificate_sha256);
         let renewed = (certificate != before).then_some(Input::CertificateChanged);
         for input in [Input::Bans { configured }, Input::TrustChanged].into_iter().chain(renewed) {
-            drop(inputs.send(input));
+            inputs.send(input);
         }
     }
 }

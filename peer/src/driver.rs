@@ -1,9 +1,10 @@
 //! The main loop of a peer. It waits for an input, hands it to the core, and carries out the outputs.
 //!
-//! Nothing here blocks. Effects run elsewhere and send their results back as inputs, through a channel that needs no bound because the core
-//! bounds the operations in progress.
+//! Nothing here blocks. Effects run elsewhere and send their results back as inputs, which wakes the loop. It works in turns: a turn
+//! handles all inputs that wait, and only then starts their effects, so that those share signatures, commits and writes to sockets.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use sorcha_peer_core::event::{Accepted, Event, Submit, SubmitRefused};
@@ -11,6 +12,7 @@ use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::view::LinkView;
 use sorcha_peer_core::{Input, Output};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::{Clock, wall_now};
@@ -22,7 +24,7 @@ use crate::transport::printable;
 
 /// Inputs that are taken from one channel before the others have their turn, so that a flood from the network does not delay local commands
 /// (guess; each takes microseconds).
-const BATCH_MAX: usize = 64;
+const BATCH_MAX: usize = 256;
 /// Longest sleep before the next deadline is read again, so that a clock error cannot stall the peer (guess).
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The part of the shutdown deadline that is reserved for closing links (guess: a few round trips on a slow line).
@@ -33,8 +35,7 @@ const GOODBYE_TIME: Duration = Duration::from_secs(1);
 pub struct InputChannels {
     /// Frames and changes of links. The channel is bounded, so that sockets slow down when the core is busy.
     pub network: mpsc::Receiver<Input>,
-    /// Results of effects.
-    pub completions: mpsc::UnboundedReceiver<Input>,
+
     /// Requests of the local APIs.
     pub commands: mpsc::Receiver<Command>,
     /// Resolves when the process is to stop.
@@ -57,6 +58,8 @@ pub struct Driver {
     effects: Effects,
     history: History,
     refusals: RefusalFilter,
+    /// Reset only when the next deadline changes, because setting a timer may take a system call.
+    timer: Pin<Box<Sleep>>,
     last_token: u64,
     /// Callers that wait for a reply of the core, by token. The core bounds their number.
     submissions: BTreeMap<u64, oneshot::Sender<Result<Accepted, SubmitRefused>>>,
@@ -66,14 +69,16 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Creates a driver, which does nothing until [`Driver::run`].
+    /// Creates a driver, which does nothing until [`Driver::run`]. Needs a runtime.
     pub fn new(core: Peer, clock: Clock, effects: Effects, history: History) -> Self {
+        effects.connect_store();
         Self {
             core,
             clock,
             effects,
             history,
             refusals: RefusalFilter::default(),
+            timer: Box::pin(tokio::time::sleep(SLEEP_MAX)),
             last_token: 0,
             submissions: BTreeMap::new(),
             holders: BTreeMap::new(),
@@ -142,31 +147,39 @@ impl Driver {
 
     /// Handles the next inputs, or waits for one until `until`. Returns how to stop, where that is requested; a stopping peer ignores it.
     async fn handle_next(&mut self, inputs: &mut InputChannels, until: Instant) -> Option<Stop> {
-        self.effects.flush();
-        let wake = self.core.poll_deadline().map_or(until, |(time, _)| self.clock.instant(time).min(until));
+        let now = Instant::now();
+        self.effects.flush(now);
+        let wake =
+            self.deadline().into_iter().chain(self.effects.signer.due_at(now)).fold(until, Instant::min);
+        if self.timer.deadline() != wake.into() {
+            self.timer.as_mut().reset(wake.into());
+        }
         let has_stopped = inputs.stop.is_terminated();
-        tokio::select! {
-            Some(input) = inputs.network.recv() => self.handle(input),
-            Some(input) = inputs.completions.recv() => self.handle(input),
-            Some(command) = inputs.commands.recv() => return self.handle_command(command),
+        let (input, command) = tokio::select! {
+            Some(input) = inputs.network.recv() => (Some(input), None),
+            Some(command) = inputs.commands.recv() => (None, Some(command)),
+            () = self.effects.completions.wait() => (None, None),
+            () = &mut self.timer => (None, None),
             stop = &mut inputs.stop, if !has_stopped => return Some(stop.unwrap_or(Stop { leaving: false })),
             () = inputs.stop_now.cancelled() => return Some(Stop { leaving: false }),
-            () = tokio::time::sleep_until(wake.into()) => self.handle(Input::Tick),
+        };
+        let _one_group = self.effects.store.gather();
+        let network = input.into_iter().chain(std::iter::from_fn(|| inputs.network.try_recv().ok()));
+        for input in self.effects.completions.take().into_iter().chain(network.take(BATCH_MAX)) {
+            self.handle(input);
         }
-        self.handle_waiting(inputs);
-        None
+        let commands = command.into_iter().chain(std::iter::from_fn(|| inputs.commands.try_recv().ok()));
+        let stop = commands.take(BATCH_MAX).find_map(|command| self.handle_command(command));
+        // Not left to the timer, which fires up to a millisecond late: what these inputs made due is sent with their other frames.
+        if self.deadline().is_some_and(|deadline| deadline <= Instant::now()) {
+            self.handle(Input::Tick);
+        }
+        stop
     }
 
-    /// Handles the inputs that wait in the channels, up to a batch of each.
-    fn handle_waiting(&mut self, inputs: &mut InputChannels) {
-        for _ in 0..BATCH_MAX {
-            let Ok(input) = inputs.completions.try_recv() else { break };
-            self.handle(input);
-        }
-        for _ in 0..BATCH_MAX {
-            let Ok(input) = inputs.network.try_recv() else { break };
-            self.handle(input);
-        }
+    /// When the core wants its next tick.
+    fn deadline(&self) -> Option<Instant> {
+        self.core.poll_deadline().map(|(time, _)| self.clock.instant(time))
     }
 
     /// Handles a request of the local APIs. Returns how to stop, where the request asks for that.
@@ -176,6 +189,7 @@ impl Driver {
         match command {
             Command::Submit { register, body, idempotency_key, holders_wanted, reply: sender } => {
                 self.submissions.insert(token, sender);
+                self.effects.signer.note_submissions(self.submissions.len());
                 self.handle(Input::Submit(Submit { token, register, body, idempotency_key, holders_wanted }));
             }
             Command::AwaitHolders { id, wanted, wait, reply: sender } => {

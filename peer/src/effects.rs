@@ -1,7 +1,9 @@
 //! Carries out the outputs of the core and sends the results back as inputs.
 //!
-//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and signatures in the signature pool. The core bounds
+//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool. The core bounds
 //! how many of each are in progress.
+
+use std::time::Instant;
 
 use bytes::Bytes;
 use sorcha_peer_core::ban::Ban;
@@ -11,13 +13,14 @@ use sorcha_peer_core::register::Presence;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 use sorcha_peer_core::types::{OpId, TxId};
 use sorcha_peer_core::{Input, Output};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use crate::clock::wall_now;
+use crate::completions::Completions;
 use crate::metrics::Metrics;
 use crate::store::{Reply, Source, Store, StoredTransaction};
 use crate::transport::Transport;
-use crate::verify::SignaturePool;
+use crate::verify::{HeaderSigner, SignaturePool};
 
 /// Transactions that one thread reads from one snapshot of the store (guess: with many transactions, parallel reads matter more).
 const LOADS_PER_READ: usize = 16;
@@ -38,14 +41,16 @@ pub struct Effects {
     pub transport: Transport,
     /// Counts sent frames.
     pub metrics: Metrics,
-    /// Signs and verifies.
+    /// Verifies, and signs records.
     pub signatures: SignaturePool,
+    /// Signs transactions.
+    pub signer: HeaderSigner,
     /// Whether bodies are compressed for other peers.
     pub compresses: bool,
     /// The current bans, for the task that saves them.
     pub bans: watch::Sender<Vec<Ban>>,
     /// Takes the results.
-    pub completions: mpsc::UnboundedSender<Input>,
+    pub completions: Completions,
     /// Started by [`Effects::flush`].
     pub batch: Batch,
 }
@@ -67,15 +72,11 @@ impl Effects {
             Output::DialThrough { op, relay, peer } => self.transport.dial_through(op, relay, peer),
             Output::Close { link, reason } => self.transport.close(link, reason),
             Output::RenewLink { link, certificate } => self.transport.certificate_seen(link, &certificate),
-            Output::Sign { op, header } => {
-                self.signatures.sign(header, self.complete(move |result| Input::Signed { op, result }));
-            }
-            Output::SignAgain { op, envelope, at } => {
-                let done = self.complete(move |result| Input::Signed { op, result });
-                self.signatures.sign_again(&envelope, at, done);
-            }
+            Output::Sign { op, header } => self.signer.add(op, header),
+            Output::SignAgain { op, envelope, at } => self.signer.add_again(op, &envelope, at),
             Output::SignRecord { op, record } => {
-                let done = self.complete(move |result| Input::RecordSigned { op, result });
+                let completions = self.completions.clone();
+                let done = move |result| completions.send(Input::RecordSigned { op, result });
                 self.signatures.sign_record(record, done);
             }
             Output::Verify { op, item } => self.batch.checks.push((op, item)),
@@ -128,13 +129,27 @@ impl Effects {
         }
     }
 
-    /// Starts the operations of the batch.
-    pub fn flush(&mut self) {
+    /// Has the store wake the driver once it has answered a whole group.
+    pub(crate) fn connect_store(&self) {
+        let completions = self.completions.clone();
+        self.store.after_replies(move || completions.wake());
+    }
+
+    /// Starts the operations of the batch, and signs the headers whose time has come.
+    pub fn flush(&mut self, now: Instant) {
+        if self.signer.due_at(now) == Some(now) {
+            let signed = self.signer.sign_waiting(now).into_iter();
+            self.completions.send_all(signed.map(|(op, result)| Input::Signed { op, result }));
+        }
+        // A store whose queue is full has answered on this thread.
+        self.completions.wake();
         let Batch { loads, lookups, checks } = std::mem::take(&mut self.batch);
         if !checks.is_empty() {
             let completions = self.completions.clone();
-            self.signatures
-                .verify(checks, move |op, verdict| send(&completions, Input::Verified { op, verdict }));
+            self.signatures.verify(checks, move |verdicts| {
+                completions
+                    .send_all(verdicts.into_iter().map(|(op, verdict)| Input::Verified { op, verdict }));
+            });
         }
         if !lookups.is_empty() {
             let (store, completions) = (self.store.clone(), self.completions.clone());
@@ -145,20 +160,19 @@ impl Effects {
             let (store, completions, compresses) =
                 (self.store.clone(), self.completions.clone(), self.compresses);
             tokio::task::spawn_blocking(move || {
-                for (op, found) in ops.into_iter().zip(load_envelopes(&store, &ids, compresses)) {
-                    send(&completions, Input::Loaded { op, found });
-                }
+                let loaded = ops.into_iter().zip(load_envelopes(&store, &ids, compresses));
+                completions.send_all(loaded.map(|(op, found)| Input::Loaded { op, found }));
             });
         }
     }
 
-    /// A callback that sends its result to the core as an input.
+    /// A callback for the store that passes its result to the core as an input.
     fn complete<T: 'static>(
         &self,
         input: impl FnOnce(T) -> Input + Send + 'static,
     ) -> Box<dyn FnOnce(T) + Send> {
         let completions = self.completions.clone();
-        Box::new(move |result| send(&completions, input(result)))
+        Box::new(move |result| completions.add(input(result)))
     }
 
     fn complete_write(&self, op: OpId) -> Reply<u64> {
@@ -182,13 +196,8 @@ impl Effects {
     /// Reads the store on a blocking thread.
     fn read(&self, work: impl FnOnce(&Store) -> Input + Send + 'static) {
         let (store, completions) = (self.store.clone(), self.completions.clone());
-        tokio::task::spawn_blocking(move || send(&completions, work(&store)));
+        tokio::task::spawn_blocking(move || completions.send(work(&store)));
     }
-}
-
-/// Sends a result to the driver, which may have ended.
-fn send(completions: &mpsc::UnboundedSender<Input>, input: Input) {
-    drop(completions.send(input));
 }
 
 fn log_failure(op: OpId, error: &StoreFault) {
@@ -196,7 +205,7 @@ fn log_failure(op: OpId, error: &StoreFault) {
 }
 
 /// Answers all lookups from one snapshot of the store.
-fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &mpsc::UnboundedSender<Input>) {
+fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &Completions) {
     let ids: Vec<TxId> = lookups.iter().flat_map(|(_, ids)| ids).copied().collect();
     // Other peers are told that a store that cannot be read has no transactions.
     let held = store.presence(&ids).unwrap_or_else(|error| {
@@ -204,9 +213,9 @@ fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &mpsc::U
         vec![Presence::Absent; ids.len()]
     });
     let mut held = held.into_iter();
-    for (op, ids) in lookups {
-        send(completions, Input::LookedUp { op, held: held.by_ref().take(ids.len()).collect() });
-    }
+    let answer =
+        |(op, ids): (OpId, Vec<TxId>)| Input::LookedUp { op, held: held.by_ref().take(ids.len()).collect() };
+    completions.send_all(lookups.into_iter().map(answer));
 }
 
 fn to_payload(bytes: Bytes, compresses: bool) -> Payload {

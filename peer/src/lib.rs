@@ -4,11 +4,11 @@
 //! beside it and exchange messages with it.
 
 pub mod api;
-mod arrival_tracker;
 mod bans;
 mod certificates;
 pub mod cli;
 pub mod clock;
+pub mod completions;
 mod dashboard;
 pub mod driver;
 pub mod effects;
@@ -16,6 +16,7 @@ pub mod embedded;
 pub mod enrolment;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod group_pacer;
 pub mod history;
 mod http_client;
 pub mod log;

@@ -16,6 +16,7 @@ use sorcha_peer_core::register::{OpenRegisters, RegisterId};
 use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_pki::SpiffeId;
 use sorcha_text::environment::read_variable;
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +28,7 @@ use crate::api::{self, LocalApi};
 use crate::bans;
 use crate::certificates::{self, CertificateUsers};
 use crate::clock::{Clock, wall_now};
+use crate::completions::Completions;
 use crate::dashboard;
 use crate::driver::{Driver, InputChannels, Stop};
 use crate::effects::{Batch, Effects};
@@ -40,7 +42,7 @@ use crate::reports::Reports;
 use crate::store::{RecoveredState, Store, StoreOptions};
 use crate::tls::TlsState;
 use crate::transport::{Timeouts, Transport, TransportConfig};
-use crate::verify::SignaturePool;
+use crate::verify::{HeaderSigner, SignaturePool};
 
 /// Inputs from the network that wait for the driver; then sockets slow down (guess: a few ms of work, and at most 32 MiB where all peers send
 /// the largest frames).
@@ -104,11 +106,7 @@ pub fn run(file: &Path, loaded: Loaded, sha256: [u8; 32]) -> Result<(), Failure>
         tracing::warn!(file = %file.display(), "{warning}");
     }
     let file = ConfigFile { sha256, settings, denied: Some(file.with_file_name(DENIED_FILE)) };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .build()
-        .map_err(RunError::from)?;
+    let runtime = build_runtime().map_err(RunError::from)?;
     let deadline = config.shutdown_deadline;
     let (stop_sender, mut stop) = oneshot::channel();
     let stop_now = CancellationToken::new();
@@ -149,6 +147,20 @@ pub fn run(file: &Path, loaded: Loaded, sha256: [u8; 32]) -> Result<(), Failure>
     Ok(())
 }
 
+fn count_processors() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}
+
+/// With up to two processors, driver, links and APIs share one thread and wake each other without system calls; the store and the
+/// verification of signatures use the other processor. With more, links and APIs get threads of their own.
+fn build_runtime() -> std::io::Result<Runtime> {
+    let mut builder = match count_processors() {
+        ..=2 => Builder::new_current_thread(),
+        _ => Builder::new_multi_thread(),
+    };
+    builder.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).build()
+}
+
 /// The configuration file, for the admin page and the operator.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConfigFile {
@@ -177,7 +189,7 @@ pub(crate) async fn serve(
     signals: StopSignals,
     started: impl FnOnce(&NodeHandle) -> Result<(), RunError>,
 ) -> Result<Instant, RunError> {
-    sorcha_peer_core::sha256::hash_by(crate::sha256::by_ring);
+    crate::sha256::use_fastest();
     let StopSignals { stop, stop_now } = signals;
     let own = identity_of(&config)?;
     let enrolment = Enrolment::of(&config, &own);
@@ -243,21 +255,12 @@ pub(crate) async fn serve(
         },
         clock.now(),
     );
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "bounded by the operations in progress, which the core limits"
-    )]
-    let (completions_sender, completions) = mpsc::unbounded_channel::<Input>();
+    let completions = Completions::default();
     store.on_damaged_transaction({
-        let completions = completions_sender.clone();
-        // The driver may have ended.
-        move |id| drop(completions.send(Input::Damaged { ids: vec![id] }))
+        let completions = completions.clone();
+        move |id| completions.send(Input::Damaged { ids: vec![id] })
     });
-    let signatures = {
-        let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let store = store.clone();
-        SignaturePool::start(Arc::clone(&tls), threads, Box::new(move || store.next_group()))?
-    };
+    let signatures = SignaturePool::start(Arc::clone(&tls), count_processors())?;
     let metrics = Metrics::default().with_transport(transport.clone());
     let bans_sender = watch::Sender::new(Vec::new());
     tracing::info!(
@@ -279,7 +282,7 @@ pub(crate) async fn serve(
         CertificateUsers {
             readiness: readiness.clone(),
             transport: transport.clone(),
-            inputs: completions_sender.clone(),
+            inputs: completions.clone(),
             state_directory: config.state_directory.clone(),
         },
     ));
@@ -301,9 +304,8 @@ pub(crate) async fn serve(
     });
     let registers_task = tokio::spawn(crate::registers::keep_up(node.clone(), Arc::clone(&tls)));
     let reach_task = tokio::spawn({
-        let completions = completions_sender.clone();
-        // The driver may have ended.
-        let tell = move |addresses| drop(completions.send(Input::Addresses { addresses }));
+        let completions = completions.clone();
+        let tell = move |addresses| completions.send(Input::Addresses { addresses });
         let settings = reach::Settings {
             listen: bound,
             nat: config.nat.clone(),
@@ -347,13 +349,14 @@ pub(crate) async fn serve(
         signatures,
         compresses: submit_settings.compresses,
         bans: bans_sender,
-        completions: completions_sender,
+        signer: HeaderSigner::new(Arc::clone(&tls)),
+        completions,
         batch: Batch::default(),
     };
     let driver = Driver::new(core, clock, effects, history);
     let deadline = config.shutdown_deadline;
     let links_deadline = deadline.saturating_sub(CLOSE_TIME).max(deadline / 2);
-    let inputs = InputChannels { network, completions, commands, stop, stop_now: stop_now.clone() };
+    let inputs = InputChannels { network, commands, stop, stop_now: stop_now.clone() };
     let until = driver.run(inputs, links_deadline).await + deadline;
 
     notify_systemd(sd_notify::NotifyState::Stopping);

@@ -2,8 +2,17 @@
 
 use ring::digest::{Context, SHA256};
 
+/// Makes the core hash with ring, unless its own function can use SHA instructions: then that one is faster for short inputs.
+pub(crate) fn use_fastest() {
+    #[cfg(target_arch = "x86_64")]
+    if !cfg!(debug_assertions) && is_x86_feature_detected!("sha") {
+        return;
+    }
+    sorcha_peer_core::sha256::hash_by(by_ring);
+}
+
 /// Replaces `sorcha_peer_core::sha256::portable`.
-pub(crate) fn by_ring(parts: &[&[u8]]) -> [u8; 32] {
+fn by_ring(parts: &[&[u8]]) -> [u8; 32] {
     let mut context = Context::new(&SHA256);
     for part in parts {
         context.update(part);

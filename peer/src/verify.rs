@@ -1,5 +1,5 @@
 //! Signs and verifies on threads of their own. The queue of the pool is bounded, so that a flood of signatures delays only other signatures.
-//! This peer's headers are signed on a separate thread, so that verification does not delay submissions.
+//! This peer's headers are signed apart from it ([`HeaderSigner`]), so that verification does not delay submissions.
 
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -14,15 +14,14 @@ use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 use bytes::Bytes;
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord, certificate_digest};
+use sorcha_peer_core::envelope::{Envelope, Record, SignedRecord, certificate_digest};
 use sorcha_peer_core::event::{Verdict, Verifiable};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{Hash, PeerId, RECORD_DOMAIN, WallTime};
 use sorcha_pki::{PublicKey, VerifiedChain};
 use sorcha_registers::{DECLARATION_DOMAIN, Declaration, SignedDeclaration};
 
-pub use self::header_signer::NextGroup;
-use self::header_signer::{HeaderSigner, Unsigned};
+pub use self::header_signer::HeaderSigner;
 pub(crate) use self::signature_cache::SignatureCache;
 use crate::clock::wall_now;
 use crate::tls::{Credentials, TlsState};
@@ -30,8 +29,9 @@ use crate::tls::{Credentials, TlsState};
 /// Jobs in the queue. A further one is answered as not verified, without blame, and reconciliation brings its transaction again. Above the
 /// core's limit of operations in progress.
 const QUEUE_MAX: usize = 16_384;
-/// Items in one job (guess: 1.3 ms if each needs its own verification; waking a thread costs as much as a few hashes).
-const ITEMS_PER_JOB: usize = 16;
+/// Items in one job. Those that share a signature arrive together, and one thread should get them all (guess: 5 ms if each needs its own
+/// verification).
+const ITEMS_PER_JOB: usize = 64;
 
 /// Gets the state that the threads share, or `None` where the queue was full.
 type Job = Box<dyn FnOnce(Option<&Verifier>) + Send>;
@@ -44,47 +44,27 @@ type SignResult<T> = Result<Arc<T>, String>;
 pub struct SignaturePool {
     jobs: Sender<Job>,
     waiting: Arc<AtomicUsize>,
-    header_signer: Arc<HeaderSigner>,
-    threads: usize,
 }
 
 impl SignaturePool {
     /// Starts the pool with at least one thread.
-    pub fn start(tls: Arc<TlsState>, threads: usize, next_group: NextGroup) -> std::io::Result<Self> {
+    pub fn start(tls: Arc<TlsState>, threads: usize) -> std::io::Result<Self> {
         #[expect(
             clippy::disallowed_methods,
             reason = "bounded by `waiting`: a bounded channel allocates its whole capacity at the start"
         )]
         let (jobs, queue) = channel::<Job>();
         let (waiting, queue) = (Arc::<AtomicUsize>::default(), Arc::new(Mutex::new(queue)));
-        let header_signer = Arc::new(HeaderSigner::start(Arc::clone(&tls), next_group)?);
+
         let verifier = Arc::new(Verifier { tls, signatures: SignatureCache::default() });
-        let threads = threads.max(1);
-        for number in 0..threads {
+        for number in 0..threads.max(1) {
             let (queue, waiting, verifier) =
                 (Arc::clone(&queue), Arc::clone(&waiting), Arc::clone(&verifier));
             std::thread::Builder::new()
                 .name(format!("signatures-{number}"))
                 .spawn(move || run_jobs(&queue, &waiting, &verifier))?;
         }
-        Ok(Self { jobs, waiting, header_signer, threads })
-    }
-
-    /// Encodes and signs a header with the current key, in a batch with others.
-    pub fn sign(&self, header: Header, done: impl FnOnce(SignResult<Envelope>) + Send + 'static) {
-        let signed = sorcha_peer_wire::encode_header(&header);
-        self.header_signer.sign(Unsigned { header, signed, again: None }, Box::new(done));
-    }
-
-    /// Signs a transaction of this peer again, as published at that time.
-    pub fn sign_again(
-        &self,
-        envelope: &Envelope,
-        at: WallTime,
-        done: impl FnOnce(SignResult<Envelope>) + Send + 'static,
-    ) {
-        let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
-        self.header_signer.sign(Unsigned { header, signed, again: Some(at) }, Box::new(done));
+        Ok(Self { jobs, waiting })
     }
 
     /// Encodes and signs a record of this peer.
@@ -94,30 +74,25 @@ impl SignaturePool {
         }));
     }
 
-    /// Verifies signature, certificate chain, identity and validity of each item, on all threads. Calls `done` with each item's number.
+    /// Verifies signature, certificate chain, identity and validity of each item, many on several threads. Calls `done` with some of the
+    /// verdicts at a time, each with the number of its item.
     pub fn verify<N: Send + 'static>(
         &self,
         items: Vec<(N, Verifiable)>,
-        done: impl Fn(N, Verdict) + Clone + Send + 'static,
+        done: impl Fn(Vec<(N, Verdict)>) + Clone + Send + 'static,
     ) {
-        let per_job = items.len().div_ceil(self.threads).clamp(1, ITEMS_PER_JOB);
         let mut items = items.into_iter();
-        loop {
-            let job: Vec<(N, Verifiable)> = items.by_ref().take(per_job).collect();
-            if job.is_empty() {
-                return;
-            }
+        while items.len() > 0 {
+            let job: Vec<(N, Verifiable)> = items.by_ref().take(ITEMS_PER_JOB).collect();
             let done = done.clone();
             self.push(Box::new(move |verifier| {
-                for (number, item) in job {
-                    let verdict = match verifier {
-                        Some(verifier) => catch_panic(|| verifier.verify(&item)),
-                        None => Err(Verdict::Untrusted(
-                            "it was not verified: too many signatures are waiting".to_owned(),
-                        )),
-                    };
-                    done(number, verdict.map_or_else(|verdict| verdict, |()| Verdict::Valid));
-                }
+                let verdict_of = |item: &Verifiable| match verifier {
+                    Some(verifier) => catch_panic(|| verifier.verify(item)).err().unwrap_or(Verdict::Valid),
+                    None => {
+                        Verdict::Untrusted("it was not verified: too many signatures are waiting".to_owned())
+                    }
+                };
+                done(job.into_iter().map(|(number, item)| (number, verdict_of(&item))).collect());
             }));
         }
     }

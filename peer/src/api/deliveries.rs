@@ -20,8 +20,14 @@ use crate::api::view;
 use crate::clock::{Clock, wall_now};
 use crate::store::{LogItem, Run, Store, StoredTransaction};
 
-/// Transactions read from the store at a time: headers of about 1 KB each.
-const BATCH: usize = 64;
+/// Transactions read from the store at a time: about 1 KB each, and a small body. With fewer, a subscriber on a busy machine cannot catch up.
+const BATCH: usize = 256;
+
+/// Events that wait for the connection, so that those of a group are written together.
+pub(super) const EVENTS_QUEUED_MAX: usize = 64;
+/// The same for events with more than [`SMALL_BODY_BYTES_MAX`] of a body, up to 256 KiB each.
+const LARGE_EVENTS_QUEUED_MAX: usize = 4;
+const SMALL_BODY_BYTES_MAX: usize = 4 * 1024;
 
 /// An event to be sent to the client.
 #[derive(Debug)]
@@ -74,10 +80,7 @@ impl Deliveries<'_> {
 
     /// Reads the batch after a position, and delivers what may be delivered.
     async fn read_next_batch(&mut self, after: u64, seen: u64) -> Result<(), ApiError> {
-        let filter = Arc::clone(&self.filter);
-        let batch =
-            read_store(self.local.node.store(), move |store| read_batch(store, after, BATCH, &filter));
-        let mut batch = batch.await?;
+        let mut batch = read_batch(self.local.node.store(), after, BATCH, &self.filter).await?;
         if batch.is_empty() {
             // Retention removed the rest since `seen` was read. A gap moves the position on.
             batch.push(LogItem::Removed { from: after + 1, to: seen });
@@ -168,17 +171,25 @@ impl Deliveries<'_> {
         found.map_or_else(|| origin.to_string(), |known| known.peer.uri)
     }
 
-    /// Waits until the client has read earlier events.
-    async fn reserve(&self) -> mpsc::Permit<'_, OutgoingEvent> {
-        match self.events.reserve().await {
-            Ok(slot) => slot,
+    /// Waits until the client has read so many earlier events that there is room for this one.
+    async fn reserve(&self, event: &Event) -> mpsc::Permit<'_, OutgoingEvent> {
+        let body_bytes = match event {
+            Event::Delivery(v1::Delivery { transaction: Some(transaction), .. }) => transaction.body.len(),
+            Event::BodyPart(part) => part.body.len(),
+            _ => 0,
+        };
+        let queued_max =
+            if body_bytes > SMALL_BODY_BYTES_MAX { LARGE_EVENTS_QUEUED_MAX } else { EVENTS_QUEUED_MAX };
+        let free = self.events.reserve_many(EVENTS_QUEUED_MAX + 1 - queued_max).await;
+        match free.ok().and_then(|mut slots| slots.next()) {
+            Some(slot) => slot,
             // The client has closed the connection, which ends the subscription.
-            Err(_) => std::future::pending().await,
+            None => std::future::pending().await,
         }
     }
 
     async fn send(&self, event: Event) {
-        self.reserve().await.send(OutgoingEvent { event, token: String::new() });
+        self.reserve(&event).await.send(OutgoingEvent { event, token: String::new() });
     }
 
     /// Reports positions that retention removed before they were delivered, except acknowledged ones.
@@ -232,7 +243,7 @@ impl Deliveries<'_> {
             more = !reader.is_complete();
             event = Event::BodyPart(v1::BodyPart { position, body: chunk.unwrap_or_default(), more });
         }
-        let slot = self.reserve().await;
+        let slot = self.reserve(&event).await;
         let mut progress = lock(self.progress);
         // First, because the client may acknowledge as soon as it receives the last part.
         progress.add_delivered(position)?;
@@ -249,11 +260,10 @@ impl Deliveries<'_> {
 /// Reads the transaction at a position again. `None`: retention has removed it.
 async fn read_again(
     store: &Store,
-    filter: &Arc<SubscriptionFilter>,
+    filter: &SubscriptionFilter,
     position: u64,
 ) -> Result<Option<StoredTransaction>, ApiError> {
-    let filter = Arc::clone(filter);
-    let found = read_store(store, move |store| read_batch(store, position - 1, 1, &filter)).await?;
+    let found = read_batch(store, position - 1, 1, filter).await?;
     Ok(found.into_iter().find_map(|next| match next {
         LogItem::Transaction(stored) if stored.position == position => Some(stored),
         _ => None,

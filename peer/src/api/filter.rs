@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use sorcha_peer_core::ban::Subject;
-use sorcha_peer_core::event::StoreFault;
+
 use sorcha_peer_core::types::PeerId;
 use sorcha_pki::SpiffeId;
 use sorcha_proto::v1::SubscribeOpen;
@@ -12,12 +12,13 @@ use crate::api::LocalApi;
 use crate::api::bans::own_identity;
 use crate::api::error::ApiError;
 use crate::api::register_filter::RegisterFilter;
+use crate::api::store_reads::read_store;
 use crate::bans::parse_subject;
 use crate::store::{CursorFilter, LogItem, Store, StoredTransaction};
 
 /// Consumers of a shared cursor get no larger bodies in their batches; they read them as streams.
 const SHARED_BODY_BYTES_MAX: u64 = 64 * 1024;
-/// Larger bodies are not read with their headers. 256 KiB for a batch.
+/// Larger bodies are not read with their headers. 1 MiB for a batch.
 const BATCH_BODY_BYTES_MAX: u64 = 4 * 1024;
 
 /// Selects the transactions of a subscription.
@@ -78,14 +79,17 @@ fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
     }
 }
 
-/// Reads up to `limit` transactions after a position, with small bodies that match the filter. Blocks the thread.
-pub(super) fn read_batch(
+/// Reads up to `limit` transactions after a position, with small bodies that match the filter.
+pub(super) async fn read_batch(
     store: &Store,
     after: u64,
     limit: usize,
     filter: &SubscriptionFilter,
-) -> Result<Vec<LogItem>, StoreFault> {
-    let mut batch = store.log_after(after, limit)?;
+) -> Result<Vec<LogItem>, ApiError> {
+    let mut batch = match store.recent_log_after(after, limit) {
+        Some(recent) => recent,
+        None => read_store(store, move |store| store.log_after(after, limit)).await?,
+    };
     for item in &mut batch {
         if let LogItem::Transaction(stored) = item {
             let length = stored.envelope.header().body_bytes;

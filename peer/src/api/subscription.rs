@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use crate::api::LocalApi;
-use crate::api::deliveries::{Deliveries, OutgoingEvent};
+use crate::api::deliveries::{Deliveries, EVENTS_QUEUED_MAX, OutgoingEvent};
 use crate::api::error::{ApiError, ErrorKind};
 use crate::api::filter::SubscriptionFilter;
 use crate::api::guard::ClientKind;
@@ -29,8 +29,6 @@ use crate::api::subscription_registry::{SharedProgress, lock, not_delivered};
 use crate::clock::Clock;
 use crate::store::{CursorFilter, CursorState, LogItem, Run, Store};
 
-/// Events that wait for the connection, each at most 256 KiB.
-const EVENTS_QUEUED_MAX: usize = 4;
 /// For the first request. Guess.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Registers, or origins, in one filter.

@@ -24,6 +24,7 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::api::operate::OperateService;
+use crate::completions::Completions;
 use crate::effects::Batch;
 use crate::metrics::Metrics;
 use crate::node::{Identity, NodeHandle, RegisterSettings, SubmitSettings};
@@ -32,7 +33,7 @@ use crate::readiness::Readiness;
 use crate::store::{Store, StoreOptions};
 use crate::tls::TlsState;
 use crate::transport::{Transport, TransportConfig};
-use crate::verify::SignaturePool;
+use crate::verify::{HeaderSigner, SignaturePool};
 
 /// Far beyond what anything here takes.
 const SOON: Duration = Duration::from_secs(20);
@@ -148,23 +149,23 @@ impl World {
             ..sorcha_peer_core::Start::default()
         };
         let core = Peer::new(settings, config::Identity { uri }, start, clock.now());
-        #[expect(clippy::disallowed_methods, reason = "as in the real peer")]
-        let (completions_in, completions) = mpsc::unbounded_channel();
+
         let (stop_in, stop) = oneshot::channel();
         let effects = Effects {
             bans: watch::Sender::new(Vec::new()),
             store,
             transport: transport.clone(),
             metrics: Metrics::default(),
-            signatures: SignaturePool::start(tls, 2, Box::new(Instant::now)).expect("threads"),
+            signer: HeaderSigner::new(Arc::clone(&tls)),
+            signatures: SignaturePool::start(tls, 2).expect("threads"),
             compresses: true,
-            completions: completions_in,
+            completions: Completions::default(),
             batch: Batch::default(),
         };
         let driver = Driver::new(core, clock, effects, node.history().clone());
         let driver = tokio::spawn(async move {
             let stop_now = CancellationToken::new();
-            driver.run(InputChannels { network, completions, commands, stop, stop_now }, deadline).await;
+            driver.run(InputChannels { network, commands, stop, stop_now }, deadline).await;
         });
         TestPeer { node, transport, at, inputs, stop: Some(stop_in), driver, state }
     }

@@ -24,6 +24,11 @@ const AGE_SECONDS: [f64; 14] =
 /// Buckets in hops: 0 by repair, 1 or 2 by the grid.
 const HOPS: [f64; 6] = [0.0, 1.0, 2.0, 3.0, 5.0, 8.0];
 
+/// Label values in the order of [`SendPriority`].
+const CLASSES: [&str; 4] = ["control", "announce", "push", "bulk"];
+/// Label values for the bytes of a body.
+const FORMS: [&str; 2] = ["plain", "carried"];
+
 /// How much an event adds to a counter.
 type CountEvent = fn(&Event) -> u64;
 
@@ -98,12 +103,14 @@ struct Inner {
     bans: IntCounterVec,
     refused: IntCounterVec,
     spans: IntCounterVec,
-    frames_sent: IntCounterVec,
-    frames_sent_bytes: IntCounterVec,
+    /// By [`CLASSES`].
+    frames_sent: [IntCounter; 4],
+    frames_sent_bytes: [IntCounter; 4],
     frames_received: IntCounter,
     frames_received_bytes: IntCounter,
-    bodies_sent: IntCounterVec,
-    bodies_received: IntCounterVec,
+    /// By [`FORMS`].
+    bodies_sent: [IntCounter; 2],
+    bodies_received: [IntCounter; 2],
     relay_connections: IntGauge,
     relay_bytes: IntCounter,
     gauges: Gauges,
@@ -152,29 +159,29 @@ impl Default for Metrics {
                 "Spans of traced transactions, by outcome: `sent` to the collector, or `dropped`.",
                 &["outcome"],
             ),
-            frames_sent: registry.counters(
+            frames_sent: series(&registry.counters(
                 "frames_sent_total",
                 "Frames sent on links, by urgency: `control`, `announce`, `push`, `bulk`.",
                 &["class"],
-            ),
-            frames_sent_bytes: registry.counters(
+            ), CLASSES),
+            frames_sent_bytes: series(&registry.counters(
                 "frames_sent_bytes_total",
                 "Bytes of frames sent on links, by urgency.",
                 &["class"],
-            ),
+            ), CLASSES),
             frames_received: registry.counter("frames_received_total", "Frames received on links."),
             frames_received_bytes: registry
                 .counter("frames_received_bytes_total", "Bytes of frames received on links."),
-            bodies_sent: registry.counters(
+            bodies_sent: series(&registry.counters(
                 "frames_sent_body_bytes_total",
                 "Bytes of bodies in sent frames: uncompressed (`plain`), and as they were sent (`carried`).",
                 &["form"],
-            ),
-            bodies_received: registry.counters(
+            ), FORMS),
+            bodies_received: series(&registry.counters(
                 "frames_received_body_bytes_total",
                 "Bytes of bodies in received frames: uncompressed (`plain`), and as they were received (`carried`).",
                 &["form"],
-            ),
+            ), FORMS),
             relay_connections: registry.gauge(
                 "relay_connections",
                 "Connections that this peer forwards between members of private registers that cannot dial each other.",
@@ -220,19 +227,12 @@ impl Metrics {
         for is_sent in [true, false] {
             self.count_spans(is_sent, 0);
         }
-        for class in [SendPriority::Control, SendPriority::Announce, SendPriority::Push, SendPriority::Bulk] {
-            self.count_sent_frame(class, 0, 0);
-        }
-        let empty = Payload::default();
-        self.count_sent_body(Some(&empty));
-        self.count_received_body(Some(&empty));
     }
 
     /// Counts an event of the core.
     pub fn count_event(&self, event: &Event) {
-        for (counter, count) in &self.inner.event_counters {
-            counter.inc_by(count(event));
-        }
+        let counts = self.inner.event_counters.iter().map(|(counter, count)| (counter, count(event)));
+        counts.filter(|(_, count)| *count > 0).for_each(|(counter, count)| counter.inc_by(count));
         match event {
             Event::Received { hops, age_ms, .. } => {
                 self.inner.hops.observe(f64::from(*hops));
@@ -273,14 +273,8 @@ impl Metrics {
 
     /// Counts sent frames.
     pub fn count_sent_frame(&self, class: SendPriority, frames: u64, bytes: u64) {
-        let class = match class {
-            SendPriority::Control => "control",
-            SendPriority::Announce => "announce",
-            SendPriority::Push => "push",
-            SendPriority::Bulk => "bulk",
-        };
-        self.inner.frames_sent.with_label_values(&[class]).inc_by(frames);
-        self.inner.frames_sent_bytes.with_label_values(&[class]).inc_by(bytes);
+        self.inner.frames_sent[class as usize].inc_by(frames);
+        self.inner.frames_sent_bytes[class as usize].inc_by(bytes);
     }
 
     /// Counts a received frame.
@@ -311,10 +305,15 @@ impl Metrics {
     }
 }
 
-fn count_body(counters: &IntCounterVec, body: Option<&Payload>) {
+/// The series of each label value, for counters that change too often to look them up each time.
+fn series<const N: usize>(counters: &IntCounterVec, values: [&str; N]) -> [IntCounter; N] {
+    values.map(|value| counters.with_label_values(&[value]))
+}
+
+fn count_body([plain, carried]: &[IntCounter; 2], body: Option<&Payload>) {
     if let Some(body) = body {
-        counters.with_label_values(&["plain"]).inc_by(body.len() as u64);
-        counters.with_label_values(&["carried"]).inc_by(body.carried_len() as u64);
+        plain.inc_by(body.len() as u64);
+        carried.inc_by(body.carried_len() as u64);
     }
 }
 

@@ -14,6 +14,7 @@ use sorcha_peer_core::types::{PeerId, TxId};
 
 use super::error::{DbError, OpenError, catch_panic};
 use super::files::LockedDatabase;
+use super::id_index::find_position;
 use super::log_entry::LogEntry;
 use super::log_state::LogState;
 use super::open::{apply_journal_read_only, open_read_only, read_layout};
@@ -26,7 +27,7 @@ use super::schema::{
     PRIVATE_ORDER, RANGE_NODES, REGISTERS, REGISTERS_SCHEMA, REMOVED_NUMBERS, SCHEMA, SEGMENT_BYTES,
     SEGMENTS, SET_ASIDE_IDS, SET_ASIDE_LOG, SET_ASIDE_ORDER, TREES, open_if_exists,
 };
-use super::transaction_reader::{TransactionReader, find_position};
+use super::transaction_reader::TransactionReader;
 use super::{declarations, peer_records, register_order, set_aside};
 
 /// Faults in the report; further ones are only counted.

@@ -13,11 +13,12 @@ use sorcha_peer_core::delivery::Run;
 use sorcha_peer_core::types::TxId;
 
 use super::error::{DamagedTransaction, DbError, catch_panic};
+use super::id_index::find_position;
 use super::log_entry::LogEntry;
 use super::private_index;
 use super::range_index::{self, TimeKey};
 use super::schema::{BY_TIME, IDS, LOG, NUMBERS, OUTBOX, open_if_exists};
-use super::transaction_reader::{TransactionReader, find_position};
+use super::transaction_reader::TransactionReader;
 
 /// How long readers wait for a transaction that is fetched again (guess: other peers answer within some round trips).
 const REFETCH_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -163,8 +164,12 @@ pub(super) struct DamagedRows {
 
 impl DamagedRows {
     /// Finds the rows of a damaged transaction. Where the log entry does not say which transaction it is, the indices are searched, which
-    /// takes some tenths of a second for a million transactions.
-    pub(super) fn find(snapshot: &ReadTransaction, damaged: &DamagedTransaction) -> Result<Self, DbError> {
+    /// takes some tenths of a second for a million transactions. `buffered`: the id that the buffer of ids has at its position.
+    pub(super) fn find(
+        snapshot: &ReadTransaction,
+        damaged: &DamagedTransaction,
+        buffered: Option<TxId>,
+    ) -> Result<Self, DbError> {
         let position = damaged.position;
         let (ids, by_time) = (snapshot.open_table(IDS)?, snapshot.open_table(BY_TIME)?);
         let row = snapshot.open_table(LOG)?.get(position)?.map(|row| row.value().to_vec());
@@ -172,12 +177,13 @@ impl DamagedRows {
         // The header may be intact though another part is damaged. Then both indices confirm it.
         let mut key = entry.as_ref().and_then(|entry| Some(entry.time_key(&entry.header().ok()?)));
         if let Some(found) = &key
-            && (find_position(&ids, &range_index::id_of(found))? != Some(position)
+            && (buffered != Some(range_index::id_of(found))
+                && find_position(&ids, &range_index::id_of(found))? != Some(position)
                 || by_time.get(found)?.is_none())
         {
             key = None;
         }
-        let mut id = key.as_ref().map(range_index::id_of).or(damaged.id);
+        let mut id = key.as_ref().map(range_index::id_of).or(damaged.id).or(buffered);
         if id.is_none() {
             for row in ids.iter()? {
                 let (found, at) = row?;

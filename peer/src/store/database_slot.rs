@@ -1,10 +1,13 @@
 //! The open database behind a lock. It can be closed, reopened and compacted while readers wait for it.
+//!
+//! The groups that the journal has made durable share one write transaction, which is committed only when a reader or a sync needs it: a
+//! commit costs as much as dozens of transactions.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
-use redb::{Database, ReadTransaction, ReadableDatabase, WriteTransaction};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use redb::{Database, Durability, ReadTransaction, ReadableDatabase, WriteTransaction};
 
 use super::error::{DbError, catch_panic};
 
@@ -18,6 +21,64 @@ pub(super) struct DatabaseSlot {
     database: Mutex<Option<Database>>,
     generation: AtomicU64,
     opened: Condvar,
+    uncommitted: Mutex<Option<WriteTransaction>>,
+    /// A snapshot would lack what a reader may already know of. Where `uncommitted` is empty all the same, an error has lost that
+    /// transaction, and the database must be reopened.
+    is_behind: AtomicBool,
+}
+
+/// The right to write to the database.
+pub(super) struct WriteLock<'a> {
+    slot: &'a DatabaseSlot,
+    uncommitted: MutexGuard<'a, Option<WriteTransaction>>,
+}
+
+impl WriteLock<'_> {
+    /// Whether there is a transaction with earlier groups.
+    pub(super) fn has_uncommitted(&self) -> bool {
+        self.uncommitted.is_some()
+    }
+
+    /// Takes the transaction with the earlier groups, or begins one. The caller commits it or gives it back.
+    pub(super) fn take(&mut self) -> Result<WriteTransaction, DbError> {
+        match self.uncommitted.take() {
+            Some(txn) => Ok(txn),
+            None if self.slot.is_behind.load(Ordering::SeqCst) => Err(DbError::Closed),
+            None => Ok(self.slot.database.lock().as_ref().ok_or(DbError::Closed)?.begin_write()?),
+        }
+    }
+
+    /// Makes new readers wait for the transaction that was taken.
+    pub(super) fn hold_readers(&self) {
+        self.slot.is_behind.store(true, Ordering::SeqCst);
+    }
+
+    /// Gives the transaction back. The next reader commits it.
+    pub(super) fn keep(&mut self, txn: WriteTransaction) {
+        self.hold_readers();
+        *self.uncommitted = Some(txn);
+    }
+
+    /// Notes that the transaction that was taken is committed.
+    pub(super) fn release_readers(&self) {
+        self.slot.is_behind.store(false, Ordering::SeqCst);
+    }
+
+    /// Commits the earlier groups without a sync.
+    pub(super) fn commit(&mut self) -> Result<(), DbError> {
+        if self.slot.is_behind.load(Ordering::SeqCst) {
+            commit_unsynced(self.uncommitted.take().ok_or(DbError::Closed)?)?;
+            self.release_readers();
+        }
+        Ok(())
+    }
+}
+
+/// Commits without a sync; the next synced commit of the database includes this one.
+pub(super) fn commit_unsynced(mut txn: WriteTransaction) -> Result<(), DbError> {
+    // Refused only where several processes share a database.
+    txn.set_durability(Durability::None).map_err(|error| DbError::Damaged(error.to_string()))?;
+    Ok(txn.commit()?)
 }
 
 impl DatabaseSlot {
@@ -35,27 +96,34 @@ impl DatabaseSlot {
         let mut slot = self.database.lock();
         self.generation.fetch_add(1, Ordering::Release);
         *slot = Some(database);
+        self.is_behind.store(false, Ordering::SeqCst);
         self.opened.notify_all();
     }
 
     /// Closes the database, if it is open.
     pub(super) fn close(&self) -> Result<(), DbError> {
+        // Where this fails, the journal has all groups that were answered.
+        let _committed = catch_panic(|| self.lock_writes().commit());
         let database = self.database.lock().take();
         database.map_or(Ok(()), |database| catch_panic(|| Ok(database.close()?)))
     }
 
-    /// A snapshot of all that is committed.
+    /// A snapshot of all groups that were answered.
     pub(super) fn begin_read(&self) -> Result<ReadTransaction, DbError> {
+        if self.is_behind.load(Ordering::SeqCst) {
+            self.lock_writes().commit()?;
+        }
         let database = self.database.try_lock_for(COMPACTION_WAIT_MAX).ok_or(DbError::Closed)?;
         Ok(database.as_ref().ok_or(DbError::Closed)?.begin_read()?)
     }
 
-    pub(super) fn begin_write(&self) -> Result<WriteTransaction, DbError> {
-        Ok(self.database.lock().as_ref().ok_or(DbError::Closed)?.begin_write()?)
+    pub(super) fn lock_writes(&self) -> WriteLock<'_> {
+        WriteLock { slot: self, uncommitted: self.uncommitted.lock() }
     }
 
     /// Returns free space in the file to the system. New reads wait until that is done.
     pub(super) fn compact(&self) -> Result<(), DbError> {
+        self.lock_writes().commit()?;
         let (mut database, started) = (self.database.lock(), Instant::now());
         let database = database.as_mut().ok_or(DbError::Closed)?;
         loop {

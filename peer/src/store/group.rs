@@ -12,6 +12,7 @@ use sorcha_peer_core::types::WallTime;
 use super::cursors::{CursorFilter, CursorTables};
 use super::damage::DamageTracker;
 use super::error::DbError;
+use super::id_index::IdBuffer;
 use super::idempotency_keys::IdempotencyKeys;
 use super::log_entry::check_readable;
 use super::log_state::LogState;
@@ -51,8 +52,9 @@ pub(super) fn apply(
     operations: &[Operation],
     now: WallTime,
     damage: &DamageTracker,
+    ids: Option<&IdBuffer>,
 ) -> Result<AppliedGroup, DbError> {
-    let transactions = TransactionTables::open(txn)?;
+    let transactions = TransactionTables::open_buffered(txn, ids)?;
     let (head_before, key_age) = (transactions.state.head, transactions.state.key_age);
     let mut group = Group {
         txn,
@@ -184,7 +186,7 @@ impl Group<'_, '_> {
         received: WallTime,
     ) -> Result<Result<Outcome, StoreFault>, DbError> {
         let (id, applied) = (envelope.id(), &mut self.applied);
-        let position = if let Some(position) = self.transactions.position_of(&id)? {
+        let position = if let Some(position) = self.transactions.find(envelope)? {
             match self.transactions.replace(position, envelope) {
                 // The next reader finds the damage and has the transaction removed.
                 Err(DbError::DamagedTransaction(_)) => {}

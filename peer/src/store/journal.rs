@@ -1,6 +1,6 @@
 //! The journal, a write-ahead log (Mohan et al., ARIES, 1992). A synced commit of the database is expensive whatever it contains, so a group
-//! of operations is written to this small file, synced and answered. The database commits the group without a sync, and syncs about once a
-//! second. After a crash the groups that the database lacks are read from the journal and applied again.
+//! of operations is written to this small file, synced and answered. The database applies the group too, and syncs about once a second.
+//! After a crash the groups that the database lacks are read from the journal and applied again.
 //!
 //! Each group has a frame: a checksum of what follows without the padding (XXH3, 128 bits), the number of the store (8 bytes), the number of
 //! the group (8) and the length of the payload (8), all little-endian; the payload, a [`GroupRecord`] in Protocol Buffers; and zeros up to a
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use redb::{Database, Durability, ReadableDatabase, StorageBackend, WriteTransaction};
+use redb::{Database, ReadableDatabase, StorageBackend, WriteTransaction};
 use sha2::{Digest as _, Sha256};
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, SyncKey};
@@ -23,11 +23,15 @@ use twox_hash::XxHash3_128;
 
 use super::cursors::CursorFilter;
 use super::damage::DamageTracker;
+use super::database_slot::commit_unsynced;
 use super::declarations::RegisterRecord;
 use super::error::DbError;
+use super::id_index::merge_new_ids;
 use super::log_entry::{decode_header, published_again};
 use super::operation::Operation;
-use super::schema::{JOURNAL_BYTES, JOURNAL_GROUP_BYTES_MAX, META, META_GROUP, META_STORE};
+use super::schema::{
+    EARLIER_JOURNAL_BYTES, JOURNAL_BYTES, JOURNAL_GROUP_BYTES_MAX, META, META_GROUP, META_STORE,
+};
 use super::types::Source;
 use super::{group, peer_records};
 
@@ -53,6 +57,7 @@ impl Journal {
     /// Reads the journal of a database and applies the groups that the database lacks. They are readable at once, and synced with the next
     /// synced commit.
     pub(super) fn recover(database: &Database, file: Box<dyn StorageBackend>) -> Result<Self, DbError> {
+        merge_new_ids(database)?;
         let (store, applied) = {
             let meta = database.begin_read()?.open_table(META)?;
             let store = meta
@@ -60,7 +65,7 @@ impl Journal {
                 .ok_or_else(|| DbError::Damaged("the store has no number".to_owned()))?;
             (store.value(), meta.get(META_GROUP)?.map_or(0, |last| last.value()))
         };
-        let mut bytes = vec![0; file.len()?.min(JOURNAL_BYTES) as usize];
+        let mut bytes = vec![0; file.len()?.min(EARLIER_JOURNAL_BYTES) as usize];
         file.read(0, &mut bytes)?;
         let frames = frames_after(&bytes.into(), store, applied).into_values();
         // A crash can cut off only the last frame. A later one was written after the damaged one had been synced and answered.
@@ -83,7 +88,7 @@ impl Journal {
             let operations = operations.collect::<Result<Vec<_>, _>>()?;
             let txn = database.begin_write()?;
             let now = WallTime::from_unix_ms(record.now_unix_ms);
-            group::apply(&txn, &operations, now, &DamageTracker::default())?;
+            group::apply(&txn, &operations, now, &DamageTracker::default(), None)?;
             write_group_number(&txn, number)?;
             commit_unsynced(txn)?;
             (journal.last, journal.end) = (number, journal.end.max(end as u64));
@@ -147,13 +152,6 @@ impl Journal {
 pub(super) fn write_group_number(txn: &WriteTransaction, number: u64) -> Result<(), DbError> {
     txn.open_table(META)?.insert(META_GROUP, number)?;
     Ok(())
-}
-
-/// Commits without a sync; the next synced commit of the database includes this one.
-pub(super) fn commit_unsynced(mut txn: WriteTransaction) -> Result<(), DbError> {
-    // Refused only where several processes share a database.
-    txn.set_durability(Durability::None).map_err(|error| DbError::Damaged(error.to_string()))?;
-    Ok(txn.commit()?)
 }
 
 /// The frame of a group.

@@ -4,7 +4,7 @@
 //! its callers to have verified what they write.
 //!
 //! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal` and database.
-//! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
+//! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `id_index`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
 //!   `peer_records` and `positions` read and write them.
 //! - Private registers: `declarations`; `private_index` and `register_order` find their transactions; `validity` moves those that are not
 //!   valid to `set_aside`.
@@ -25,7 +25,8 @@ mod files;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod group;
-mod group_interval;
+
+mod id_index;
 mod idempotency_keys;
 mod journal;
 mod labels;
@@ -42,6 +43,7 @@ mod positions;
 mod private_index;
 mod queue;
 mod range_index;
+mod recent_log;
 mod register_order;
 mod repair;
 mod report;
@@ -58,7 +60,6 @@ mod writer;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -78,9 +79,10 @@ use self::files::{DirectoryFiles, StoreFiles};
 use self::log_state::LogState;
 use self::operation::{Operation, Outcome};
 use self::positions::Positions;
-use self::schema::{BY_TIME, CURSOR_FILTERS, IDEMPOTENCY_KEYS, IDS, LOG, META, PRIVATE_ORDER, RANGE_NODES};
+use self::schema::{BY_TIME, CURSOR_FILTERS, IDEMPOTENCY_KEYS, LOG, META, PRIVATE_ORDER, RANGE_NODES};
 use self::shared::Shared;
-use self::transaction_reader::{TransactionReader, find_position};
+
+use self::transaction_reader::TransactionReader;
 
 pub use self::check::check;
 pub use self::cursor_lag::{CursorLag, CursorLagCounter};
@@ -93,6 +95,7 @@ pub use self::repair::repair;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
+pub use self::shared::Gathering;
 pub use self::stats::read_stats;
 pub use self::types::{
     LogItem, RecoveredState, Source, StoreOptions, StoreStats, StoredChunk, StoredTransaction,
@@ -174,12 +177,13 @@ impl Store {
             compact_from_bytes: schema::COMPACT_FROM_BYTES.into(),
             clock,
             database: database_slot::DatabaseSlot::default(),
+            ids: id_index::IdBuffer::default(),
             queue: queue::WriteQueue::default(),
             damage: damage::DamageTracker::default(),
             signatures: crate::verify::SignatureCache::default(),
             head: watch::Sender::new(head),
             stats: Mutex::new(stats),
-            next_group: Mutex::new(Instant::now()),
+            recent: Mutex::default(),
             writer: Mutex::new(None),
             lock: Mutex::new(lock),
         });
@@ -218,6 +222,16 @@ impl Store {
 /// Writes. The [`Reply`] comes once the operation is durable, or at once where the queue is full or the store closed. After an error of the
 /// disk an operation may be durable although it was refused.
 impl Store {
+    /// Until the result is dropped, new operations do not start a group, so that they are committed together.
+    pub fn gather(&self) -> Gathering {
+        Gathering::begin(Arc::clone(&self.shared))
+    }
+
+    /// Calls `listener` on the writer's thread whenever it has answered a group. Only the first listener counts.
+    pub fn after_replies(&self, listener: impl Fn() + Send + Sync + 'static) {
+        let _first = self.shared.queue.after_replies.set(Box::new(listener));
+    }
+
     /// Stores a transaction with the next group. The reply is its position; a known transaction keeps its first one, and one
     /// that is set aside is refused.
     pub fn persist(
@@ -340,13 +354,12 @@ impl Store {
         id: &TxId,
         work: impl Fn(&TransactionReader, StoredTransaction) -> Result<T, DbError>,
     ) -> Result<Option<T>, StoreFault> {
-        self.shared.read(|snapshot| {
-            let reader = TransactionReader::new(snapshot)?;
+        self.shared.read_by_id(&[*id], |_, reader| {
             let Some(stored) = reader.get(id, None)? else {
                 self.shared.damage.check_id(id)?;
                 return Ok(None);
             };
-            work(&reader, stored).map(Some)
+            work(reader, stored).map(Some)
         })
     }
 
@@ -356,8 +369,7 @@ impl Store {
         ids: &[TxId],
         body_bytes_max: u64,
     ) -> Result<Vec<Option<StoredTransaction>>, StoreFault> {
-        self.shared.read(|snapshot| {
-            let reader = TransactionReader::new(snapshot)?;
+        self.shared.read_by_id(ids, |_, reader| {
             let read = |id| {
                 let Some(stored) = reader.get(id, Some(&self.shared.signatures))? else { return Ok(None) };
                 let length = stored.envelope.header().body_bytes;
@@ -371,8 +383,7 @@ impl Store {
 
     /// One chunk of a body with its proof, for another peer, and the transaction's register if that is private.
     pub fn chunk(&self, id: &TxId, index: u32) -> Result<Option<StoredChunk>, StoreFault> {
-        self.shared.read(|snapshot| {
-            let reader = TransactionReader::new(snapshot)?;
+        self.shared.read_by_id(&[*id], |_, reader| {
             let Some(stored) = reader.get(id, None)? else { return Ok(None) };
             let private = stored.envelope.header().private;
             Ok(reader.chunk(&stored, index)?.map(|(data, proof)| (data, proof, private)))
@@ -381,15 +392,14 @@ impl Store {
 
     /// Which of the transactions are in the store.
     pub fn contains(&self, ids: &[TxId]) -> Result<Vec<bool>, StoreFault> {
-        self.shared.read(|snapshot| {
-            let known = snapshot.open_table(IDS)?;
-            ids.iter().map(|id| Ok(find_position(&known, id)?.is_some())).collect()
-        })
+        self.shared
+            .read_by_id(ids, |_, reader| ids.iter().map(|id| Ok(reader.position_of(id)?.is_some())).collect())
     }
 
     /// Which of the transactions are in the store, and in which private register.
     pub fn presence(&self, ids: &[TxId]) -> Result<Vec<Presence>, StoreFault> {
-        self.shared.read(|snapshot| transaction_reader::read_presence(snapshot, ids))
+        self.shared
+            .read_by_id(ids, |snapshot, reader| transaction_reader::read_presence(snapshot, reader, ids))
     }
 
     /// The highest valid number of each origin in a private register, also where retention has removed that transaction.
@@ -414,16 +424,13 @@ impl Store {
     pub fn ids_with_prefix(&self, prefix: &[u8]) -> Result<Vec<TxId>, StoreFault> {
         let mut first = [0; 32];
         first.iter_mut().zip(prefix).for_each(|(into, byte)| *into = *byte);
-        self.shared.read(|snapshot| {
-            let mut found = Vec::new();
-            for row in snapshot.open_table(IDS)?.range::<&[u8; 32]>(&first..)?.take(2) {
-                let id = *row?.0.value();
-                if id.starts_with(prefix) {
-                    found.push(TxId::from_bytes(id));
-                }
-            }
-            Ok(found)
-        })
+        let first = TxId::from_bytes(first);
+        self.shared.read_after(
+            || self.shared.ids.list_from(first, 2),
+            |snapshot, buffered| {
+                Ok(TransactionReader::with_buffered(snapshot, buffered)?.ids_with_prefix(prefix, first)?)
+            },
+        )
     }
 
     /// The transaction that was accepted under this idempotency key within the configured time.
@@ -557,9 +564,9 @@ impl Store {
         self.shared.head.subscribe()
     }
 
-    /// When the next group starts at the earliest: headers that are signed before then are committed with it.
-    pub fn next_group(&self) -> Instant {
-        *self.shared.next_group.lock()
+    /// As [`Self::log_after`], without blocking; `None` unless the next transaction is among the last ones, which are in memory.
+    pub fn recent_log_after(&self, position: u64, limit: usize) -> Option<Vec<LogItem>> {
+        self.shared.recent.lock().after(position, limit)
     }
 
     /// Statistics of the store.

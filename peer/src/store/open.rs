@@ -17,6 +17,7 @@ use super::files::{
     DATABASE_FILE, DirectoryFiles, JOURNAL_FILE, NEW_DATABASE_FILE, StoreFiles, install_new_database,
     open_or_create, sync_directory,
 };
+use super::id_index::merge_new_ids;
 use super::idempotency_keys::IdempotencyKeys;
 use super::journal::Journal;
 use super::log_state::LogState;
@@ -89,7 +90,7 @@ pub(super) fn open_read_only(file: &Path) -> Result<Database, DbError> {
 pub(super) fn apply_journal_read_only(database: &Database, file: &Path) -> Result<(), DbError> {
     match File::open(file.with_file_name(JOURNAL_FILE)) {
         Ok(journal) => Journal::recover(database, Box::new(OverlayFile::new(journal)?)).map(|_| ()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => merge_new_ids(database),
         Err(error) => Err(error.into()),
     }
 }

@@ -5,11 +5,11 @@ use redb::{ReadableTable, WriteTransaction};
 use sorcha_peer_core::types::PeerId;
 
 use super::error::DbError;
+use super::id_index::find_position;
 use super::log_entry::LogEntry;
 use super::private_index::NumberKey;
 use super::range_index::{self, TimeKey};
 use super::schema::{BY_TIME, IDS, LOG, META, META_OUTBOX_LOST, NUMBERS, OUTBOX, SET_ASIDE_IDS};
-use super::transaction_reader::find_position;
 
 /// Age of the transactions, relative to the newest one, ms. Older ones have reached other peers, unless this peer was alone for a day. Where
 /// retention has removed them from other peers, they would be delivered a second time.

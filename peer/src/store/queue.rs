@@ -1,6 +1,7 @@
 //! The bounded queue of the writer. It decides when a group of operations is ready, not what they do.
 
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
@@ -8,10 +9,16 @@ use sorcha_peer_core::event::StoreFault;
 
 use super::operation::{Operation, Outcome, Reply};
 use super::schema::{GROUP_BYTES_MAX, GROUP_OPS_MAX, QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
-use crate::arrival_tracker::{ArrivalTracker, BATCH_ENOUGH};
+use crate::group_pacer::GroupPacer;
 
 /// How long an operation without a waiting caller may stay in the queue (guess).
 const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Longest time between the starts of two groups. Above that between two batches of the signer, so that under load the transactions of other
+/// peers are committed with this peer's own.
+const INTERVAL_MAX: Duration = Duration::from_millis(50);
+/// With this many awaited operations there is no more waiting (guess: a larger group costs hardly less for each).
+const GROUP_ENOUGH: usize = 256;
 
 /// An operation with the reply to its caller, if that waits for one.
 pub(super) type Request = (Operation, Option<Reply<Outcome>>);
@@ -26,28 +33,81 @@ pub(super) struct NextGroup {
     pub(super) is_last: bool,
 }
 
-#[derive(Default)]
 struct State {
     requests: VecDeque<Request>,
     bytes: usize,
     awaited: usize,
-    /// Operations of clients. A group starts early once enough of them wait, or no more arrive.
-    clients: ArrivalTracker,
+    /// Those of clients, which do not wait for others: their headers have waited for a common signature already.
+    by_clients: usize,
+    /// Awaited operations of the group that the writer has taken last, until it is answered.
+    committing: usize,
     /// When the oldest operation without a waiting caller arrived.
     unawaited_since: Option<Instant>,
+    pacer: GroupPacer,
+    /// Callers that are adding several operations for one group.
+    gathering: usize,
+    /// When the writer wakes by itself, if it sleeps with a timeout.
+    wakes_at: Option<Instant>,
     reopen: Option<u64>,
-    /// The writer lets a group grow, and need not be woken for each operation.
-    is_growing: bool,
     is_closed: bool,
 }
 
-#[derive(Default)]
 pub(super) struct WriteQueue {
     state: Mutex<State>,
     filled: Condvar,
+    /// Called when the writer has answered a group.
+    pub(super) after_replies: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+impl Default for WriteQueue {
+    fn default() -> Self {
+        let state = State {
+            requests: VecDeque::new(),
+            bytes: 0,
+            awaited: 0,
+            by_clients: 0,
+            committing: 0,
+            unawaited_since: None,
+            pacer: GroupPacer::new(INTERVAL_MAX, GROUP_ENOUGH),
+            gathering: 0,
+            wakes_at: None,
+            reopen: None,
+            is_closed: false,
+        };
+        Self { state: Mutex::new(state), filled: Condvar::new(), after_replies: OnceLock::new() }
+    }
 }
 
 impl WriteQueue {
+    /// New operations do not wake the writer until [`Self::end_gathering`].
+    pub(super) fn begin_gathering(&self) {
+        self.state.lock().gathering += 1;
+    }
+
+    pub(super) fn end_gathering(&self) {
+        let mut state = self.state.lock();
+        state.gathering -= 1;
+        self.wake_if_due_sooner(&state);
+    }
+
+    fn wake_if_due_sooner(&self, state: &State) {
+        if state.gathering == 0
+            && let Some(due) = state.due_at(Instant::now())
+            && state.wakes_at.is_none_or(|wakes_at| due < wakes_at)
+        {
+            self.filled.notify_one();
+        }
+    }
+
+    /// Notes that the answers to the last group follow, and sends them by calling `reply`.
+    pub(super) fn answer_group(&self, reply: impl FnOnce()) {
+        self.state.lock().committing = 0;
+        reply();
+        if let Some(after_replies) = self.after_replies.get() {
+            after_replies();
+        }
+    }
+
     /// Adds an operation, or refuses it at once where the queue is full or closed.
     pub(super) fn push(&self, operation: Operation, reply: Option<Reply<Outcome>>) {
         let mut state = self.state.lock();
@@ -60,10 +120,7 @@ impl WriteQueue {
             ))
         } else {
             state.push(operation, reply);
-            if !state.is_growing || state.awaited >= BATCH_ENOUGH {
-                self.filled.notify_one();
-            }
-            return;
+            return self.wake_if_due_sooner(&state);
         };
         drop(state);
         refuse([reply], &fault);
@@ -85,7 +142,7 @@ impl WriteQueue {
     pub(super) fn refuse_all(&self) {
         self.close();
         let requests = std::mem::take(&mut self.state.lock().requests);
-        refuse(requests.into_iter().map(|(_, reply)| reply), &closed());
+        self.answer_group(|| refuse(requests.into_iter().map(|(_, reply)| reply), &closed()));
     }
 
     /// Whether a caller waits for an operation in the queue.
@@ -97,24 +154,16 @@ impl WriteQueue {
         self.state.lock().is_closed
     }
 
-    /// Waits for operations, at most until `deadline`, and takes a group of them. The group grows until `grow_until`, until there are
-    /// enough operations, or until no more clients arrive.
-    pub(super) fn take(&self, deadline: Option<Instant>, grow_until: Instant) -> NextGroup {
+    /// Waits until a group is due, at most until `deadline`, and takes it.
+    pub(super) fn take(&self, deadline: Option<Instant>) -> NextGroup {
         let mut state = self.state.lock();
         loop {
             let now = Instant::now();
-            let grow_until = state.clients.idle_at().map_or(grow_until, |idle| idle.min(grow_until));
-            let grow_until = (state.awaited > 0 && grow_until > now).then_some(grow_until);
-            let unawaited_until = state.unawaited_since.map(|since| since + UNAWAITED_WAIT_MAX);
-            let until = deadline.into_iter().chain(unawaited_until).min();
-            let is_ready = state.awaited >= BATCH_ENOUGH || (state.awaited > 0 && grow_until.is_none());
-            let is_due = is_ready || state.is_closed || state.reopen.is_some();
-            if is_due || until.is_some_and(|until| until <= now) {
-                state.is_growing = false;
-                return state.take();
+            state.wakes_at = deadline.into_iter().chain(state.due_at(now)).min();
+            if state.is_closed || state.reopen.is_some() || state.wakes_at.is_some_and(|at| at <= now) {
+                return state.take(now);
             }
-            state.is_growing = grow_until.is_some();
-            match until.into_iter().chain(grow_until).min() {
+            match state.wakes_at {
                 None => self.filled.wait(&mut state),
                 Some(until) => {
                     self.filled.wait_until(&mut state, until);
@@ -129,16 +178,23 @@ impl State {
         self.bytes += operation.bytes();
         if reply.is_some() {
             self.awaited += 1;
+            self.pacer.note_in_progress(self.awaited + self.committing);
         } else {
             self.unawaited_since.get_or_insert_with(Instant::now);
         }
-        if operation.is_by_client() {
-            self.clients.add(Instant::now());
-        }
+        self.by_clients += usize::from(operation.is_by_client());
         self.requests.push_back((operation, reply));
     }
 
-    fn take(&mut self) -> NextGroup {
+    /// When the next group starts; `None` while no operation waits.
+    fn due_at(&self, now: Instant) -> Option<Instant> {
+        if self.awaited == 0 {
+            return self.unawaited_since.map(|since| since + UNAWAITED_WAIT_MAX);
+        }
+        Some(self.pacer.wait_until(self.awaited, now).filter(|_| self.by_clients == 0).unwrap_or(now))
+    }
+
+    fn take(&mut self, now: Instant) -> NextGroup {
         let (mut requests, mut taken) = (Vec::new(), 0);
         while let Some((operation, _)) = self.requests.front() {
             let bytes = operation.bytes();
@@ -150,11 +206,15 @@ impl State {
             requests.extend(self.requests.pop_front());
         }
         self.bytes -= taken;
-        self.awaited -= requests.iter().filter(|(_, reply)| reply.is_some()).count();
+        self.committing = requests.iter().filter(|(_, reply)| reply.is_some()).count();
+        self.awaited -= self.committing;
+        if self.committing > 0 {
+            self.pacer.start_group(self.committing, now);
+        }
         if self.requests.is_empty() {
             self.unawaited_since = None;
         }
-        self.clients.remove(requests.iter().filter(|(operation, _)| operation.is_by_client()).count());
+        self.by_clients -= requests.iter().filter(|(operation, _)| operation.is_by_client()).count();
         let is_last = self.is_closed && self.requests.is_empty();
         NextGroup { requests, reopen: self.reopen.take(), is_last }
     }
@@ -184,56 +244,69 @@ mod tests {
         queue.push(Operation::DeleteCursor(String::new()), Some(Box::new(|_| ())));
     }
 
-    fn take(queue: &WriteQueue, grow: Duration) -> (usize, Duration) {
-        let began = Instant::now();
-        let group = queue.take(None, began + grow);
-        (group.requests.len(), began.elapsed())
+    /// The size of the next group, which is answered at once.
+    fn take(queue: &WriteQueue) -> usize {
+        let group = queue.take(Some(Instant::now() + Duration::from_secs(20)));
+        queue.answer_group(|| ());
+        group.requests.len()
+    }
+
+    /// A queue whose groups are an hour apart unless they have 100 operations.
+    fn busy_queue() -> WriteQueue {
+        let queue = WriteQueue::default();
+        queue.state.lock().pacer = GroupPacer::new(Duration::from_secs(3_600), GROUP_ENOUGH);
+        (0..100).for_each(|_| push_by_peer(&queue));
+        assert_eq!(take(&queue), 100);
+        queue
+    }
+
+    fn is_due(queue: &WriteQueue) -> bool {
+        let now = Instant::now();
+        queue.state.lock().due_at(now) == Some(now)
     }
 
     #[test]
-    fn a_group_grows_until_its_time_is_over_or_it_has_enough() {
-        let queue = WriteQueue::default();
+    fn under_load_a_group_grows_until_it_is_as_large_as_the_last() {
+        let queue = busy_queue();
+        (0..99).for_each(|_| push_by_peer(&queue));
+        assert!(!is_due(&queue));
         push_by_peer(&queue);
-        let (operations, took) = take(&queue, Duration::from_millis(80));
-        assert_eq!(operations, 1);
-        assert!(took >= Duration::from_millis(80), "{took:?}");
-        (0..BATCH_ENOUGH).for_each(|_| push_by_peer(&queue));
-        let (operations, took) = take(&queue, Duration::from_secs(20));
-        assert_eq!(operations, BATCH_ENOUGH);
-        assert!(took < Duration::from_secs(10), "{took:?}");
+        assert!(is_due(&queue));
     }
 
     #[test]
-    fn a_group_starts_early_once_no_more_clients_arrive() {
-        let queue = WriteQueue::default();
-        (0..3).for_each(|_| push_by_client(&queue));
+    fn the_operation_of_a_client_starts_the_group() {
+        let queue = busy_queue();
         push_by_peer(&queue);
-        let (operations, took) = take(&queue, Duration::from_secs(20));
-        assert_eq!(operations, 4);
-        assert!(took < Duration::from_secs(10), "{took:?}");
+        push_by_client(&queue);
+        assert!(is_due(&queue));
     }
 
     #[test]
-    fn a_writer_without_work_is_woken_by_the_first_operation() {
-        let queue = WriteQueue::default();
+    fn a_writer_without_work_is_woken_when_a_caller_has_added_all_its_operations() {
+        let (queue, began) = (WriteQueue::default(), Instant::now());
         std::thread::scope(|scope| {
             scope.spawn(|| {
+                while queue.state.lock().wakes_at.is_none() {
+                    std::thread::yield_now();
+                }
+                queue.begin_gathering();
+                push_by_client(&queue);
                 std::thread::sleep(Duration::from_millis(20));
                 push_by_client(&queue);
+                queue.end_gathering();
             });
-            let (operations, took) = take(&queue, Duration::from_secs(20));
-            assert_eq!(operations, 1);
-            assert!(took < Duration::from_secs(10), "{took:?}");
+            assert_eq!(take(&queue), 2);
         });
+        assert!(began.elapsed() < Duration::from_secs(10));
     }
 
     #[test]
     fn closing_starts_the_group_at_once() {
-        let queue = WriteQueue::default();
+        let (queue, began) = (busy_queue(), Instant::now());
         push_by_peer(&queue);
         queue.close();
-        let began = Instant::now();
-        assert!(queue.take(None, began + Duration::from_secs(20)).is_last);
+        assert!(queue.take(None).is_last);
         assert!(began.elapsed() < Duration::from_secs(10));
     }
 }

@@ -6,8 +6,9 @@
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
 /// Version of this layout. A store of a higher version is refused; one of a lower version is migrated when it is opened. Version 1 lacks
-/// [`META_HEAD`], [`META_FLOOR`], [`META_BYTES`] and [`CERTIFICATE_TIMES`], version 2 a journal, version 3 the tables of private registers.
-pub(super) const SCHEMA: u64 = 4;
+/// [`META_HEAD`], [`META_FLOOR`], [`META_BYTES`] and [`CERTIFICATE_TIMES`], version 2 a journal, version 3 the tables of private registers,
+/// version 4 [`NEW_IDS`] .
+pub(super) const SCHEMA: u64 = 5;
 /// The first version with a journal.
 pub(super) const JOURNAL_SCHEMA: u64 = 3;
 /// The first version with private registers.
@@ -54,6 +55,8 @@ pub(super) const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 pub(super) const STARTS: TableDefinition<u64, u64> = TableDefinition::new("starts");
 /// Transaction id -> position.
 pub(super) const IDS: TableDefinition<&[u8; 32], u64> = TableDefinition::new("ids");
+/// (First position, count) -> the ids at these positions, one after another. They may not be in [`IDS`] yet.
+pub(super) const NEW_IDS: TableDefinition<(u64, u16), &[u8]> = TableDefinition::new("new_ids");
 /// (Position, segment) -> part of a body that is not in the log entry.
 pub(super) const SEGMENTS: TableDefinition<(u64, u32), &[u8]> = TableDefinition::new("segments");
 /// (Position, level, block) -> nodes of the chunk tree of a body of several chunks, 32 bytes each.
@@ -198,9 +201,11 @@ pub(super) const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(super) const GROUP_OPS_MAX: usize = 4096;
 /// Bytes in one group, not counting one larger body (guess: within the smallest useful cache).
 pub(super) const GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Size of the journal's file, allocated in advance: two seconds of 1,000 transactions/s of 1 KB. [`RESERVE_BYTES`] has room for the same
-/// data in the database.
-pub(super) const JOURNAL_BYTES: u64 = 2 * 1024 * 1024;
+/// Size of the journal's file, allocated in advance. With a longer one the sync of the database, during which no group starts, takes too long
+/// (measured: docs/internals/benchmarks.md). [`RESERVE_BYTES`] has room for the same data in the database.
+pub(super) const JOURNAL_BYTES: u64 = 1024 * 1024;
+/// Size of the journal of layouts 3 and 4.
+pub(super) const EARLIER_JOURNAL_BYTES: u64 = 2 * 1024 * 1024;
 /// Larger groups are written to the database at once: their cost is the bytes, which the journal would write a second time (guess).
 pub(super) const JOURNAL_GROUP_BYTES_MAX: usize = 256 * 1024;
 /// Bytes that stay free on the disk: for the repair of the database at the next start and the logs of other programs (guess).

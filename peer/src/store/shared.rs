@@ -4,14 +4,14 @@ use std::fmt;
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use redb::ReadTransaction;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use tokio::sync::watch;
 
 use super::damage::{DamageTracker, DamagedRows};
@@ -19,10 +19,13 @@ use super::database_slot::DatabaseSlot;
 use super::error::{DamagedTransaction, DbError, catch_panic};
 use super::files::StoreFiles;
 use super::group::AppliedGroup;
+use super::id_index::IdBuffer;
 use super::log_state::LogState;
 use super::operation::{Operation, Outcome, Reply};
 use super::queue::WriteQueue;
+use super::recent_log::RecentLog;
 use super::schema::META;
+use super::transaction_reader::TransactionReader;
 use super::types::StoreStats;
 use crate::verify::SignatureCache;
 
@@ -45,6 +48,7 @@ pub(super) struct Shared {
     /// The wall clock, for the age of idempotency keys.
     pub(super) clock: Box<dyn Fn() -> WallTime + Send + Sync>,
     pub(super) database: DatabaseSlot,
+    pub(super) ids: IdBuffer,
     pub(super) queue: WriteQueue,
     pub(super) damage: DamageTracker,
     /// Verified signatures of transactions without a checksum.
@@ -52,11 +56,28 @@ pub(super) struct Shared {
     /// The last durable position.
     pub(super) head: watch::Sender<u64>,
     pub(super) stats: Mutex<StoreStats>,
-    /// When the next group starts at the earliest.
-    pub(super) next_group: Mutex<Instant>,
+    /// Filled only while a subscriber watches `head`.
+    pub(super) recent: Mutex<RecentLog>,
     pub(super) writer: Mutex<Option<JoinHandle<()>>>,
     /// The lock of the state directory.
     pub(super) lock: Mutex<Option<File>>,
+}
+
+/// Keeps new operations together for one group until it is dropped.
+#[derive(Debug)]
+pub struct Gathering(Arc<Shared>);
+
+impl Gathering {
+    pub(super) fn begin(shared: Arc<Shared>) -> Self {
+        shared.queue.begin_gathering();
+        Self(shared)
+    }
+}
+
+impl Drop for Gathering {
+    fn drop(&mut self) {
+        self.0.queue.end_gathering();
+    }
 }
 
 impl fmt::Debug for Shared {
@@ -77,10 +98,31 @@ impl Shared {
         &self,
         work: impl Fn(&ReadTransaction) -> Result<T, DbError>,
     ) -> Result<T, StoreFault> {
+        self.read_after(|| (), |snapshot, ()| work(snapshot))
+    }
+
+    /// As [`Self::read`], with a reader that finds these ids.
+    pub(super) fn read_by_id<T>(
+        &self,
+        ids: &[TxId],
+        work: impl Fn(&ReadTransaction, &TransactionReader) -> Result<T, DbError>,
+    ) -> Result<T, StoreFault> {
+        self.read_after(
+            || self.ids.find(ids),
+            |snapshot, buffered| work(snapshot, &TransactionReader::with_buffered(snapshot, buffered)?),
+        )
+    }
+
+    /// As [`Self::read`]. `ask_buffer` runs before each snapshot is taken: an id that has left the buffer by then is in the snapshot.
+    pub(super) fn read_after<B, T>(
+        &self,
+        ask_buffer: impl Fn() -> B,
+        work: impl Fn(&ReadTransaction, B) -> Result<T, DbError>,
+    ) -> Result<T, StoreFault> {
         let deadline = Instant::now() + REOPEN_WAIT_MAX;
         loop {
             let (generation, damage_generation) = (self.database.generation(), self.damage.generation());
-            let error = match catch_panic(|| work(&self.database.begin_read()?)) {
+            let error = match catch_panic(|| self.read_once(&ask_buffer, &work)) {
                 Ok(found) => return Ok(found),
                 Err(DbError::DamagedTransaction(damaged)) => {
                     self.remove_damaged(&damaged, damage_generation)?;
@@ -104,6 +146,20 @@ impl Shared {
                 return Err(error.to_fault(&self.file));
             }
         }
+    }
+
+    fn read_once<B, T>(
+        &self,
+        ask_buffer: impl FnOnce() -> B,
+        work: impl FnOnce(&ReadTransaction, B) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
+        let (generation, buffered) = (self.database.generation(), ask_buffer());
+        let snapshot = self.database.begin_read()?;
+        // A reopened database may have assigned the positions of a failed group again.
+        if self.database.generation() != generation {
+            return Err(DbError::Closed);
+        }
+        work(&snapshot, buffered)
     }
 
     /// The numbers that change with the transactions.
@@ -141,7 +197,9 @@ impl Shared {
     /// Has a damaged transaction removed, unless another one was removed since `generation`.
     fn remove_damaged(&self, damaged: &DamagedTransaction, generation: u64) -> Result<(), StoreFault> {
         let fault = |error: DbError| error.to_fault(&self.file);
-        let rows = catch_panic(|| DamagedRows::find(&self.database.begin_read()?, damaged)).map_err(fault)?;
+        let find = |snapshot: &ReadTransaction, buffered| DamagedRows::find(snapshot, damaged, buffered);
+        let rows =
+            catch_panic(|| self.read_once(|| self.ids.id_at(damaged.position), find)).map_err(fault)?;
         let (id, remains) = (rows.id, rows.remains.clone());
         let (sender, answer) = mpsc::sync_channel(1);
         let reply = Box::new(move |result| drop(sender.send(result)));
@@ -190,7 +248,11 @@ impl Shared {
     }
 
     /// Publishes the head and the statistics after a durable group.
-    pub(super) fn publish(&self, group: &AppliedGroup, took: Duration) {
+    pub(super) fn publish(&self, operations: &[Operation], group: &AppliedGroup, took: Duration) {
+        match self.head.receiver_count() {
+            0 => self.recent.lock().clear(),
+            _ => self.recent.lock().add_group(operations, group),
+        }
         let bytes = self.files.bytes();
         let mut stats = self.stats.lock();
         stats.transactions = group.transactions;
@@ -208,6 +270,19 @@ impl Shared {
         }
         drop(stats);
         self.head.send_if_modified(|head| std::mem::replace(head, group.state.head) != group.state.head);
+    }
+
+    /// Moves the ids whose turn has come from the buffer to the database. `head` is the last assigned position.
+    pub(super) fn sweep_ids(&self, head: u64, now: Instant) -> Result<(), DbError> {
+        let count = self.ids.count_due(now);
+        if count > 0 {
+            let mut writes = self.database.lock_writes();
+            let txn = writes.take()?;
+            writes.hold_readers();
+            self.ids.sweep(&txn, count, head, now)?;
+            writes.keep(txn);
+        }
+        Ok(())
     }
 
     /// Updates the size of the file in the statistics, and returns it.

@@ -1,10 +1,11 @@
 //! Reads transactions on a snapshot, and verifies them before they leave the store. Log entries have a checksum, certificates a digest, and
 //! larger bodies the root hash in their header.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use redb::{ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError};
+use redb::{ReadOnlyTable, ReadTransaction, ReadableTableMetadata, StorageError};
 use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::register::Presence;
 use sorcha_peer_core::tree::{self, Body};
@@ -12,6 +13,7 @@ use sorcha_peer_core::types::{Hash, TxId, WallTime, bounds::CHUNK_BYTES};
 
 use super::certificates::CertificateReader;
 use super::error::DbError;
+use super::id_index::{IdPositions, find_position};
 use super::log_entry::{LogEntry, tree_rows};
 use super::schema::{IDS, INDEX_BYTES, LOG, NUMBERS, SEGMENT_BYTES, SEGMENTS, TREE_NODES_PER_ROW, TREES};
 use super::types::StoredTransaction;
@@ -23,17 +25,45 @@ pub(super) struct TransactionReader {
     segments: ReadOnlyTable<(u64, u32), &'static [u8]>,
     trees: ReadOnlyTable<(u64, u8, u32), &'static [u8]>,
     certificates: CertificateReader,
+    /// What the buffer of ids knew before the snapshot was taken.
+    buffered: IdPositions,
 }
 
 impl TransactionReader {
+    /// A reader that does not look transactions up by id, or whose database has no buffer of ids.
     pub(super) fn new(snapshot: &ReadTransaction) -> Result<Self, DbError> {
+        Self::with_buffered(snapshot, IdPositions::new())
+    }
+
+    pub(super) fn with_buffered(snapshot: &ReadTransaction, buffered: IdPositions) -> Result<Self, DbError> {
         Ok(Self {
+            buffered,
             log: snapshot.open_table(LOG)?,
             ids: snapshot.open_table(IDS)?,
             segments: snapshot.open_table(SEGMENTS)?,
             trees: snapshot.open_table(TREES)?,
             certificates: CertificateReader::new(snapshot)?,
         })
+    }
+
+    /// The position of a transaction, if the store has it.
+    pub(super) fn position_of(&self, id: &TxId) -> Result<Option<u64>, StorageError> {
+        match self.buffered.get(id) {
+            Some(position) if self.log.get(position)?.is_some() => Ok(Some(*position)),
+            _ => find_position(&self.ids, id),
+        }
+    }
+
+    /// The first two ids that begin with `prefix`; none of them is below `first`.
+    pub(super) fn ids_with_prefix(&self, prefix: &[u8], first: TxId) -> Result<Vec<TxId>, StorageError> {
+        let mut found = BTreeSet::new();
+        for row in self.ids.range::<&[u8; 32]>(first.as_bytes()..)?.take(2) {
+            found.insert(TxId::from_bytes(*row?.0.value()));
+        }
+        for id in self.buffered.keys() {
+            found.extend(self.position_of(id)?.map(|_| *id));
+        }
+        Ok(found.into_iter().filter(|id| id.as_bytes().starts_with(prefix)).take(2).collect())
     }
 
     /// One transaction, with its body where that is small. For another peer `signatures` is set: then the signature of an entry without a
@@ -43,7 +73,7 @@ impl TransactionReader {
         id: &TxId,
         signatures: Option<&SignatureCache>,
     ) -> Result<Option<StoredTransaction>, DbError> {
-        let Some(position) = find_position(&self.ids, id)? else { return Ok(None) };
+        let Some(position) = self.position_of(id)? else { return Ok(None) };
         let read = || {
             let entry = self.entry(position)?;
             let stored = self.verified(position, &entry)?;
@@ -259,20 +289,15 @@ impl TransactionReader {
     }
 }
 
-/// The position of a transaction, if the store has it.
-pub(super) fn find_position(
-    ids: &impl ReadableTable<&'static [u8; 32], u64>,
-    id: &TxId,
-) -> Result<Option<u64>, StorageError> {
-    Ok(ids.get(id.as_bytes())?.map(|position| position.value()))
-}
-
 /// Which of the transactions the store holds, and in which private register. The header says that, because it has a checksum.
-pub(super) fn read_presence(snapshot: &ReadTransaction, ids: &[TxId]) -> Result<Vec<Presence>, DbError> {
-    let (reader, are_all_open) =
-        (TransactionReader::new(snapshot)?, snapshot.open_table(NUMBERS)?.is_empty()?);
+pub(super) fn read_presence(
+    snapshot: &ReadTransaction,
+    reader: &TransactionReader,
+    ids: &[TxId],
+) -> Result<Vec<Presence>, DbError> {
+    let are_all_open = snapshot.open_table(NUMBERS)?.is_empty()?;
     let read = |id: &TxId| {
-        let Some(position) = find_position(&reader.ids, id)? else { return Ok(Presence::Absent) };
+        let Some(position) = reader.position_of(id)? else { return Ok(Presence::Absent) };
         if are_all_open {
             return Ok(Presence::Open);
         }

@@ -11,6 +11,7 @@ use sorcha_peer_core::types::{TxId, WallTime};
 use super::certificates::CertificateArchive;
 use super::damage::DamagedRows;
 use super::error::DbError;
+use super::id_index::{IdBuffer, IdIndex};
 use super::labels::RemovedLabels;
 use super::log_entry::{LogEntry, tree_rows};
 use super::log_state::LogState;
@@ -19,8 +20,8 @@ use super::private_index::{self, NumberKey, PrivateIndex};
 use super::range_index::{self, RangeIndexWriter, TimeKey};
 use super::register_order::{self, RegisterOrder};
 use super::schema::{
-    BY_TIME, IDS, INDEX_BYTES, INLINE_BYTES_MAX, LOG, META, OPEN_INDEX_STEP_MAX, OPEN_ORDER, OUTBOX,
-    RANGE_NODES, SEGMENT_BYTES, SEGMENTS, TREES, VACATED,
+    BY_TIME, INDEX_BYTES, INLINE_BYTES_MAX, LOG, META, OPEN_INDEX_STEP_MAX, OPEN_ORDER, OUTBOX, RANGE_NODES,
+    SEGMENT_BYTES, SEGMENTS, TREES, VACATED,
 };
 use super::set_aside::{SetAsideRow, SetAsideTables};
 
@@ -31,7 +32,7 @@ pub(super) struct TransactionTables<'txn> {
     pub(super) certificates: CertificateArchive<'txn>,
     /// Transactions that clients submitted here and that no other peer is known to hold.
     pub(super) outbox: Table<'txn, &'static [u8; 40], ()>,
-    ids: Table<'txn, &'static [u8; 32], u64>,
+    ids: IdIndex<'txn>,
     log: Table<'txn, u64, &'static [u8]>,
     segments: Table<'txn, (u64, u32), &'static [u8]>,
     trees: Table<'txn, (u64, u8, u32), &'static [u8]>,
@@ -46,15 +47,23 @@ pub(super) struct TransactionTables<'txn> {
 }
 
 impl<'txn> TransactionTables<'txn> {
-    /// Opens the tables. Call [`Self::write_state`] after changes.
+    /// Opens the tables of a database that has no buffer of ids. Call [`Self::write_state`] after changes.
     pub(super) fn open(txn: &'txn WriteTransaction) -> Result<Self, DbError> {
+        Self::open_buffered(txn, None)
+    }
+
+    /// As [`Self::open`], for the writer of a running store.
+    pub(super) fn open_buffered(
+        txn: &'txn WriteTransaction,
+        ids: Option<&'txn IdBuffer>,
+    ) -> Result<Self, DbError> {
         let meta = txn.open_table(META)?;
         Ok(Self {
             state: LogState::read(&meta)?,
             meta,
             certificates: CertificateArchive::open(txn)?,
             outbox: txn.open_table(OUTBOX)?,
-            ids: txn.open_table(IDS)?,
+            ids: IdIndex::open(txn, ids)?,
             log: txn.open_table(LOG)?,
             segments: txn.open_table(SEGMENTS)?,
             trees: txn.open_table(TREES)?,
@@ -71,6 +80,7 @@ impl<'txn> TransactionTables<'txn> {
     /// Writes what changes with the transactions, once for all of them.
     pub(super) fn write_state(&mut self) -> Result<(), DbError> {
         self.index_inserted()?;
+        self.ids.write_new()?;
         self.open_order.index_inserted()?;
         self.private.order.index_inserted()?;
         self.state.write(&mut self.meta)
@@ -78,7 +88,7 @@ impl<'txn> TransactionTables<'txn> {
 
     /// The number of transactions.
     pub(super) fn len(&self) -> Result<u64, DbError> {
-        Ok(self.ids.len()?)
+        Ok(self.log.len()?)
     }
 
     /// The number of open transactions.
@@ -112,7 +122,21 @@ impl<'txn> TransactionTables<'txn> {
 
     /// The position of a transaction, if the store has it.
     pub(super) fn position_of(&self, id: &TxId) -> Result<Option<u64>, DbError> {
-        Ok(self.ids.get(id.as_bytes())?.map(|position| position.value()))
+        Ok(self.ids.get(id)?)
+    }
+
+    /// As [`Self::position_of`]. A recent transaction is looked for by its time, whose pages are in the cache, unlike that of its id.
+    pub(super) fn find(&self, envelope: &Envelope) -> Result<Option<u64>, DbError> {
+        let (header, id, keys) = (envelope.header(), envelope.id(), &self.by_time.keys);
+        let newest = || Ok(keys.last()?.map_or(0, |(key, _)| range_index::published_ms(key.value())));
+        if header.private.is_none()
+            && envelope.again().is_none()
+            && self.ids.is_found_by_time(header.published.as_unix_ms(), newest)?
+            && keys.get(&range_index::key_of(envelope.key()))?.is_none()
+        {
+            return Ok(self.ids.get_buffered(&id));
+        }
+        self.position_of(&id)
     }
 
     /// Whether there is a transaction at a position.
@@ -144,7 +168,7 @@ impl<'txn> TransactionTables<'txn> {
         let body = is_inline.then(|| body.bytes().clone());
         let row = LogEntry::encode_row(position, envelope, received.as_unix_ms(), body);
         self.log.insert(position, row.as_slice())?;
-        self.ids.insert(envelope.id().as_bytes(), position)?;
+        self.ids.insert(envelope.id(), position, position == self.state.head)?;
         self.state.count_bytes(bytes + row.len() as u64, 0, envelope.header().private.is_some());
         self.add_to_orders(envelope)
     }
@@ -155,6 +179,9 @@ impl<'txn> TransactionTables<'txn> {
             return Ok(self.private.insert(&number)?);
         }
         self.unindexed.push(key);
+        if envelope.again().is_some() {
+            self.ids.note_republished(header.published.as_unix_ms());
+        }
         if self.state.open_unindexed.is_some() {
             self.open_order.insert(register_order::key_in(header.register_id(), &key));
         }
@@ -245,7 +272,7 @@ impl<'txn> TransactionTables<'txn> {
     pub(super) fn remove(&mut self, key: &TimeKey) -> Result<u64, DbError> {
         let number = self.remove_from_orders(key)?;
         let id = range_index::id_of(key);
-        let Some(position) = self.ids.remove(id.as_bytes())?.map(|position| position.value()) else {
+        let Some(position) = self.ids.remove(&id)? else {
             tracing::warn!(%id, "retention removed a transaction that was missing in the index of ids");
             return Ok(0);
         };
@@ -266,7 +293,7 @@ impl<'txn> TransactionTables<'txn> {
             self.outbox.remove(key)?;
         }
         if let Some(id) = &damaged.id {
-            had_id = self.ids.remove(id.as_bytes())?.is_some();
+            had_id = self.ids.remove(id)?.is_some();
         }
         Ok(self.remove_rows(damaged.position, number.as_ref())? > 0 || had_id)
     }
@@ -307,7 +334,7 @@ impl<'txn> TransactionTables<'txn> {
     /// Sets a private transaction aside. Returns whether the log had it.
     pub(super) fn set_aside(&mut self, key: &NumberKey) -> Result<bool, DbError> {
         self.private.remove(key)?;
-        let Some(position) = self.ids.remove(key.id().as_bytes())?.map(|position| position.value()) else {
+        let Some(position) = self.ids.remove(&key.id())? else {
             return Ok(false);
         };
         let row = self.log.remove(position)?.map(|row| row.value().to_vec()).unwrap_or_default();
@@ -328,7 +355,7 @@ impl<'txn> TransactionTables<'txn> {
         };
         self.move_body(old, position)?;
         self.log.insert(position, entry.into_row(position).as_slice())?;
-        self.ids.insert(id.as_bytes(), position)?;
+        self.ids.insert(*id, position, false)?;
         self.private.insert(&key)?;
         self.state.head = self.state.head.max(position);
         Ok(())

@@ -11,10 +11,10 @@ use sorcha_peer_core::event::StoreFault;
 
 use super::error::{DbError, catch_panic};
 use super::group::{self, AppliedGroup};
-use super::group_interval::GroupInterval;
+
 use super::journal::{self, Journal};
 use super::open::open_database;
-use super::operation::Operation;
+use super::operation::{Operation, Outcome, Reply};
 use super::queue::{NextGroup, Request, refuse};
 use super::schema::{COMPACT_LIVE_BYTES_MAX, COMPACT_PART, QUICK_REPAIR_FROM_BYTES, RESERVE_BYTES};
 use super::shared::Shared;
@@ -51,8 +51,7 @@ pub(super) fn run(shared: Arc<Shared>, journal: Journal) {
         has_unsynced_commits: false,
         sync_at: None,
         write_back: None,
-        interval: Duration::ZERO,
-        group_interval: GroupInterval::default(),
+
         compacted_at: None,
     };
     writer.run();
@@ -73,9 +72,7 @@ struct Writer {
     sync_at: Option<Instant>,
     /// A thread that makes the system write its cache back, so that little is left for the synced commit, which blocks all groups.
     write_back: Option<JoinHandle<()>>,
-    /// Time between the starts of groups.
-    interval: Duration,
-    group_interval: GroupInterval,
+
     compacted_at: Option<Instant>,
 }
 
@@ -95,8 +92,8 @@ impl Writer {
     fn run(&mut self) {
         loop {
             let deadline = self.reopen_at.as_ref().map(|(at, _)| *at).or(self.sync_at);
-            let grow_until = *self.shared.next_group.lock();
-            let NextGroup { requests, reopen, is_last } = self.shared.queue.take(deadline, grow_until);
+
+            let NextGroup { requests, reopen, is_last } = self.shared.queue.take(deadline);
             if reopen.is_some_and(|generation| generation == self.shared.database.generation()) {
                 self.close_database();
             }
@@ -104,7 +101,7 @@ impl Writer {
             if !requests.is_empty() {
                 match opened {
                     Ok(()) => self.process(requests),
-                    Err(fault) => refuse(requests.into_iter().map(|(_, reply)| reply), &fault),
+                    Err(fault) => self.refuse(requests.into_iter().map(|(_, reply)| reply), &fault),
                 }
             }
             if is_last || (self.sync_at.is_some_and(|at| at <= Instant::now()) && self.is_written_back()) {
@@ -122,44 +119,47 @@ impl Writer {
             // Only transactions need much space. The rest is small and may use the reserve.
             let is_transaction =
                 |(operation, _): &mut Request| matches!(operation, Operation::Persist { .. });
-            refuse(requests.extract_if(.., is_transaction).map(|(_, reply)| reply), &fault);
+            self.refuse(requests.extract_if(.., is_transaction).map(|(_, reply)| reply), &fault);
             if requests.is_empty() {
                 return;
             }
         }
         let (operations, replies): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
-        let awaited = replies.iter().flatten().count();
+        let is_awaited = replies.iter().any(Option::is_some);
         let started = Instant::now();
-        self.announce_next_group(started + self.interval);
-        let group = match self.commit_with_retry(&operations, awaited > 0) {
+
+        let group = match self.commit_with_retry(&operations, is_awaited) {
             Ok(group) => group,
             Err(fault) => {
                 self.refuse_until = Some((self.next_retry(), fault.clone()));
-                return refuse(replies, &fault);
+                return self.refuse(replies, &fault);
             }
         };
         self.retry_pause = RETRY_PAUSE_MIN;
         self.refuse_until = None;
-        self.shared.publish(&group, started.elapsed());
+        self.shared.publish(&operations, &group, started.elapsed());
         self.shared.note_damage(&operations, &group.outcomes);
-        self.interval = self.group_interval.after_group(awaited, started);
-        self.announce_next_group(started + self.interval);
-        for (reply, outcome) in replies.into_iter().zip(group.outcomes) {
-            if let Some(reply) = reply {
-                reply(outcome);
+        self.shared.queue.answer_group(|| {
+            for (reply, outcome) in replies.into_iter().zip(group.outcomes) {
+                if let Some(reply) = reply {
+                    reply(outcome);
+                }
             }
-        }
+        });
         if group.has_indexed && group.state.is_indexing() {
             self.shared.request_index_step();
+        }
+        if let Err(error) = catch_panic(|| self.shared.sweep_ids(group.state.head, Instant::now())) {
+            // Where it does not open, the next group is refused.
+            let _opened = self.reopen(&error);
         }
         if group.retention_is_done {
             self.compact();
         }
     }
 
-    /// Publishes when the next group starts: until then it grows, and headers can still be signed for it.
-    fn announce_next_group(&self, at: Instant) {
-        *self.shared.next_group.lock() = at;
+    fn refuse(&self, replies: impl IntoIterator<Item = Option<Reply<Outcome>>>, fault: &StoreFault) {
+        self.shared.queue.answer_group(|| refuse(replies, fault));
     }
 
     /// Commits a group. An error closes the session of the database, so it is reopened for further reads. Unless the disk is full the group
@@ -185,27 +185,41 @@ impl Writer {
 
     /// Commits a group: once this returns, it is durable in the journal or in the database.
     fn commit(&mut self, operations: &[Operation], is_awaited: bool) -> Result<AppliedGroup, DbError> {
-        let now = (self.shared.clock)();
-        let txn = self.shared.database.begin_write()?;
-        let group = group::apply(&txn, operations, now, &self.shared.damage)?;
+        let shared = Arc::clone(&self.shared);
+        let journal = self.journal.as_mut().ok_or(DbError::Closed)?;
+
+        let fits_journal = !self.must_sync && journal.accepts(operations);
+        let mut writes = shared.database.lock_writes();
+        if !fits_journal {
+            // So that readers need not wait for the sync.
+            writes.commit()?;
+        }
+        let (has_earlier_groups, txn, now) = (writes.has_uncommitted(), writes.take()?, (shared.clock)());
+
+        let group = group::apply(&txn, operations, now, &shared.damage, Some(&shared.ids))?;
         if !self.must_sync && !group.is_changed {
-            txn.abort()?;
+            if has_earlier_groups {
+                writes.keep(txn);
+            } else {
+                txn.abort()?;
+            }
             return Ok(group);
         }
         if !self.must_sync && !is_awaited && !group.is_unrepeatable {
-            journal::commit_unsynced(txn)?;
+            writes.keep(txn);
             self.sync_within(UNAWAITED_SYNC_AFTER);
             return Ok(group);
         }
-        let journal = self.journal.as_mut().ok_or(DbError::Closed)?;
         journal::write_group_number(&txn, journal.next_number())?;
-        if !self.must_sync && !group.is_unrepeatable && journal.accepts(operations) {
+        if fits_journal && !group.is_unrepeatable {
             journal.append(operations, now, group.head_before)?;
-            journal::commit_unsynced(txn)?;
+
+            writes.keep(txn);
             self.sync_within(SYNC_AFTER);
         } else {
             journal.skip_group();
             self.commit_synced(txn)?;
+            writes.release_readers();
         }
         Ok(group)
     }
@@ -237,8 +251,13 @@ impl Writer {
         if !self.has_unsynced_commits {
             return;
         }
+        let shared = Arc::clone(&self.shared);
         let synced = catch_panic(|| {
-            let txn = self.shared.database.begin_write()?;
+            let mut writes = shared.database.lock_writes();
+            // In two steps, so that readers need not wait for the sync.
+            writes.commit()?;
+            let txn = writes.take()?;
+            drop(writes);
             self.commit_synced(txn)
         });
         if let Err(error) = synced {
@@ -356,6 +375,7 @@ impl Writer {
                 self.has_unsynced_commits = journal.has_unsynced_groups();
                 self.sync_at = self.has_unsynced_commits.then(|| Instant::now() + SYNC_AFTER);
                 self.journal = Some(journal);
+                self.shared.ids.clear();
                 self.shared.database.put(database);
                 Ok(())
             }

@@ -332,6 +332,7 @@ fn endpoint() -> Endpoint {
     Endpoint::from_static("http://peer")
         .initial_stream_window_size(settings::WINDOW_BYTES)
         .initial_connection_window_size(settings::WINDOW_BYTES)
+        .max_frame_size(settings::HTTP2_FRAME_BYTES_MAX)
         .http2_keep_alive_interval(settings::KEEPALIVE_INTERVAL)
         .keep_alive_timeout(settings::KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)

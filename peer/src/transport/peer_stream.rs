@@ -230,6 +230,25 @@ impl AsyncWrite for PeerStream {
         self.keep_error(result)
     }
 
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.upload.rate.is_some() {
+            let first = parts.iter().find(|part| !part.is_empty());
+            return self.poll_write(context, first.map_or(&[], |part| part));
+        }
+        self.check_open(context)?;
+        let result = Pin::new(&mut self.tls).poll_write_vectored(context, parts);
+        self.keep_error(result)
+    }
+
+    /// So that the head and the data of an HTTP/2 frame share a TLS record and a system call.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.check_open(context)?;
         let result = Pin::new(&mut self.tls).poll_flush(context);

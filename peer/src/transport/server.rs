@@ -63,6 +63,7 @@ pub(super) async fn serve(
         .accept_http1(true)
         .initial_stream_window_size(settings::WINDOW_BYTES)
         .initial_connection_window_size(settings::WINDOW_BYTES)
+        .max_frame_size(settings::HTTP2_FRAME_BYTES_MAX)
         .http2_keepalive_interval(Some(settings::KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(settings::KEEPALIVE_TIMEOUT))
         .max_concurrent_streams(settings::STREAMS_MAX)

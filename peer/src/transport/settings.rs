@@ -11,6 +11,8 @@ pub(super) use sorcha_peer_core::types::bounds::FRAME_BYTES_MAX;
 pub(super) const SEGMENT_BYTES_MAX: usize = 128 * 1024;
 /// One encoded call of a tunnel: its segment and room for the other fields.
 pub(super) const CALL_BYTES_MAX: usize = SEGMENT_BYTES_MAX + 1024;
+/// Largest HTTP/2 frame that this peer reads. Each takes its sender a system call. Guess: the pushes of a usual group fit.
+pub(super) const HTTP2_FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// HTTP/2 flow-control window of a stream and of a connection: allows 100 Mbit/s at a round trip of 160 ms. The core bounds the bulk
 /// data in front of urgent frames (docs/internals/flow-control.md).
 pub(super) const WINDOW_BYTES: u32 = 2 * 1024 * 1024;

@@ -3,14 +3,13 @@
 use std::collections::HashSet;
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use sorcha_peer_core::envelope::signed_digest;
-use sorcha_peer_core::types::Hash;
+use sorcha_peer_core::envelope::{Header, signed_digest};
+use sorcha_peer_core::types::{Hash, OpId};
 use sorcha_pki::{Authority, IssueRequest, SpiffeId, files};
 use sorcha_registers::{Edit, RegisterId, Roles, operator_uri};
 
-use super::header_signer::{Done, sign_by_register};
 use super::signature_field::{SignatureField, decode};
 use super::*;
 
@@ -28,8 +27,32 @@ fn state(directory: &Path, authority: &Authority, trusted: &str, uri: &str) -> A
     Arc::new(TlsState::load(directory, uri, Timestamp::now()).expect("loaded"))
 }
 
-fn pool(tls: &Arc<TlsState>) -> SignaturePool {
-    SignaturePool::start(Arc::clone(tls), 2, Box::new(std::time::Instant::now)).expect("threads start")
+/// The pool of a peer, with the key that signs its headers.
+struct TestPool(SignaturePool, Arc<TlsState>);
+
+impl std::ops::Deref for TestPool {
+    type Target = SignaturePool;
+
+    fn deref(&self) -> &SignaturePool {
+        &self.0
+    }
+}
+
+impl TestPool {
+    /// Signs what `add` adds, as one batch.
+    fn sign_batch(&self, add: impl FnOnce(&mut HeaderSigner)) -> Vec<Arc<Envelope>> {
+        let mut signer = HeaderSigner::new(Arc::clone(&self.1));
+        add(&mut signer);
+        signer.sign_waiting(Instant::now()).into_iter().map(|(_, signed)| signed.expect("signed")).collect()
+    }
+
+    fn sign(&self, header: Header) -> Arc<Envelope> {
+        self.sign_batch(|signer| signer.add(OpId(1), header)).remove(0)
+    }
+}
+
+fn pool(tls: &Arc<TlsState>) -> TestPool {
+    TestPool(SignaturePool::start(Arc::clone(tls), 2).expect("threads start"), Arc::clone(tls))
 }
 
 fn wait<T: Send + 'static>(ask: impl FnOnce(Box<dyn FnOnce(T) + Send>)) -> T {
@@ -70,7 +93,8 @@ const ALICE: &str = "spiffe://one.test/net/alice";
 
 fn verdict_of(checker: &SignaturePool, item: Verifiable) -> Verdict {
     let (answer, answered) = sync_channel(1);
-    checker.verify(vec![(7, item)], move |number, verdict| {
+    checker.verify(vec![(7, item)], move |mut verdicts| {
+        let (number, verdict) = verdicts.remove(0);
         assert_eq!(number, 7);
         answer.send(verdict).expect("the test waits");
     });
@@ -79,12 +103,12 @@ fn verdict_of(checker: &SignaturePool, item: Verifiable) -> Verdict {
 
 /// The verdict of `checker` about a header that `signer` signed and `tamper` changed.
 fn check(
-    signer: &SignaturePool,
+    signer: &TestPool,
     checker: &SignaturePool,
     header: Header,
     tamper: impl FnOnce(&Envelope) -> Envelope,
 ) -> Verdict {
-    let envelope = wait(|done| signer.sign(header, done)).expect("signed");
+    let envelope = signer.sign(header);
     let item = Verifiable::Envelope(Arc::new(tamper(&envelope)));
     verdict_of(checker, item)
 }
@@ -128,15 +152,11 @@ fn a_batch_of_headers_shares_signatures_and_each_header_is_verified() {
     let ca = authority("one.test");
     let alice = pool(&state(one.path(), &ca, ca.certificate_pem(), ALICE));
     let bob = pool(&state(two.path(), &ca, ca.certificate_pem(), "spiffe://one.test/net/bob"));
-    let (answer, answered) = sync_channel(600);
-    for sequence in 0..600 {
-        let answer = answer.clone();
-        let header = Header { sequence, ..header(ALICE, "net", wall_now()) };
-        alice.sign(header, move |signed| answer.send(signed).expect("the test waits"));
-    }
-    let signed: Vec<Arc<Envelope>> = (0..600)
-        .map(|_| answered.recv_timeout(Duration::from_secs(10)).expect("an answer in time").expect("signed"))
-        .collect();
+    let signed = alice.sign_batch(|signer| {
+        for sequence in 0..600 {
+            signer.add(OpId(sequence), Header { sequence, ..header(ALICE, "net", wall_now()) });
+        }
+    });
     assert!(signed.iter().map(|envelope| envelope.header().sequence).eq(0..600), "in order");
     let der: HashSet<&[u8]> = signed
         .iter()
@@ -145,12 +165,16 @@ fn a_batch_of_headers_shares_signatures_and_each_header_is_verified() {
             None => panic!("malformed"),
         })
         .collect();
-    assert!((3..300).contains(&der.len()), "600 headers, at most 256 under one of {} signatures", der.len());
+    assert_eq!(der.len(), 3, "at most 256 headers under one signature");
 
     let verdict = |envelope: Arc<Envelope>| verdict_of(&bob, Verifiable::Envelope(envelope));
     let items = (0..).zip(signed.iter().cloned().map(Verifiable::Envelope)).collect();
     let (answer, answered) = sync_channel(600);
-    bob.verify(items, move |number: usize, verdict| answer.send((number, verdict)).expect("the test waits"));
+    bob.verify(items, move |verdicts: Vec<(usize, Verdict)>| {
+        for verdict in verdicts {
+            answer.send(verdict).expect("the test waits");
+        }
+    });
     let mut verdicts: Vec<(usize, Verdict)> = (0..600)
         .map(|_| answered.recv_timeout(Duration::from_secs(10)).expect("an answer in time"))
         .collect();
@@ -195,7 +219,7 @@ fn a_transaction_signed_with_an_expired_certificate_is_valid_once_it_is_publishe
     let bob = pool(&state(two.path(), &ca, ca.certificate_pem(), "spiffe://one.test/net/bob"));
     let verdict = |envelope: &Arc<Envelope>| verdict_of(&bob, Verifiable::Envelope(Arc::clone(envelope)));
     let alice = pool(&ended);
-    let signed = wait(|done| alice.sign(header(ALICE, "net", after), done)).expect("signed");
+    let signed = alice.sign(header(ALICE, "net", after));
     assert!(matches!(verdict(&signed), Verdict::Untrusted(_)));
 
     let uri: SpiffeId = ALICE.parse().expect("a SPIFFE URI");
@@ -204,7 +228,7 @@ fn a_transaction_signed_with_an_expired_certificate_is_valid_once_it_is_publishe
     files::write_identity(one.path(), &issued, ca.certificate_pem()).expect("written");
     ended.reload(later).expect("loaded");
     let at = WallTime::from_unix_ms(u64::try_from(later.as_millisecond()).expect("after 1970"));
-    let again = wait(|done| alice.sign_again(&signed, at, done)).expect("signed");
+    let again = alice.sign_batch(|signer| signer.add_again(OpId(1), &signed, at)).remove(0);
     assert_eq!((again.id(), again.again(), verdict(&again)), (signed.id(), Some(at), Verdict::Valid));
     let moved = Envelope::published_again(
         again.header().clone(),
@@ -274,17 +298,13 @@ fn one_signature_never_covers_headers_of_a_private_register_and_others() {
     let (directory, ca) = (tempfile::tempdir().expect("dir"), authority("one.test"));
     let tls = state(directory.path(), &ca, ca.certificate_pem(), ALICE);
     let registers = [None, Some(RegisterId([1; 16])), Some(RegisterId([2; 16]))];
-    let (answer, answered) = sync_channel(9);
-    let batch = (1..=9).zip(registers.into_iter().cycle()).map(|(sequence, private)| {
-        let header = Header { sequence, private, ..header(ALICE, "net", wall_now()) };
-        let answer = answer.clone();
-        let done: Done = Box::new(move |signed| answer.send(signed).expect("the test waits"));
-        (Unsigned { signed: sorcha_peer_wire::encode_header(&header), header, again: None }, done)
-    });
-    sign_by_register(&tls.current(), batch.collect());
     let (mut signatures, mut pairs, checker) = (HashSet::new(), HashSet::new(), pool(&tls));
-    for signed in answered.try_iter() {
-        let envelope = signed.expect("signed");
+    let signed = checker.sign_batch(|signer| {
+        for (sequence, private) in (1..=9).zip(registers.into_iter().cycle()) {
+            signer.add(OpId(sequence), Header { sequence, private, ..header(ALICE, "net", wall_now()) });
+        }
+    });
+    for envelope in signed {
         let der = match decode(&signed_digest(envelope.signed(), None), envelope.signature()) {
             Some(SignatureField::Single(der) | SignatureField::Batch { der, .. }) => der.to_vec(),
             None => panic!("malformed"),

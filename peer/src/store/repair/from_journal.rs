@@ -3,8 +3,9 @@
 use redb::{Database, WriteTransaction};
 
 use super::super::damage::DamageTracker;
+use super::super::database_slot::commit_unsynced;
 use super::super::error::DbError;
-use super::super::journal::{self, SalvagedGroup};
+use super::super::journal::SalvagedGroup;
 use super::super::log_state::LogState;
 use super::super::operation::Operation;
 use super::super::schema::{META, META_HEAD};
@@ -55,7 +56,7 @@ pub(super) fn apply(
         }
         next = group.number + 1;
         apply_group(repair, group, &txn)?;
-        journal::commit_unsynced(txn)?;
+        commit_unsynced(txn)?;
     }
     Ok(())
 }
@@ -64,7 +65,7 @@ fn apply_group(repair: &mut Repair, group: SalvagedGroup, txn: &WriteTransaction
     let damage = DamageTracker::default();
     if group.is_intact {
         let operations: Vec<Operation> = group.operations.into_iter().flatten().collect();
-        group::apply(txn, &operations, group.now, &damage)?;
+        group::apply(txn, &operations, group.now, &damage, None)?;
         return Ok(());
     }
     repair.notes.push(format!("group {} of the journal is damaged", group.number));
@@ -79,7 +80,7 @@ fn apply_group(repair: &mut Repair, group: SalvagedGroup, txn: &WriteTransaction
             None => false,
         };
         if let Some(operation) = operation.filter(|_| is_intact) {
-            group::apply(txn, &[operation], group.now, &damage)?;
+            group::apply(txn, &[operation], group.now, &damage, None)?;
         } else {
             let position = LogState::read(&txn.open_table(META)?)?.head + 1;
             repair.lose(position, None, "it is damaged in the journal".to_owned());

@@ -7,13 +7,13 @@ use sorcha_peer_core::types::WallTime;
 use super::super::cursors::CursorTables;
 use super::super::declarations;
 use super::super::error::DbError;
+use super::super::id_index::find_position;
 use super::super::idempotency_keys::IdempotencyKeys;
 use super::super::log_state::LogState;
 use super::super::positions::Positions;
 use super::super::schema::{
     IDS, LOG, META, META_FLOOR, META_GROUP, META_HEAD, META_INCARNATION, META_OUTBOX_LOST, META_STORE, STARTS,
 };
-use super::super::transaction_reader::find_position;
 use super::page_scan::PageScan;
 use super::{JournalStart, MISSING_RUN_MAX, Repair};
 

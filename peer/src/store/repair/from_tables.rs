@@ -11,6 +11,7 @@ use sorcha_peer_core::types::{TxId, WallTime};
 
 use super::super::declarations::{self, RegisterRecord};
 use super::super::error::{DbError, catch_panic};
+use super::super::id_index::{find_position, read_new_ids};
 use super::super::idempotency_keys::IdempotencyKeys;
 use super::super::log_entry::LogEntry;
 use super::super::log_state::LogState;
@@ -23,7 +24,7 @@ use super::super::schema::{
     META_OUTBOX_LOST, META_STORE, OUTBOX, PEER_RECORDS, REGISTERS, REMOVED_NUMBERS, SET_ASIDE_IDS,
     SET_ASIDE_LOG, STARTS, VACATED, open_if_exists,
 };
-use super::super::transaction_reader::{TransactionReader, find_position};
+use super::super::transaction_reader::TransactionReader;
 use super::super::transaction_tables::TransactionTables;
 use super::super::types::StoredTransaction;
 use super::{IntactTransaction, JournalStart, POSITIONS_MAX, Repair};
@@ -209,6 +210,7 @@ fn copy_other_tables(
     repair.copy_part("starts of the store", || copy_table(snapshot, txn, STARTS));
     let (ids, aside) = (txn.open_table(IDS)?, txn.open_table(SET_ASIDE_IDS)?);
     let has_removed = state.floor > 0 || state.vacated > 0 || !txn.open_table(REMOVED_NUMBERS)?.is_empty()?;
+    let new_ids = catch_panic(|| read_new_ids(snapshot)).unwrap_or_default();
     // Each key is copied once, so their lifetime does not matter.
     let mut keys = IdempotencyKeys::open(txn, 0)?;
     repair.copy_part("idempotency keys", || {
@@ -217,7 +219,7 @@ fn copy_other_tables(
             let (accepted, id) = row.value();
             let id = TxId::from_bytes(*id);
             // The key of a lost transaction is dropped, so that a retry submits it again.
-            let was_removed = || has_removed && !was_in_store(snapshot, &id);
+            let was_removed = || has_removed && !new_ids.contains_key(&id) && !was_in_store(snapshot, &id);
             if find_position(&ids, &id)?.is_some() || aside.get(id.as_bytes())?.is_some() || was_removed() {
                 keys.insert(key.value(), &id, WallTime::from_unix_ms(accepted))?;
             }

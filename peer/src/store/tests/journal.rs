@@ -55,6 +55,13 @@ fn frames_of_earlier_programs_are_read() {
 }
 
 #[test]
+fn the_longer_journal_of_earlier_layouts_is_read_to_its_end() {
+    let [database, mut journal] = journaled(3);
+    journal.splice(..0, vec![0; JOURNAL_BYTES as usize]);
+    assert_eq!(held([database, journal]), 3);
+}
+
+#[test]
 fn every_kind_of_operation_is_recovered() {
     let disk = FaultyDisk::default();
     let (store, _) = open_on(&disk);

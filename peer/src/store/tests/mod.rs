@@ -3,6 +3,7 @@
 mod bench;
 mod damage;
 mod durability;
+mod id_buffer;
 mod idempotency_keys;
 mod journal;
 mod open;
@@ -11,6 +12,7 @@ mod positions;
 mod queue;
 mod ranges;
 mod read;
+mod recent_log;
 mod registers;
 mod repair;
 mod retention;

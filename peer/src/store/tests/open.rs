@@ -4,8 +4,8 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::super::files::{DATABASE_FILE, JOURNAL_FILE};
 use super::super::schema::{
-    CERTIFICATE_TIMES, META, META_BYTES, META_FLOOR, META_GROUP, META_HEAD, META_SCHEMA, META_STORE, NUMBERS,
-    PRIVATE_ORDER, REGISTERS,
+    CERTIFICATE_TIMES, META, META_BYTES, META_FLOOR, META_GROUP, META_HEAD, META_SCHEMA, META_STORE, NEW_IDS,
+    NUMBERS, PRIVATE_ORDER, REGISTERS,
 };
 use super::*;
 use crate::store::repair;
@@ -69,7 +69,7 @@ fn a_store_of_a_newer_version_is_refused_unchanged() {
     drop(database);
     let before = std::fs::read(&file).expect("readable");
     let said = refused(directory.path());
-    assert!(said.contains("has layout 7, this program reads layouts up to 4: run the newer"), "{said}");
+    assert!(said.contains("has layout 7, this program reads layouts up to 5: run the newer"), "{said}");
     assert!(check(directory.path()).expect_err("refused").to_string().contains("has layout 7"));
     let unchanged = std::fs::read(&file).expect("readable").len() == before.len();
     assert!(unchanged);
@@ -115,7 +115,7 @@ fn a_store_of_layout_1_is_migrated_with_all_its_data() {
     assert_eq!(retention::step(&store, 3, u64::MAX, u64::MAX).expect("durable").removed, 2);
     store.close();
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (4, 3, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (5, 3, vec![]));
 }
 
 #[test]
@@ -142,11 +142,16 @@ fn a_store_of_layout_2_gets_a_journal() {
     assert_eq!(persist(&store, small(2)), Ok(2));
     store.close();
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (4, 2, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (5, 2, vec![]));
 }
 
 #[test]
-fn a_store_of_layout_3_is_migrated_with_the_groups_in_its_journal() {
+fn stores_of_layouts_3_and_4_are_migrated_with_the_groups_in_their_journals() {
+    migrate_with_journal(3);
+    migrate_with_journal(4);
+}
+
+fn migrate_with_journal(layout: u64) {
     let disk = FaultyDisk::default();
     let (store, _) = open_on(&disk);
     for number in 1..=3 {
@@ -158,21 +163,24 @@ fn a_store_of_layout_3_is_migrated_with_the_groups_in_its_journal() {
     std::fs::write(directory.path().join(DATABASE_FILE), database).expect("written");
     std::fs::write(directory.path().join(JOURNAL_FILE), journal).expect("written");
     super::repair::edit_database(directory.path(), |txn| {
-        assert!(
-            txn.delete_table(REGISTERS)?
-                && txn.delete_table(NUMBERS)?
-                && txn.delete_table(PRIVATE_ORDER.totals)?
-        );
-        txn.open_table(META)?.insert(META_SCHEMA, 3)?;
+        assert!(txn.delete_table(NEW_IDS)?);
+        if layout == 3 {
+            assert!(
+                txn.delete_table(REGISTERS)?
+                    && txn.delete_table(NUMBERS)?
+                    && txn.delete_table(PRIVATE_ORDER.totals)?
+            );
+        }
+        txn.open_table(META)?.insert(META_SCHEMA, layout)?;
         Ok(())
     });
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (3, 3, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (layout, 3, vec![]));
     let (store, recovered) = open(directory.path());
     assert_eq!((recovered.transactions, store.stats().open_transactions), (3, 3));
     store.close();
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (4, 3, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (5, 3, vec![]));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use redb::ReadableTable;
+use sorcha_peer_core::types::OpId;
 use sorcha_pki::{Authority, IssueRequest, SpiffeId, authority::ROOT_VALIDITY, files};
 
 use super::super::files::DATABASE_FILE;
@@ -9,7 +10,7 @@ use super::super::schema::{CURSORS, IDS, LOG, RANGE_NODES, SEGMENT_BYTES, SEGMEN
 use super::*;
 use crate::store::{CursorState, LogItem, read_stats, repair};
 use crate::tls::TlsState;
-use crate::verify::SignaturePool;
+use crate::verify::HeaderSigner;
 
 /// The transactions with real signatures: the first one has its own, the others share some.
 pub(super) fn signed(transactions: &[Transaction]) -> Vec<Transaction> {
@@ -19,20 +20,16 @@ pub(super) fn signed(transactions: &[Transaction]) -> Vec<Transaction> {
     let issued = authority.issue(&IssueRequest::new(uri.clone(), now)).expect("issued");
     files::write_identity(directory.path(), &issued, authority.certificate_pem()).expect("written");
     let tls = Arc::new(TlsState::load(directory.path(), uri, now).expect("loaded"));
-    let next_group = Box::new(|| std::time::Instant::now() + TIMEOUT);
-    let pool = SignaturePool::start(tls, 1, next_group).expect("threads start");
-
-    let (answer, answered) = mpsc::sync_channel(transactions.len());
-    let sign = |(envelope, _): &Transaction| {
-        let answer = answer.clone();
-        pool.sign(envelope.header().clone(), move |signed| answer.send(signed).expect("the test waits"));
-    };
-    let wait = || answered.recv_timeout(TIMEOUT).expect("an answer comes").expect("signed");
-    let (first, others) = transactions.split_first().expect("there are some");
-    sign(first);
-    let mut envelopes = vec![wait()];
-    others.iter().for_each(sign);
-    envelopes.extend(others.iter().map(|_| wait()));
+    let mut signer = HeaderSigner::new(tls);
+    let mut envelopes = Vec::new();
+    let (first, others) = transactions.split_at(1);
+    for batch in [first, others] {
+        for (envelope, _) in batch {
+            signer.add(OpId(0), envelope.header().clone());
+        }
+        let signed = signer.sign_waiting(std::time::Instant::now());
+        envelopes.extend(signed.into_iter().map(|(_, envelope)| envelope.expect("signed")));
+    }
     envelopes.into_iter().zip(transactions.iter().map(|(_, body)| body.clone())).collect()
 }
 
@@ -104,7 +101,7 @@ fn a_damaged_transaction_is_lost_and_returns_under_a_new_position() {
     assert_eq!((found.transactions, found.position, found.records), (298, 300, 1));
     assert!(found.incarnation > 0);
     assert_eq!((found.cursors[0].name.as_str(), found.cursors[0].position), ("billing", 5));
-    assert_eq!((found.oldest_unix_ms, found.newest_unix_ms, found.layout), (1, 300, 4));
+    assert_eq!((found.oldest_unix_ms, found.newest_unix_ms, found.layout), (1, 300, 5));
 
     let (store, recovered) = open(directory.path());
     assert!(recovered.incarnation > 0 && recovered.transactions == 298);

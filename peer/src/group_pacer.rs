@@ -1,0 +1,146 @@
+//! Decides how long requests wait for others with which they share one signature or one commit. Pure.
+//!
+//! A group costs hardly more than a single request, so under load it pays to wait. But a caller that sends its next request only when it
+//! has an answer cannot add to the group, and waiting would only slow it down. A group therefore starts as soon as it has as many requests
+//! as were recently in progress at once, and otherwise after an interval that grows with the rate.
+
+use std::time::{Duration, Instant};
+
+/// Requests per second from which groups are the longest interval apart; below it the interval is proportional (guess: then eight arrive
+/// within 40 ms).
+const FULL_RATE: f64 = 200.0;
+/// Time constant of the exponential mean of the rate (guess: many groups).
+const RATE_WINDOW: Duration = Duration::from_millis(250);
+
+/// Paces the groups of one queue.
+#[derive(Debug)]
+pub(crate) struct GroupPacer {
+    interval_max: Duration,
+    /// With this many requests a group always starts.
+    size_enough: usize,
+    /// The most requests that were recently in progress at once.
+    concurrency: usize,
+    /// Requests per second.
+    rate: f64,
+    last_start: Option<Instant>,
+}
+
+impl GroupPacer {
+    /// Groups start at most `interval_max` apart, and at once with `size_enough` requests.
+    pub(crate) fn new(interval_max: Duration, size_enough: usize) -> Self {
+        Self { interval_max, size_enough, concurrency: 1, rate: 0.0, last_start: None }
+    }
+
+    /// Notes how many requests are unanswered now, those of groups that have started included.
+    pub(crate) fn note_in_progress(&mut self, requests: usize) {
+        self.concurrency = self.concurrency.max(requests.min(self.size_enough));
+    }
+
+    /// Until when a group of this many requests waits for more; `None`: it starts now.
+    pub(crate) fn wait_until(&self, waiting: usize, now: Instant) -> Option<Instant> {
+        self.deadline().filter(|deadline| waiting < self.concurrency && *deadline > now)
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.last_start? + self.interval_max.mul_f64((self.rate / FULL_RATE).min(1.0)))
+    }
+
+    /// Notes that a group of this size starts.
+    pub(crate) fn start_group(&mut self, size: usize, now: Instant) {
+        if self.deadline().is_some_and(|deadline| deadline <= now) {
+            // Some callers may have gone. Only a part is forgotten, because the size of a group varies by chance.
+            self.concurrency -= self.concurrency.saturating_sub(size.max(1)).div_ceil(4);
+        }
+        let since = self.last_start.map_or(RATE_WINDOW, |last| now.saturating_duration_since(last));
+        let decay = (-since.as_secs_f64() / RATE_WINDOW.as_secs_f64()).exp();
+        self.rate = self.rate * decay + size as f64 / RATE_WINDOW.as_secs_f64();
+        self.last_start = Some(now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    const TICK: Duration = Duration::from_micros(100);
+    /// Ticks that a group takes.
+    const COMMIT_TICKS: u32 = 20;
+
+    /// A queue whose groups are processed one after another.
+    struct Model {
+        pacer: GroupPacer,
+        start: Instant,
+        tick: u32,
+        /// The ticks at which requests will arrive, in order.
+        arrivals: VecDeque<u32>,
+        waiting: usize,
+        /// Size and last tick of the running group.
+        running: Option<(usize, u32)>,
+    }
+
+    impl Model {
+        fn new(arrivals: impl IntoIterator<Item = u32>) -> Self {
+            let pacer = GroupPacer::new(Duration::from_millis(40), 64);
+            let arrivals = arrivals.into_iter().collect();
+            Self { pacer, start: Instant::now(), tick: 0, arrivals, waiting: 0, running: None }
+        }
+
+        /// Runs for a second, in which up to `callers` of each group send again when answered. Returns the sizes of the groups.
+        fn run_second(&mut self, callers: usize) -> Vec<usize> {
+            let mut sizes = Vec::new();
+            for _ in 0..10_000 {
+                self.tick += 1;
+                let (tick, now) = (self.tick, self.start + TICK * self.tick);
+                if let Some((size, _)) = self.running.take_if(|(_, end)| *end <= tick) {
+                    self.arrivals.extend((1..=size.min(callers) as u32).map(|caller| tick + caller));
+                }
+                while self.arrivals.pop_front_if(|at| *at <= tick).is_some() {
+                    self.waiting += 1;
+                    self.pacer.note_in_progress(self.waiting + self.running.map_or(0, |(size, _)| size));
+                }
+                let is_due = self.waiting > 0 && self.pacer.wait_until(self.waiting, now).is_none();
+                if is_due && self.running.is_none() {
+                    self.pacer.start_group(self.waiting, now);
+                    sizes.push(self.waiting);
+                    self.running = Some((std::mem::take(&mut self.waiting), tick + COMMIT_TICKS));
+                }
+            }
+            sizes
+        }
+    }
+
+    #[test]
+    fn callers_that_wait_for_their_answers_are_not_delayed() {
+        for callers in [1, 2, 5, 16] {
+            let mut model = Model::new(0..callers);
+            model.run_second(usize::MAX);
+            let groups = model.run_second(usize::MAX).len() as u32;
+            assert!(groups >= 10_000 / (COMMIT_TICKS + callers), "{callers} callers: {groups} groups");
+        }
+    }
+
+    #[test]
+    fn a_caller_that_is_left_alone_soon_waits_for_nothing() {
+        let mut model = Model::new(0..16);
+        model.run_second(usize::MAX);
+        let groups = model.run_second(1).len();
+        assert!(groups > 300, "{groups} of at most 476 groups");
+    }
+
+    #[test]
+    fn requests_that_keep_arriving_share_groups() {
+        let mut model = Model::new((0..3_000).map(|number| number * 10));
+        model.run_second(0);
+        let sizes = model.run_second(0);
+        assert!((25..=32).contains(&sizes.len()), "1,000 requests a second in groups of {sizes:?}");
+    }
+
+    #[test]
+    fn after_a_pause_a_request_waits_for_nothing() {
+        let mut model = Model::new((0..1_000).map(|number| number * 10));
+        model.run_second(0);
+        assert_eq!(model.pacer.wait_until(1, model.start + TICK * 10_500), None);
+    }
+}
