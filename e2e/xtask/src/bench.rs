@@ -97,13 +97,22 @@ const BENCHES: [Bench; 17] = [
     },
     Bench {
         name: "submit",
-        about: "durable acknowledgements a second of one peer, at 1, 16 and 256 clients",
-        kind: Kind::Peers(&["submit"], &[]),
+        about: "durable acknowledgements a second of one peer, at 1, 16 and 256 clients and of a stream; the wait for a holder",
+        kind: Kind::Peers(
+            &["submit"],
+            &[
+                ("/rows/0/shareOfBareLoop", "1 client, of a loop that writes and syncs", 0.8..=ANY_MORE),
+                ("/rows/1/perSecond", "16 clients, a second", 10_000.0..=ANY_MORE),
+                ("/rows/2/perSecond", "256 clients, a second", 20_000.0..=ANY_MORE),
+                ("/streamPerSecond", "one stream, a second", 40_000.0..=ANY_MORE),
+                ("/idle/beyondTwoSyncsMs", "ack=1 when idle, ms beyond two syncs", f64::NEG_INFINITY..=3.0),
+            ],
+        ),
     },
     Bench {
         name: "outbox",
         about: "what was accepted during an outage reaches the other side, durable on both ends",
-        kind: Kind::Peers(&["outbox"], &[("/perSecond", "transactions a second", 10_000.0..=ANY_MORE)]),
+        kind: Kind::Peers(&["outbox"], &[("/perSecond", "transactions a second", 40_000.0..=ANY_MORE)]),
     },
     Bench {
         name: "throughput",

@@ -37,7 +37,8 @@ pub(crate) async fn submit(client: &mut Client, body: Vec<u8>) -> Result<Vec<u8>
     submit_held(client, body, None).await
 }
 
-async fn submit_held(client: &mut Client, body: Vec<u8>, holders: Option<u32>) -> Result<Vec<u8>> {
+/// As [`submit`], and waits until this many other peers hold it.
+pub(crate) async fn submit_held(client: &mut Client, body: Vec<u8>, holders: Option<u32>) -> Result<Vec<u8>> {
     let register = "bench".to_owned();
     let request = SubmitRequest { register, body: body.into(), holders, ..SubmitRequest::default() };
     Ok(client.submit(request).await?.into_inner().id.to_vec())

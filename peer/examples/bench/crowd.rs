@@ -28,7 +28,7 @@ const PORTS_TO: u16 = 32_000;
 const SERVES_WITHIN: Duration = Duration::from_secs(180);
 
 /// The paths and the address that a benchmark uses.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Place {
     /// The real program.
     pub(crate) program: PathBuf,
