@@ -372,7 +372,8 @@ def packed():
 
 BODIES = {"hello": 16, "hello_codings": 16, "hello_references": 16, "ack": 17, "ping": 18, "pong": 19, "pong_with_clock": 19, "goodbye": 20, "announce": 22, "fetch": 23, "fetch_whole": 23,
           "chunk_request": 24, "chunk": 25, "chunk_packed": 25, "unavailable": 26, "records_request": 27, "records": 28,
-          "sync": 29, "holds_request": 30, "holds": 31, "missed": 32, "hello_offers": 16, "chunk_offer": 39}
+          "sync": 29, "holds_request": 30, "holds": 31, "missed": 32, "hello_offers": 16, "chunk_offer": 39,
+          "hello_quiet": 16, "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18}
 
 
 def frames():
@@ -430,7 +431,8 @@ def said_by(number, body):
     short = lambda salt: sha256(salt.to_bytes(8, "little"), bytes.fromhex(tx))[:8]
     if number == 16:
         return {"rows": body[7], "codings": ["LZ4_BLOCK"] if body.get(10) == b"\1" else [],
-                "references": bool(body.get(11, 0)), **({"extensions": list(body[12])} if 12 in body else {})}
+                "references": bool(body.get(11, 0)), **({"extensions": list(body[12])} if 12 in body else {}),
+                **({"quiet": True} if body.get(16) else {})}
     if number == 39:
         return {"id": body[1].hex(), "chunks": [at for at in range(8 * len(body[2])) if body[2][at // 8] >> at % 8 & 1]}
     if number == 17:
@@ -438,7 +440,9 @@ def said_by(number, body):
         return {"ack": 12, "acknowledges": sorted({12} | {12 - 1 - bit for bit in range(64) if 5 >> bit & 1})}
     if number in (18, 19):
         clock = {"clock_unix_ms": body[3]} if 3 in body else {}
-        return {"nonce": body[1], "members": body[2], **clock}
+        notices = {1: "NOTICE_WATCH", 2: "NOTICE_UNWATCH", 3: "NOTICE_ALARM"}
+        notice = {"notice": notices[body[5]]} if 5 in body else {}
+        return {"nonce": body[1], "members": body[2], **clock, **notice}
     if number == 20:
         return {"reason": {1: "REASON_SHUTDOWN"}[body[1]], "detail": body[2].decode()}
     if number == 22:

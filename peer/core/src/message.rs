@@ -69,6 +69,8 @@ pub enum Message {
         nonce: u64,
         /// Checksum of the sender's members, itself included: sum of the first 8 bytes of their ids (big-endian, modulo 2^64); 0: not sent.
         members: u64,
+        /// Only for a peer whose hello has [`Hello::quiet`].
+        notice: Option<PingNotice>,
     },
     /// The response to a ping.
     Pong {
@@ -254,6 +256,19 @@ pub struct Hello {
     pub offers: bool,
     /// The open registers that the sender holds. `None`: it is of a version without private registers, chosen ones and relays.
     pub holds: Option<OpenRegisters>,
+    /// The sender needs no heartbeat on an idle link, and follows a [`PingNotice`].
+    pub quiet: bool,
+}
+
+/// What a ping tells a peer that supports quiet links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PingNotice {
+    /// The receiver is to keep the heartbeat on this link, so that it notices when the sender fails.
+    Watch,
+    /// Ends [`PingNotice::Watch`].
+    Unwatch,
+    /// Some peer has missed a pong: the receiver checks all its links, and tells their peers.
+    Alarm,
 }
 
 /// A member that is reported as unreachable.

@@ -307,8 +307,9 @@ impl Peer {
                 if !is_offered => {}
             Message::Hello(hello) => self.greet(link, peer, hello),
             Message::Goodbye { reason, detail } => membership.goodbye(link, reason, &detail, links, ctx),
-            Message::Ping { nonce, members } => {
+            Message::Ping { nonce, members, notice } => {
                 membership.compare(members, ctx);
+                links.take_ping(link, notice, ctx);
                 links.answer_ping(link, nonce, membership.directory.checksum(), ctx);
             }
             Message::Pong { nonce, members, clock } => {

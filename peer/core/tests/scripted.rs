@@ -111,6 +111,7 @@ impl Script {
                 references: false,
                 offers: false,
                 holds: None,
+                quiet: false,
             }),
         );
     }

@@ -138,7 +138,7 @@ impl World {
         if let Message::Hello(hello) = &mut frame.message
             && machine.is_old
         {
-            hello.holds = None;
+            (hello.holds, hello.quiet) = (None, false);
         }
         self.misdirect(peer, &frame.message);
         let machine = &mut self.machines[peer];

@@ -7,8 +7,8 @@ use prost::Message as _;
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
 use sorcha_peer_core::message::{
-    Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, Push, Sync, SyncBound, SyncContent,
-    SyncRange,
+    Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
+    SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::RegisterId;
@@ -198,7 +198,9 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
     Ok(match body {
         Body::Hello(hello) => Message::Hello(self::hello(hello)?),
         Body::AckOnly(v1::Ack {}) => Message::Ack,
-        Body::Ping(ping) => Message::Ping { nonce: ping.nonce, members: ping.members },
+        Body::Ping(ping) => {
+            Message::Ping { nonce: ping.nonce, members: ping.members, notice: ping_notice(ping.notice()) }
+        }
         Body::Pong(pong) => Message::Pong {
             nonce: pong.nonce,
             members: pong.members,
@@ -316,7 +318,18 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         codings,
         references: hello.references,
         offers: hello.extensions.contains(&CHUNK_OFFER),
+        quiet: hello.quiet,
     })
+}
+
+fn ping_notice(notice: v1::ping::Notice) -> Option<PingNotice> {
+    use v1::ping::Notice;
+    match notice {
+        Notice::Unspecified => None,
+        Notice::Watch => Some(PingNotice::Watch),
+        Notice::Unwatch => Some(PingNotice::Unwatch),
+        Notice::Alarm => Some(PingNotice::Alarm),
+    }
 }
 
 fn sync(sync: v1::Sync) -> Result<Sync, FrameError> {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::{Carried, Header, Record, SignedRecord};
 use sorcha_peer_core::message::{
-    Frame, GoodbyeReason, Message, Missing, Sync, SyncBound, SyncContent, SyncRange,
+    Frame, GoodbyeReason, Message, Missing, PingNotice, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Coding, Payload};
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
@@ -136,6 +136,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             keeps_nothing: hello.keeps_nothing || hello.holds.as_ref().is_some_and(OpenRegisters::is_partial),
             codings: hello.codings.iter().map(|coding| self::coding(coding).into()).collect(),
             references: hello.references,
+            quiet: hello.quiet,
             extensions: hello
                 .holds
                 .iter()
@@ -151,7 +152,9 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
             },
         }),
         Message::Ack => Body::AckOnly(v1::Ack {}),
-        Message::Ping { nonce, members } => Body::Ping(v1::Ping { nonce: *nonce, members: *members }),
+        Message::Ping { nonce, members, notice } => {
+            Body::Ping(v1::Ping { nonce: *nonce, members: *members, notice: ping_notice(*notice).into() })
+        }
         Message::Pong { nonce, members, clock } => Body::Pong(v1::Pong {
             nonce: *nonce,
             members: *members,
@@ -282,6 +285,16 @@ fn id_bytes(id: &TxId) -> Bytes {
 
 fn concat_ids(ids: &[TxId]) -> Bytes {
     ids.iter().flat_map(TxId::as_bytes).copied().collect()
+}
+
+fn ping_notice(notice: Option<PingNotice>) -> v1::ping::Notice {
+    use v1::ping::Notice;
+    match notice {
+        None => Notice::Unspecified,
+        Some(PingNotice::Watch) => Notice::Watch,
+        Some(PingNotice::Unwatch) => Notice::Unwatch,
+        Some(PingNotice::Alarm) => Notice::Alarm,
+    }
 }
 
 fn goodbye(reason: GoodbyeReason) -> v1::goodbye::Reason {

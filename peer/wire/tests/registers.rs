@@ -52,6 +52,7 @@ fn hello(holds: Option<OpenRegisters>) -> Hello {
         references: false,
         offers: false,
         holds,
+        quiet: false,
     }
 }
 

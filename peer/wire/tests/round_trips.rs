@@ -8,8 +8,8 @@ use prost::Message as _;
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, Referring, SignedRecord};
 use sorcha_peer_core::message::{
-    Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, Push, Sync, SyncBound, SyncContent,
-    SyncRange,
+    Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
+    SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::{OpenRegisters, RegisterId, Scope};
@@ -18,6 +18,8 @@ use sorcha_peer_wire::{
     decode_frame, decode_header, decode_record_bytes, encode_frame, encode_header, encode_record,
     encode_record_bytes, frame_from_proto, frame_len, frame_to_proto, pack,
 };
+
+static NOTICES: [PingNotice; 3] = [PingNotice::Watch, PingNotice::Unwatch, PingNotice::Alarm];
 
 fn id() -> impl Strategy<Value = TxId> {
     any::<[u8; 32]>().prop_map(TxId::from_bytes)
@@ -198,11 +200,13 @@ fn message() -> impl Strategy<Value = Message> {
                         references: number.is_multiple_of(3),
                         offers: number.is_multiple_of(5),
                         holds,
+                        quiet: number.is_multiple_of(5),
                     })
                 }
             ),
         Just(Message::Ack),
-        any::<(u64, u64)>().prop_map(|(nonce, members)| Message::Ping { nonce, members }),
+        (any::<(u64, u64)>(), proptest::option::of(proptest::sample::select(&NOTICES[..])))
+            .prop_map(|((nonce, members), notice)| Message::Ping { nonce, members, notice }),
         any::<(u64, u64, u64)>().prop_map(|(nonce, members, clock)| Message::Pong {
             nonce,
             members,
@@ -384,6 +388,7 @@ fn what_breaks_a_bound_is_named() {
         references: false,
         offers: false,
         holds: None,
+        quiet: false,
     });
     check(
         |body| {

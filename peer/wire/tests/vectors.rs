@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord, certificate_digest};
 use sorcha_peer_core::message::{
-    Fingerprint, Frame, GoodbyeReason, Hello, Message, Missing, Push, Sync, SyncBound, SyncContent,
-    SyncRange, short_id,
+    Fingerprint, Frame, GoodbyeReason, Hello, Message, Missing, PingNotice, Push, Sync, SyncBound,
+    SyncContent, SyncRange, short_id,
 };
 use sorcha_peer_core::payload::{Coding, Codings, Payload};
 use sorcha_peer_core::register::Scope;
@@ -124,6 +124,7 @@ fn hello(codings: Codings, references: bool) -> Hello {
         references,
         offers: false,
         holds: None,
+        quiet: false,
     }
 }
 
@@ -173,6 +174,10 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
     let last = long.bytes().slice(3 * CHUNK_BYTES..);
     let body = || Some(Payload::from(Bytes::from_static(BODY)));
     let shorts = vec![short_id(5, &id)];
+    let notice = |name, word, notice| {
+        let says = json!({"nonce": 99, "members": 7, "notice": word});
+        (name, says, Message::Ping { nonce: 99, members: 7, notice: Some(notice) })
+    };
     let messages = [
         (
             "hello",
@@ -190,7 +195,7 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
             Message::Hello(hello(Codings::ALL, true)),
         ),
         ("ack", json!({"ack": 12, "acknowledges": [9, 11, 12]}), Message::Ack),
-        ("ping", json!({"nonce": 99, "members": 7}), Message::Ping { nonce: 99, members: 7 }),
+        ("ping", json!({"nonce": 99, "members": 7}), Message::Ping { nonce: 99, members: 7, notice: None }),
         ("pong", json!({"nonce": 99, "members": 7}), Message::Pong { nonce: 99, members: 7, clock: None }),
         (
             "goodbye",
@@ -302,6 +307,14 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
             json!({"id": long_id.to_string(), "chunks": [0, 2, 3]}),
             Message::ChunkOffer { id: long_id, chunks: ChunkSet::from_iter([0, 2, 3]) },
         ),
+        (
+            "hello_quiet",
+            json!({"rows": 8, "codings": [], "references": false, "quiet": true}),
+            Message::Hello(Hello { quiet: true, ..hello(Codings::NONE, false) }),
+        ),
+        notice("ping_watch", "NOTICE_WATCH", PingNotice::Watch),
+        notice("ping_unwatch", "NOTICE_UNWATCH", PingNotice::Unwatch),
+        notice("ping_alarm", "NOTICE_ALARM", PingNotice::Alarm),
     ];
     let number = |(at, (name, says, message))| {
         let sequence =

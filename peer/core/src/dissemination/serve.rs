@@ -187,7 +187,8 @@ impl Dissemination {
         }
         net.links.count_bulk(link);
         if net.links.probe(link, now) {
-            let ping = Message::Ping { nonce: now.as_micros(), members: net.directory.checksum() };
+            let ping =
+                Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };
             net.links.send(link, SendPriority::Control, ping, net.ctx);
         }
     }

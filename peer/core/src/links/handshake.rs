@@ -34,6 +34,7 @@ pub(crate) fn hello(rows: u32, record: Option<Arc<SignedRecord>>, ctx: &Context)
         references: ctx.config.references_after.is_some(),
         offers: ctx.config.swarm_chunks_min.is_some(),
         holds: Some(ctx.config.holds.clone()),
+        quiet: true,
     }
 }
 
@@ -137,6 +138,10 @@ impl Links {
 
     /// Handles the remote peer's hello, and replies if that peer dialled. Returns `false` and closes the link if the two are incompatible.
     pub(crate) fn greet(&mut self, link: LinkId, theirs: &Hello, ours: Hello, ctx: &mut Context) -> bool {
+        let Some(peer) = self.get(link).map(|session| session.peer.id) else { return false };
+        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let quiet =
+            theirs.quiet.then(|| self.quiet_limits.start_link(&peer, theirs.incarnation, now, interval));
         let Some(session) = self.get_mut(link) else { return false };
         let Hello { version, version_min, network, .. } = theirs;
         if *version < VERSION || *version_min > VERSION {
@@ -151,6 +156,7 @@ impl Links {
             return false;
         }
         session.phase = LinkPhase::Ready;
+        session.quiet = quiet;
         session.rows = theirs.rows;
         session.incarnation = theirs.incarnation;
         session.keeps = !theirs.keeps_nothing;

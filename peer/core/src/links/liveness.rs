@@ -1,13 +1,16 @@
 //! Link timers: heartbeats, pings and their timeouts, delayed acknowledgements, and the clock check.
 
+use std::time::Duration;
+
 use super::handshake::retired;
-use super::session::{LOOKS_PER_INTERVAL, LinkPhase, Liveness};
+use super::session::{LOOKS_PER_INTERVAL, LinkPhase, Liveness, Session};
 use super::table::Links;
 use crate::context::Context;
 use crate::event::{Event, Output, SendPriority};
 use crate::links::clock::measure_offset_ms;
-use crate::message::{GoodbyeReason, Message};
+use crate::message::{GoodbyeReason, Message, PingNotice};
 use crate::timers::Timer;
+use crate::types::bounds::CLOCK_OFFSET_MS_MAX;
 use crate::types::{LinkId, PeerId, Time, WallTime};
 use crate::view::ClockView;
 
@@ -17,15 +20,16 @@ impl Links {
     /// links that were closed because no hello arrived.
     pub(crate) fn check_liveness(&mut self, due: Time, members: u64, ctx: &mut Context) -> Vec<LinkId> {
         let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
-        let stood_still = Some(now.since(due)).filter(|late| *late > interval);
+        if now.since(due) > interval {
+            self.postpone(now.since(due), now);
+        }
+        self.choose_watcher(ctx);
+        self.report_missing_pongs(now, interval);
         let mut next: Option<Time> = None;
         let mut lower = |at: Time| next = Some(next.map_or(at, |next| next.min(at)));
         let (mut pings, mut dead, mut lingered, mut ungreeted) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for session in self.iter_mut() {
-            if let Some(late) = stood_still {
-                session.heard.time = (session.heard.time + late).min(now);
-            }
             let link = session.link;
             match (session.phase, session.close_at) {
                 (LinkPhase::Closing, Some(at)) if at <= now => {
@@ -51,6 +55,9 @@ impl Links {
                     Liveness::Fine(at) => lower(at),
                 },
             }
+            if let Some(at) = session.alarm_at(interval) {
+                lower(at);
+            }
         }
         for (link, ping) in pings {
             self.send(link, SendPriority::Control, ping, ctx);
@@ -64,6 +71,56 @@ impl Links {
         }
         ctx.wake_at(Timer::Liveness, next.map(|next| next.max(now + interval / LOOKS_PER_INTERVAL)));
         ungreeted
+    }
+
+    /// Takes the time for which this peer was stalled off the silence of every link.
+    fn postpone(&mut self, late: Duration, now: Time) {
+        for session in self.iter_mut() {
+            session.heard.time = (session.heard.time + late).min(now);
+            if let Some(quiet) = &mut session.quiet {
+                quiet.postpone(late, now);
+            }
+        }
+    }
+
+    /// Chooses the responsive linked peer with the next id as this peer's watcher. The watched links thus form long chains, and if a
+    /// peer fails together with its watcher, the failure of another one raises the alarm.
+    fn choose_watcher(&mut self, ctx: &Context) {
+        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let able =
+            self.standing().filter(|session| session.quiet.is_some() && !session.is_suspect(now, interval));
+        let watcher = able.min_by_key(|session| (session.peer.id < ctx.me, session.peer.id));
+        let watcher = watcher.map(|session| session.link);
+        for session in self.iter_mut() {
+            if let Some(quiet) = &mut session.quiet {
+                quiet.is_watcher = Some(session.link) == watcher;
+            }
+        }
+    }
+
+    /// Raises an alarm if a pong has become overdue.
+    fn report_missing_pongs(&mut self, now: Time, interval: Duration) {
+        let mut is_missing = false;
+        for session in
+            self.iter_mut().filter(|session| session.alarm_at(interval).is_some_and(|at| at <= now))
+        {
+            if let Some(quiet) = &mut session.quiet {
+                quiet.note_reported(session.heard.time);
+                is_missing = true;
+            }
+        }
+        if is_missing {
+            self.raise_alarm(now, interval);
+        }
+    }
+
+    /// Remembers a link that may have been cut because it was idle.
+    pub(crate) fn end_quiet(&mut self, session: &Session, ctx: &Context) {
+        if let Some(quiet) = &session.quiet {
+            let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+            let process = (session.peer.id, session.incarnation);
+            self.quiet_limits.end_link(process, quiet, session.idle(now), now, interval);
+        }
     }
 
     /// Reports when the local wall clock becomes wrong or right again. Returns whether it has just become right.
@@ -105,6 +162,18 @@ impl Links {
         self.send(link, SendPriority::Control, ping, ctx);
     }
 
+    /// Follows the notice of a ping, and notes whose turn it is.
+    pub(crate) fn take_ping(&mut self, link: LinkId, notice: Option<PingNotice>, ctx: &mut Context) {
+        let now = ctx.now.time;
+        if notice == Some(PingNotice::Alarm) && !self.quiet_limits.is_alarmed(now) {
+            self.raise_alarm(now, ctx.config.heartbeat_interval);
+            ctx.wake_at(Timer::Liveness, now);
+        }
+        if let Some(session) = self.get_mut(link) {
+            session.note_ping(notice);
+        }
+    }
+
     /// Answers a ping.
     pub(crate) fn answer_ping(&mut self, link: LinkId, nonce: u64, members: u64, ctx: &mut Context) {
         let pong = Message::Pong { nonce, members, clock: Some(ctx.now.wall) };
@@ -120,7 +189,12 @@ impl Links {
         let Some(session) = self.get_mut(link) else { return };
         let rtt = session.pong(nonce, now);
         let offset_ms = clock.zip(rtt).and_then(|(theirs, rtt)| measure_offset_ms(ctx.now.wall, theirs, rtt));
+        let jump_ms = offset_ms.zip(session.clock_offset_ms).map_or(0, |(new, old)| new.abs_diff(old));
         session.clock_offset_ms = offset_ms.or(session.clock_offset_ms);
+        if jump_ms > CLOCK_OFFSET_MS_MAX / 2 {
+            // Only the pongs of the other links tell which of the two clocks was set.
+            self.raise_alarm(now, ctx.config.heartbeat_interval);
+        }
         self.ponged(link, sent, rtt, now);
     }
 

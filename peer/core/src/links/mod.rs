@@ -6,6 +6,7 @@ mod clock;
 mod handshake;
 mod liveness;
 mod pings;
+mod quiet;
 mod rtt;
 pub(crate) mod session;
 pub(crate) mod table;

@@ -11,12 +11,13 @@ pub(crate) use self::watch::{Acknowledged, HEAD_SENDS, SENDS_MAX};
 use self::watch::{WATCHED_MAX, Watched};
 use super::budget::{self, Bulk};
 use super::clock::peer_fault;
+use super::quiet::QuietLink;
 use super::rtt::Rtt;
 use super::window::RequestWindow;
 use crate::context::Context;
 use crate::envelope::Header;
 use crate::event::{LinkOrigin, LinkUp, TransportKind};
-use crate::message::{Frame, LinkPeer, Message};
+use crate::message::{Frame, LinkPeer, Message, PingNotice};
 use crate::payload::Codings;
 use crate::register::{OpenRegisters, RegisterId};
 use crate::types::bounds::IDS_PER_FRAME_MAX;
@@ -37,7 +38,7 @@ const ANNOUNCEMENTS_ACKED: usize = 2;
 const ACK_LAZY_EVERY: Duration = Duration::from_millis(250);
 /// Number of pending acknowledgements that forces sending at once: half of what one frame's bitmap covers.
 const ACK_AFTER_MARKS: usize = 32;
-/// Even a busy link is pinged after this many intervals, because pings carry the member checksum.
+/// Even a busy link is pinged after this many times the pause of an idle one, because pings carry the member checksum.
 const PING_INTERVALS_MAX: u32 = 3;
 /// Maximum liveness checks per heartbeat interval, so that hundreds of links do not each wake the peer. Guess: a ping can be an
 /// eighth of an interval late.
@@ -217,6 +218,8 @@ pub(crate) struct Session {
     /// When the last ping was sent; `asked` is the first ping since the last pong.
     pinged: Option<Time>,
     asked: Option<Time>,
+    /// `None` if the remote peer expects a heartbeat, or no hello has arrived.
+    pub(super) quiet: Option<QuietLink>,
     /// Frames sent since the remote peer was last heard; `owes_since` is since when it owes an acknowledgement.
     unanswered: u32,
     owes_since: Option<Time>,
@@ -244,7 +247,7 @@ impl Session {
         ]
     }
 
-    pub(crate) fn view(&self) -> LinkView {
+    pub(crate) fn view(&self, now: Time, interval: Duration) -> LinkView {
         LinkView {
             link: self.link,
             dialled: self.dialled,
@@ -253,6 +256,7 @@ impl Session {
             rtt: self.rtt.smoothed(),
             since: self.since.wall,
             clock_fault: self.clock_offset_ms.and_then(peer_fault),
+            agreed_silence: self.idle(now).saturating_sub(interval),
         }
     }
 
@@ -336,6 +340,9 @@ impl Session {
 
     /// Any byte is a sign of life.
     pub(crate) fn heard_at(&mut self, time: Time, wall: WallTime) {
+        if let Some(quiet) = &mut self.quiet {
+            quiet.note_heard(self.heard.time, time);
+        }
         self.heard = Now { time, wall };
         (self.unanswered, self.owes_since) = (0, None);
     }
@@ -376,12 +383,38 @@ impl Session {
 
     /// Decides from the link's silence whether to wait, ping or close it.
     pub(crate) fn liveness(&self, now: Time, interval: Duration) -> Liveness {
-        if now >= self.heard.time + self.patience(interval) {
-            return Liveness::Dead;
-        }
+        let (heard, patience) = (self.heard.time, self.patience(interval));
         let pinged = self.pinged.unwrap_or(self.since.time);
-        let ping_at = (self.heard.time.max(pinged) + interval).min(pinged + interval * PING_INTERVALS_MAX);
-        if now >= ping_at { Liveness::Ping } else { Liveness::Fine(ping_at) }
+        let ping_after = |pause| (heard.max(pinged) + pause).min(pinged + pause * PING_INTERVALS_MAX);
+        let (ping_at, dead_at) = match &self.quiet {
+            None => (ping_after(interval), Some(heard + patience)),
+            Some(quiet) => {
+                let owed = self.owes_since.map(|since| since.max(pinged) + interval);
+                let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
+                // An alarm takes a quarter of an interval longer than this peer's own heartbeat would have.
+                let wait = patience.saturating_sub(interval + interval / 4);
+                let dead_at = quiet.probed().map(|probed| (probed + wait).max(heard + patience));
+                (earlier.fold(ping_after(quiet.pause(heard, interval)), Time::min), dead_at)
+            }
+        };
+        if dead_at.is_some_and(|at| now >= at) {
+            Liveness::Dead
+        } else if now >= ping_at {
+            Liveness::Ping
+        } else {
+            Liveness::Fine(dead_at.into_iter().fold(ping_at, Time::min))
+        }
+    }
+
+    /// See [`QuietLink::idle`]; zero on a link that cannot be quiet.
+    pub(super) fn idle(&self, now: Time) -> Duration {
+        self.quiet.as_ref().map_or(Duration::ZERO, |quiet| quiet.idle(self.heard.time, now))
+    }
+
+    /// When a missing pong raises an alarm.
+    pub(super) fn alarm_at(&self, interval: Duration) -> Option<Time> {
+        let quiet = self.quiet.as_ref().filter(|_| self.phase == LinkPhase::Ready)?;
+        quiet.alarm_at(self.heard.time, self.rtt.timeout(), interval)
     }
 
     /// How long the other side may be silent.
@@ -395,7 +428,19 @@ impl Session {
     pub(crate) fn ping(&mut self, members: u64, now: Time) -> Message {
         self.pinged = Some(now);
         self.asked.get_or_insert(now);
-        Message::Ping { nonce: now.as_micros(), members }
+        let notice = self.quiet.as_mut().and_then(|quiet| {
+            quiet.note_ping_sent(now);
+            quiet.take_notice()
+        });
+        Message::Ping { nonce: now.as_micros(), members, notice }
+    }
+
+    /// Handles a ping of the remote peer.
+    pub(super) fn note_ping(&mut self, notice: Option<PingNotice>) {
+        if let Some(quiet) = &mut self.quiet {
+            // If two pings have crossed, the side that dialled goes next.
+            quiet.note_ping_received(notice, self.asked.is_none() || self.dialled);
+        }
     }
 
     /// Handles a pong. Returns the round-trip time if the nonce is that of the last ping, or of the first unanswered one.
@@ -454,7 +499,11 @@ impl Session {
     pub(crate) fn is_suspect(&self, now: Time, interval: Duration) -> bool {
         let timeout = self.rtt.timeout();
         let answer_wait = ANSWER_WAIT_MIN.max(timeout * 4);
-        now.since(self.heard.time) > interval + interval / LOOKS_PER_INTERVAL + timeout.max(PONG_WAIT_MIN)
+        let pong_wait = timeout.max(PONG_WAIT_MIN);
+        let is_overdue =
+            |quiet: &QuietLink| quiet.probed().is_some_and(|probed| now.since(probed) > pong_wait);
+        now.since(self.heard.time) > interval + interval / LOOKS_PER_INTERVAL + pong_wait
+            && self.quiet.as_ref().is_none_or(is_overdue)
             || self.unanswered >= UNANSWERED_MIN
                 && self.owes_since.is_some_and(|since| now.since(since) > answer_wait)
     }

@@ -13,6 +13,7 @@ use super::budget::Item;
 use super::caution::Cautions;
 use super::clock::ClockWatch;
 use super::pings::PendingPings;
+use super::quiet::QuietLimits;
 use super::session::{AckTiming, LinkPhase, Session};
 use super::window::BulkWindow;
 use crate::message::Frame;
@@ -43,6 +44,7 @@ pub(crate) struct Links {
     /// Peers whose path drops large data.
     pub(crate) cautions: Cautions,
     pub(super) clock: ClockWatch,
+    pub(crate) quiet_limits: QuietLimits,
 }
 
 /// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total before it closes
@@ -192,6 +194,12 @@ impl Links {
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Session> {
         self.sessions.iter_mut().map(|(_, session)| session.as_mut())
+    }
+
+    /// Ends the silence of all quiet links, and has their peers told.
+    pub(super) fn raise_alarm(&mut self, now: Time, interval: Duration) {
+        let links = self.sessions.iter_mut().filter_map(|(_, session)| session.quiet.as_mut());
+        self.quiet_limits.raise_alarm(links, now, interval);
     }
 
     /// Marks a frame for acknowledgement. Returns the acknowledgements that are due at once.

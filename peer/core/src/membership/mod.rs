@@ -419,7 +419,7 @@ impl Membership {
                 site: record.site.clone(),
                 software: record.software.clone(),
                 is_partial: record.is_partial,
-                link: session.map(Session::view),
+                link: session.map(|session| session.view(now, ctx.config.heartbeat_interval)),
                 last_seen: session
                     .map(|session| session.heard.wall)
                     .or(contact.and_then(|contact| contact.last_seen)),

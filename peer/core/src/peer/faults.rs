@@ -70,6 +70,7 @@ fn hello(network: &str) -> Message {
         references: false,
         offers: false,
         holds: None,
+        quiet: false,
     })
 }
 
@@ -141,7 +142,7 @@ fn an_honest_mistake_is_answered_by_the_sentence_of_the_log_once() {
     let too_large = "70000 bytes, at most 65536 may be";
     for (greets, input, said) in [
         (false, bad(too_long), too_long),
-        (false, frame(1, Message::Ping { nonce: 1, members: 0 }), "a frame came before hello"),
+        (false, frame(1, Message::Ping { nonce: 1, members: 0, notice: None }), "a frame came before hello"),
         (true, bad(too_large), too_large),
         (true, frame(2, hello("test")), "a second hello came"),
         (true, frame(2, seconds), "that is in seconds"),

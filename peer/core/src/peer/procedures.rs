@@ -65,6 +65,7 @@ impl Peer {
         // The link's share of the bulk budget is now free for other links.
         dissemination.send_bulk(link, &mut membership.network(links, ctx));
         links.end_pings(link, ctx);
+        links.end_quiet(&session, ctx);
         membership.check_given_up(&session, links, ctx);
         sync.link_ended(link, ctx);
         if !links.is_linked(&session.peer.id) {

@@ -15,8 +15,8 @@ use crate::event::{
     TransportKind, Verdict,
 };
 use crate::message::{
-    Fingerprint, Frame, GoodbyeReason, Hello, LinkPeer, Message, Missing, Push, Sync, SyncBound, SyncContent,
-    SyncRange,
+    Fingerprint, Frame, GoodbyeReason, Hello, LinkPeer, Message, Missing, PingNotice, Push, Sync, SyncBound,
+    SyncContent, SyncRange,
 };
 use crate::payload::Codings;
 use crate::peer::Start;
@@ -24,6 +24,8 @@ use crate::register::{OpenRegisters, Presence, RegisterId, Scope};
 use crate::testing;
 use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
+
+static NOTICES: [PingNotice; 3] = [PingNotice::Watch, PingNotice::Unwatch, PingNotice::Alarm];
 
 const WALL_MS: u64 = 1_800_000_000_000;
 
@@ -115,13 +117,15 @@ fn message() -> impl Strategy<Value = Message> {
                 references: true,
                 offers: true,
                 holds: Some(OpenRegisters::All),
+                quiet: true,
             })
         },
     );
     prop_oneof![
         hello,
         Just(Message::Ack),
-        any::<(u64, u64)>().prop_map(|(nonce, members)| Message::Ping { nonce, members }),
+        (any::<(u64, u64)>(), proptest::option::of(proptest::sample::select(&NOTICES[..])))
+            .prop_map(|((nonce, members), notice)| Message::Ping { nonce, members, notice }),
         any::<(u64, u64, u64)>().prop_map(|(nonce, members, clock)| Message::Pong {
             nonce,
             members,
@@ -297,6 +301,7 @@ fn hello() -> Message {
         references: true,
         offers: true,
         holds: Some(OpenRegisters::All),
+        quiet: false,
     })
 }
 

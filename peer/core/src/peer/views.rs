@@ -168,6 +168,7 @@ impl Peer {
             self.trust.bans.size(),
             self.context.registers.size(),
             links.cautions.size(),
+            links.quiet_limits.size(),
             Size { name: "submissions under way", len: submissions, max: config.submissions_max },
             Size { name: "links", len: links.len(), max: config.links_max },
             Size { name: "effects under way", len: effects, max: effects_max },

@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     fn frame(nonce: u64, message: Option<Message>) -> Item {
-        let message = message.unwrap_or(Message::Ping { nonce, members: 0 });
+        let message = message.unwrap_or(Message::Ping { nonce, members: 0, notice: None });
         Item::Frame(Box::new(Frame { sequence: nonce, ack: 0, ack_bits: 0, message }), 100)
     }
 

@@ -52,6 +52,7 @@ impl World {
                     && self.machines[peer].is_old
                 {
                     hello.keeps_nothing |= hello.holds.take().is_some_and(|holds| holds.is_partial());
+                    hello.quiet = false;
                 }
                 self.mishandle(peer, link, &mut frame.message);
                 self.handle(peer, Input::Frame { link, frame: *frame, bytes });

@@ -161,7 +161,12 @@ async fn link(one: &mut Peer, other: &mut Peer) -> (LinkUp, LinkUp) {
 }
 
 fn ping(sequence: u64) -> Frame {
-    Frame { sequence, ack: 0, ack_bits: 0, message: Message::Ping { nonce: sequence, members: 0 } }
+    Frame {
+        sequence,
+        ack: 0,
+        ack_bits: 0,
+        message: Message::Ping { nonce: sequence, members: 0, notice: None },
+    }
 }
 
 fn chunk(sequence: u64, bytes: usize) -> Frame {

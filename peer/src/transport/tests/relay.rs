@@ -46,6 +46,7 @@ fn hello() -> Frame {
         references: false,
         offers: false,
         holds: None,
+        quiet: false,
     };
     Frame { sequence: 0, ack: 0, ack_bits: 0, message: Message::Hello(hello) }
 }

@@ -1,0 +1,209 @@
+//! Decides how long a link may be idle without a ping (docs/internals/discovery.md#quiet-links).
+//!
+//! Each peer asks one linked peer to watch it, and only that link keeps the usual heartbeat. A peer that misses a pong raises an alarm,
+//! which pings carry over all links of the network: every peer then checks all its links, as if none had been quiet.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::message::PingNotice;
+use crate::types::{PeerId, Time};
+use crate::view::Size;
+
+/// Heartbeat intervals between the pings of a quiet link.
+const QUIET_INTERVALS: u32 = 9;
+/// Upper bound of that time, unless the interval is longer: below the 50 s of haproxy's packaged configuration, and the 60 s of nginx,
+/// of AWS's load balancers and of the transport's HTTP/2 pings.
+const QUIET_MAX: Duration = Duration::from_secs(45);
+/// Heartbeat intervals for which a new link is not quiet. The transport blames itself for a link that is cut within 10 s.
+const NEW_INTERVALS: u32 = 2;
+/// Heartbeat intervals for which no link is quiet after an alarm, and no further alarm is relayed. Frequent alarms, true or false, thus
+/// cost little more than the usual heartbeats. Guess: twice the time until a silent link ends.
+const ALARM_INTERVALS: u32 = 6;
+/// How long links to a peer are not quiet after one was cut while it was idle. Guess: one lost link a day bothers no operator.
+const CUT_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+/// Peers whose cut links are remembered. Guess: more than a peer has links.
+const CUT_MAX: usize = 1024;
+
+/// The heartbeat of one link whose remote peer supports quiet links.
+#[derive(Debug, Default)]
+pub(crate) struct QuietLink {
+    /// The link is quiet once the remote peer has been heard at this time or later.
+    quiet_from: Time,
+    /// This peer has chosen the remote peer as its watcher.
+    pub(super) is_watcher: bool,
+    /// The value of `is_watcher` that the remote peer knows.
+    told_is_watcher: bool,
+    /// The remote peer has chosen this peer as its watcher.
+    is_watched: bool,
+    /// The remote peer has yet to be told of an alarm.
+    alarm: Option<Urgency>,
+    /// The sides take turns, so that their pings do not cross and both measure the round trip.
+    turn: Turn,
+    /// The first ping since the remote peer was last heard.
+    probed: Option<Time>,
+    /// The missing answer to that ping has raised an alarm.
+    reported: Option<Time>,
+    /// The longest silence that the link has survived.
+    proved: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    AtOnce,
+    WithNextPing,
+}
+
+/// Which side pings next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Turn {
+    Local,
+    #[default]
+    Remote,
+}
+
+impl QuietLink {
+    /// The silence after which the link is pinged. `heard`: the last sign of life.
+    pub(super) fn pause(&self, heard: Time, interval: Duration) -> Duration {
+        let is_quiet =
+            heard >= self.quiet_from && !self.is_watcher && !self.is_watched && self.probed.is_none();
+        let pause =
+            if is_quiet { (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval) } else { interval };
+        // The lead is longer than most one-way delays: 0.3 s or more by default.
+        if self.turn == Turn::Local { pause * 15 / 16 } else { pause }
+    }
+
+    /// Whether the remote peer is to be told something without delay.
+    pub(super) fn has_notice(&self) -> bool {
+        self.alarm == Some(Urgency::AtOnce) || self.is_watcher != self.told_is_watcher
+    }
+
+    /// Takes the notice for the next ping.
+    pub(super) fn take_notice(&mut self) -> Option<PingNotice> {
+        if self.alarm.take().is_some() {
+            return Some(PingNotice::Alarm);
+        }
+        let is_new = std::mem::replace(&mut self.told_is_watcher, self.is_watcher) != self.is_watcher;
+        is_new.then_some(if self.is_watcher { PingNotice::Watch } else { PingNotice::Unwatch })
+    }
+
+    pub(super) fn note_ping_sent(&mut self, now: Time) {
+        self.probed.get_or_insert(now);
+        self.turn = Turn::Remote;
+    }
+
+    /// Handles a ping of the remote peer. `takes_turn`: this side pings next.
+    pub(super) fn note_ping_received(&mut self, notice: Option<PingNotice>, takes_turn: bool) {
+        self.turn = if takes_turn { Turn::Local } else { Turn::Remote };
+        match notice {
+            Some(PingNotice::Watch) => self.is_watched = true,
+            Some(PingNotice::Unwatch) => self.is_watched = false,
+            Some(PingNotice::Alarm) => self.alarm = None,
+            None => {}
+        }
+    }
+
+    /// Records a sign of life; `heard` is the one before it.
+    pub(super) fn note_heard(&mut self, heard: Time, now: Time) {
+        self.proved = self.proved.max(self.idle(heard, now));
+        self.probed = None;
+    }
+
+    /// This peer itself was stalled for `late`, which does not count against the remote peer.
+    pub(super) fn postpone(&mut self, late: Duration, now: Time) {
+        self.probed = self.probed.map(|probed| (probed + late).min(now));
+    }
+
+    /// Since when a ping has been unanswered.
+    pub(super) fn probed(&self) -> Option<Time> {
+        self.probed
+    }
+
+    /// The part of the silence since `heard` in which the remote peer was not pinged.
+    pub(super) fn idle(&self, heard: Time, now: Time) -> Duration {
+        self.probed.unwrap_or(now).since(heard)
+    }
+
+    /// When the unanswered ping raises an alarm, unless it has already. `timeout`: how long a pong may take.
+    pub(super) fn alarm_at(&self, heard: Time, timeout: Duration, interval: Duration) -> Option<Time> {
+        let probed = self.probed.filter(|_| self.reported != Some(heard))?;
+        Some((probed + timeout.max(interval / 5)).max(heard + interval))
+    }
+
+    /// Records that the silence since `heard` has raised an alarm.
+    pub(super) fn note_reported(&mut self, heard: Time) {
+        self.reported = Some(heard);
+    }
+}
+
+/// What keeps links from being quiet: an alarm, and paths that cut idle connections.
+#[derive(Debug, Default)]
+pub(crate) struct QuietLimits {
+    alarm_until: Time,
+    /// Peers whose link ended in a longer silence than it had survived before, with their incarnation and the end of the limit.
+    cut: BTreeMap<PeerId, (u64, Time)>,
+}
+
+impl QuietLimits {
+    pub(crate) fn size(&self) -> Size {
+        Size { name: "peers whose idle link was cut", len: self.cut.len(), max: CUT_MAX }
+    }
+
+    /// The heartbeat of a new link to this incarnation of a peer.
+    pub(super) fn start_link(
+        &self,
+        peer: &PeerId,
+        incarnation: u64,
+        now: Time,
+        interval: Duration,
+    ) -> QuietLink {
+        // If the peer was restarted, its end explains the lost link.
+        let cut = self.cut.get(peer).filter(|(cut, _)| *cut == incarnation);
+        let quiet_from = cut.map_or(self.alarm_until, |(_, until)| self.alarm_until.max(*until));
+        QuietLink { quiet_from: quiet_from.max(now + interval * NEW_INTERVALS), ..QuietLink::default() }
+    }
+
+    /// Handles the end of a link that had been [idle](QuietLink::idle) for this long.
+    pub(super) fn end_link(
+        &mut self,
+        (peer, incarnation): (PeerId, u64),
+        link: &QuietLink,
+        idle: Duration,
+        now: Time,
+        interval: Duration,
+    ) {
+        if idle <= link.proved.max(interval) {
+            return;
+        }
+        self.cut.insert(peer, (incarnation, now + CUT_FOR));
+        if self.cut.len() > CUT_MAX
+            && let Some((&oldest, _)) = self.cut.iter().min_by_key(|(_, (_, until))| *until)
+        {
+            self.cut.remove(&oldest);
+        }
+    }
+
+    /// Whether an alarm is in force.
+    pub(super) fn is_alarmed(&self, now: Time) -> bool {
+        now < self.alarm_until
+    }
+
+    /// Raises an alarm on these links. If one is in force already, the linked peers almost certainly know of it, so that no additional
+    /// ping is sent.
+    pub(super) fn raise_alarm<'a>(
+        &mut self,
+        links: impl Iterator<Item = &'a mut QuietLink>,
+        now: Time,
+        interval: Duration,
+    ) {
+        let is_new = !self.is_alarmed(now);
+        if is_new {
+            self.alarm_until = now + interval * ALARM_INTERVALS;
+        }
+        for link in links {
+            link.quiet_from = link.quiet_from.max(self.alarm_until);
+            link.alarm =
+                if is_new { Some(Urgency::AtOnce) } else { link.alarm.or(Some(Urgency::WithNextPing)) };
+        }
+    }
+}
