@@ -373,7 +373,7 @@ def packed():
 BODIES = {"hello": 16, "hello_codings": 16, "hello_references": 16, "ack": 17, "ping": 18, "pong": 19, "pong_with_clock": 19, "goodbye": 20, "announce": 22, "fetch": 23, "fetch_whole": 23,
           "chunk_request": 24, "chunk": 25, "chunk_packed": 25, "unavailable": 26, "records_request": 27, "records": 28,
           "sync": 29, "holds_request": 30, "holds": 31, "missed": 32, "hello_offers": 16, "chunk_offer": 39,
-          "hello_quiet": 16, "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18}
+          "hello_quiet": 16, "ping_watch": 18, "ping_unwatch": 18, "ping_alarm": 18, "pong_with_digest": 19}
 
 
 def frames():
@@ -442,7 +442,8 @@ def said_by(number, body):
         clock = {"clock_unix_ms": body[3]} if 3 in body else {}
         notices = {1: "NOTICE_WATCH", 2: "NOTICE_UNWATCH", 3: "NOTICE_ALARM"}
         notice = {"notice": notices[body[5]]} if 5 in body else {}
-        return {"nonce": body[1], "members": body[2], **clock, **notice}
+        digest = {"transactions": body[6]} if 6 in body else {}
+        return {"nonce": body[1], "members": body[2], **clock, **notice, **digest}
     if number == 20:
         return {"reason": {1: "REASON_SHUTDOWN"}[body[1]], "detail": body[2].decode()}
     if number == 22:

@@ -47,6 +47,8 @@ pub(crate) struct Lifecycle {
 pub(crate) struct StoreStatus {
     /// Number of stored transactions: the store's count when the last round of reconciliation opened, plus arrivals since.
     pub(crate) held: u64,
+    /// Writes that have ended since the start, also failed ones.
+    pub(crate) writes: u64,
     /// Transactions published before this are not accepted, and are kept only if they are in the outbox.
     pub(crate) floor: WallTime,
     /// Why nothing can be written.
@@ -160,6 +162,7 @@ impl Context {
 
     /// Updates the store's fault status from the result of a write.
     pub(crate) fn note_written(&mut self, result: &Result<(), StoreFault>) {
+        self.store.writes += 1;
         let fault = result.as_ref().err();
         // A store that is busy, or refuses one request, is not faulty.
         let says_nothing = matches!(fault, Some(StoreFault::Busy(_) | StoreFault::Refused(_)));

@@ -80,6 +80,8 @@ pub enum Message {
         members: u64,
         /// The sender's wall clock; `None`: not sent.
         clock: Option<WallTime>,
+        /// Digest of the transactions in the sender's open registers, see the proto; 0: not sent.
+        transactions: u64,
     },
     /// The link ends.
     Goodbye {

@@ -47,7 +47,7 @@ impl Peer {
     /// A peer that has just started; its first outputs wait in `poll_output`.
     pub fn new(config: Config, identity: Identity, start: Start, now: Now) -> Self {
         let Start { incarnation, seed, known, held, outbox, floor, bans, registers } = start;
-        let store = StoreStatus { held, floor, fault: None };
+        let store = StoreStatus { held, writes: 0, floor, fault: None };
         let mut peer = Self {
             links: Links::default(),
             membership: Membership::new(identity.peer(), now.wall),
@@ -220,7 +220,11 @@ impl Peer {
             Timer::Offers => dissemination.exchange_offers(&mut membership.network(links, ctx)),
             Timer::HeldBack => dissemination.release_held_back(links, ctx),
             Timer::SyncPeriodic => {
-                sync.enqueue_random(links, ctx);
+                // A digest neither empties the outbox nor shows that this peer has caught up.
+                if !sync.agreement.skip_round(&ctx.store) || !sync.is_caught_up || durability.outbox.len() > 0
+                {
+                    sync.enqueue_random(links, ctx);
+                }
                 for peer in sync.enqueue_co_members(links, ctx) {
                     registers::send_digest(&peer, links, ctx);
                 }
@@ -310,9 +314,11 @@ impl Peer {
             Message::Ping { nonce, members, notice } => {
                 membership.compare(members, ctx);
                 links.take_ping(link, notice, ctx);
-                links.answer_ping(link, nonce, membership.directory.checksum(), ctx);
+                let transactions = sync.agreement.digest(&ctx.store);
+                links.answer_ping(link, nonce, membership.directory.checksum(), transactions, ctx);
             }
-            Message::Pong { nonce, members, clock } => {
+            Message::Pong { nonce, members, clock, transactions } => {
+                sync.agreement.compare(transactions, &ctx.store);
                 membership.compare(members, ctx);
                 links.take_pong(link, nonce, clock, ctx);
                 membership.duplicates.answered(link, Time::from_micros(nonce));

@@ -188,3 +188,32 @@ fn a_clock_that_jumps_is_reported_although_most_links_are_quiet() {
         network.nodes[1].peer().status().clock.fault.is_some()
     });
 }
+
+#[test]
+fn peers_that_hold_the_same_seldom_open_a_round() {
+    let mut network = at_rest(10);
+    network.submit(0, 1, b"small".to_vec());
+    network.run_for(60 * SECOND);
+    network.trace.clear();
+    network.run_for(600 * SECOND);
+    let is_opening = |message: &Message| matches!(message, Message::Sync(sync) if sync.opening);
+    let rounds = network.trace.iter().filter(|(_, _, message)| is_opening(message)).count();
+    assert!((80..200).contains(&rounds), "of 600 periodic rounds: {rounds}");
+}
+
+#[test]
+fn a_peer_at_rest_that_has_missed_everything_of_a_transaction_finds_it_by_the_digests() {
+    for deaf in 1..10 {
+        let mut network = at_rest(10);
+        // Only its own round can help it.
+        network.tamper = Some(Box::new(move |_, to, frame| match &frame.message {
+            Message::Push(push) => to != deaf || push.hops == 0,
+            Message::Sync(sync) => to != deaf || !sync.opening,
+            Message::Announce { .. } => to != deaf,
+            _ => true,
+        }));
+        network.submit(0, 1, b"small".to_vec());
+        let id = network.accepted(0, 1);
+        network.run_until(16 * SECOND, "all hold it", |network| network.holders(&id) == 10);
+    }
+}

@@ -126,7 +126,7 @@ impl Script {
             )
             .collect();
         for nonce in pings {
-            self.say(link, Message::Pong { nonce, members: 0, clock: None });
+            self.say(link, Message::Pong { nonce, members: 0, clock: None, transactions: 0 });
         }
     }
 

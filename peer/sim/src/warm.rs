@@ -109,7 +109,7 @@ impl World {
             {
                 clock = clock.max(back);
                 // Sequence 0 needs no acknowledgement: the other side did not really send this frame.
-                let message = Message::Pong { nonce, members: 0, clock: None };
+                let message = Message::Pong { nonce, members: 0, clock: None, transactions: 0 };
                 let pong = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
                 let bytes = sorcha_peer_wire::frame_len(&pong) as u32;
                 self.take(peer, clock, Some(Input::Frame { link, frame: pong, bytes }), post);

@@ -205,6 +205,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             nonce: pong.nonce,
             members: pong.members,
             clock: (pong.clock_unix_ms > 0).then(|| WallTime::from_unix_ms(pong.clock_unix_ms)),
+            transactions: pong.transactions,
         },
         Body::Goodbye(goodbye) => {
             at_most("goodbye.detail", goodbye.detail.len(), DETAIL_BYTES_MAX)?;

@@ -155,10 +155,11 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
         Message::Ping { nonce, members, notice } => {
             Body::Ping(v1::Ping { nonce: *nonce, members: *members, notice: ping_notice(*notice).into() })
         }
-        Message::Pong { nonce, members, clock } => Body::Pong(v1::Pong {
+        Message::Pong { nonce, members, clock, transactions } => Body::Pong(v1::Pong {
             nonce: *nonce,
             members: *members,
             clock_unix_ms: clock.map_or(0, WallTime::as_unix_ms),
+            transactions: *transactions,
         }),
         Message::Goodbye { reason, detail } => {
             Body::Goodbye(v1::Goodbye { reason: goodbye(*reason).into(), detail: cut(detail) })

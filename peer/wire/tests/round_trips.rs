@@ -207,10 +207,11 @@ fn message() -> impl Strategy<Value = Message> {
         Just(Message::Ack),
         (any::<(u64, u64)>(), proptest::option::of(proptest::sample::select(&NOTICES[..])))
             .prop_map(|((nonce, members), notice)| Message::Ping { nonce, members, notice }),
-        any::<(u64, u64, u64)>().prop_map(|(nonce, members, clock)| Message::Pong {
+        any::<(u64, u64, u64, u64)>().prop_map(|(nonce, members, clock, transactions)| Message::Pong {
             nonce,
             members,
             clock: (clock % 4 > 0).then(|| WallTime::from_unix_ms(clock)),
+            transactions,
         }),
         (proptest::sample::select(reasons.to_vec()), "[ -~]{0,60}")
             .prop_map(|(reason, detail)| Message::Goodbye { reason, detail }),

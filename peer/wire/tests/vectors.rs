@@ -196,7 +196,11 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         ),
         ("ack", json!({"ack": 12, "acknowledges": [9, 11, 12]}), Message::Ack),
         ("ping", json!({"nonce": 99, "members": 7}), Message::Ping { nonce: 99, members: 7, notice: None }),
-        ("pong", json!({"nonce": 99, "members": 7}), Message::Pong { nonce: 99, members: 7, clock: None }),
+        (
+            "pong",
+            json!({"nonce": 99, "members": 7}),
+            Message::Pong { nonce: 99, members: 7, clock: None, transactions: 0 },
+        ),
         (
             "goodbye",
             json!({"reason": "REASON_SHUTDOWN", "detail": "see you"}),
@@ -295,7 +299,12 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         (
             "pong_with_clock",
             json!({"nonce": 99, "members": 7, "clock_unix_ms": 1_700_000_000_123_u64}),
-            Message::Pong { nonce: 99, members: 7, clock: Some(WallTime::from_unix_ms(1_700_000_000_123)) },
+            Message::Pong {
+                nonce: 99,
+                members: 7,
+                clock: Some(WallTime::from_unix_ms(1_700_000_000_123)),
+                transactions: 0,
+            },
         ),
         (
             "hello_offers",
@@ -315,6 +324,11 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         notice("ping_watch", "NOTICE_WATCH", PingNotice::Watch),
         notice("ping_unwatch", "NOTICE_UNWATCH", PingNotice::Unwatch),
         notice("ping_alarm", "NOTICE_ALARM", PingNotice::Alarm),
+        (
+            "pong_with_digest",
+            json!({"nonce": 99, "members": 7, "transactions": 8}),
+            Message::Pong { nonce: 99, members: 7, clock: None, transactions: 8 },
+        ),
     ];
     let number = |(at, (name, says, message))| {
         let sequence =

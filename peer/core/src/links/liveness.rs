@@ -174,9 +174,16 @@ impl Links {
         }
     }
 
-    /// Answers a ping.
-    pub(crate) fn answer_ping(&mut self, link: LinkId, nonce: u64, members: u64, ctx: &mut Context) {
-        let pong = Message::Pong { nonce, members, clock: Some(ctx.now.wall) };
+    /// Answers a ping. `members` and `transactions`: see [`Message::Pong`].
+    pub(crate) fn answer_ping(
+        &mut self,
+        link: LinkId,
+        nonce: u64,
+        members: u64,
+        transactions: u64,
+        ctx: &mut Context,
+    ) {
+        let pong = Message::Pong { nonce, members, clock: Some(ctx.now.wall), transactions };
         self.send(link, SendPriority::Control, pong, ctx);
     }
 

@@ -439,7 +439,7 @@ fn requests_after_an_hour(watched: u64, lost: u64, more: u64) -> usize {
         }
         let members = peer.membership.directory.checksum().wrapping_add(if begins { more } else { 0 });
         for link in lost..60 {
-            say(&mut peer, link, 0, Message::Pong { nonce: 0, members, clock: None }, now);
+            say(&mut peer, link, 0, Message::Pong { nonce: 0, members, clock: None, transactions: 0 }, now);
         }
         peer.handle(now, Input::Tick);
         let request = |output: &&Output| {

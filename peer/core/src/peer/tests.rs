@@ -126,10 +126,11 @@ fn message() -> impl Strategy<Value = Message> {
         Just(Message::Ack),
         (any::<(u64, u64)>(), proptest::option::of(proptest::sample::select(&NOTICES[..])))
             .prop_map(|((nonce, members), notice)| Message::Ping { nonce, members, notice }),
-        any::<(u64, u64, u64)>().prop_map(|(nonce, members, clock)| Message::Pong {
+        any::<(u64, u64, u64, u64)>().prop_map(|(nonce, members, clock, transactions)| Message::Pong {
             nonce,
             members,
             clock: Some(WallTime::from_unix_ms(clock)),
+            transactions,
         }),
         Just(Message::Goodbye { reason: GoodbyeReason::Duplicate, detail: String::new() }),
         push().prop_map(Message::from),

@@ -2,6 +2,7 @@
 //!
 //! Rounds are opened on new links and from time to time; the two sides compare what they hold and ask for what they lack.
 
+mod agreement;
 mod floor;
 mod gap;
 mod ranges;
@@ -10,6 +11,7 @@ mod scope;
 
 use rand::Rng;
 
+use self::agreement::Agreement;
 use self::ranges::{ListedRange, Step};
 use self::schedule::Schedule;
 use crate::context::{Context, Operations};
@@ -34,6 +36,8 @@ pub(crate) enum Operation {
     Open {
         link: LinkId,
         lower: SyncBound,
+        /// The store's count of writes at the time of the query.
+        writes: u64,
     },
     /// To find the end of a gap.
     MeasureGap(LinkId),
@@ -57,6 +61,7 @@ pub(crate) struct Comparison {
 #[derive(Debug, Default)]
 pub(crate) struct Reconciliation {
     pub(crate) schedule: Schedule,
+    pub(crate) agreement: Agreement,
     /// A round has shown that this peer holds everything that another peer held.
     pub(crate) is_caught_up: bool,
     pub(crate) operations: Operations<Operation>,
@@ -201,7 +206,7 @@ impl Reconciliation {
             link,
             Side::Own,
             vec![ranges::opening_query(lower, SyncBound::MAX)],
-            Operation::Open { link, lower },
+            Operation::Open { link, lower, writes: ctx.store.writes },
             ctx,
         );
     }
@@ -318,13 +323,14 @@ impl Reconciliation {
         ctx: &mut Context,
     ) {
         match self.operations.end(op) {
-            Some(Operation::Open { link, lower }) => {
+            Some(Operation::Open { link, lower, writes }) => {
                 // Without an answer of the store the round times out.
                 let round = self.schedule.progress(link, Side::Own, ctx.now.time);
                 let (Some(view), Some(round)) = (views.pop(), round) else { return };
                 round.asking = false;
                 if round.scope == Scope::Open {
                     ctx.store.held = view.fingerprint.count;
+                    self.agreement.set_fingerprint(&view.fingerprint, writes);
                 }
                 self.proceed(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
             }

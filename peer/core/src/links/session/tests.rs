@@ -107,7 +107,10 @@ fn signs_of_life_are_not_numbered() {
     let mut session = session();
     let ping = session.ping(0, at(0));
     assert_eq!(session.stamp(ping).sequence, 0);
-    assert_eq!(session.stamp(Message::Pong { nonce: 1, members: 0, clock: None }).sequence, 0);
+    assert_eq!(
+        session.stamp(Message::Pong { nonce: 1, members: 0, clock: None, transactions: 0 }).sequence,
+        0
+    );
     assert_eq!(session.stamp(Message::Unavailable { ids: Vec::new() }).sequence, 1);
 }
 

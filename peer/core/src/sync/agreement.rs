@@ -1,0 +1,59 @@
+//! Decides whether a periodic round can be skipped, because the digests in pongs show that the linked peers hold the same.
+
+use crate::context::StoreStatus;
+use crate::message::Fingerprint;
+use crate::sha256::sha256;
+
+/// Periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests say. Guess: once a minute.
+const SKIPPED_MAX: u32 = 5;
+
+/// The digest of this peer's open registers, and how those of linked peers compare with it.
+#[derive(Debug, Default)]
+pub(crate) struct Agreement {
+    /// The digest, and the state of the store that it is valid for.
+    digest: Option<(u64, StoreVersion)>,
+    /// Since the last periodic round, a pong has had this digest.
+    is_confirmed: bool,
+    /// Since the last periodic round, a pong has had another digest or none.
+    is_disputed: bool,
+    skipped: u32,
+}
+
+/// Differs after anything that may have changed the stored transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct StoreVersion {
+    writes: u64,
+    held: u64,
+}
+
+impl Agreement {
+    /// Records the fingerprint of all open registers. `writes`: [`StoreStatus::writes`] when the store was asked for it.
+    pub(super) fn set_fingerprint(&mut self, fingerprint: &Fingerprint, writes: u64) {
+        let hash = sha256(&[&fingerprint.count.to_le_bytes(), &fingerprint.sum]);
+        let digest = hash.iter().take(8).fold(0, |digest, byte| digest << 8 | u64::from(*byte));
+        self.digest = Some((digest, StoreVersion { writes, held: fingerprint.count }));
+    }
+
+    /// The digest for a pong; 0 if the store has changed since its fingerprint was read.
+    pub(crate) fn digest(&self, store: &StoreStatus) -> u64 {
+        let current = StoreVersion { writes: store.writes, held: store.held };
+        self.digest.filter(|(_, version)| *version == current).map_or(0, |(digest, _)| digest)
+    }
+
+    /// Compares the digest of a pong.
+    pub(crate) fn compare(&mut self, theirs: u64, store: &StoreStatus) {
+        if theirs != 0 && theirs == self.digest(store) {
+            self.is_confirmed = true;
+        } else {
+            self.is_disputed = true;
+        }
+    }
+
+    /// Whether to skip the periodic round that is due.
+    pub(crate) fn skip_round(&mut self, store: &StoreStatus) -> bool {
+        let is_agreed = self.is_confirmed && !self.is_disputed && self.digest(store) != 0;
+        let skipped = if is_agreed && self.skipped < SKIPPED_MAX { self.skipped + 1 } else { 0 };
+        *self = Self { digest: self.digest, skipped, ..Self::default() };
+        skipped > 0
+    }
+}
