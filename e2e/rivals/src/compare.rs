@@ -22,12 +22,12 @@ pub struct Setting {
     pub delay: Duration,
     /// Time for meshes to form before the run.
     pub settle: Duration,
+    /// Duration of the idle measurement, during which no node sends.
+    pub idle: Duration,
 }
 
 /// The run starts this far in the future, so that every process has received the start time.
 const AHEAD: Duration = Duration::from_secs(1);
-/// Duration of the idle measurement, during which no node sends.
-const IDLE: Duration = Duration::from_secs(5);
 /// Timeout for a process's response.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
@@ -56,7 +56,7 @@ pub fn run(contender: Contender, wishes: &Wishes, setting: &Setting, directory: 
     let mut fleet = Fleet::start(&namespace, contender, plan.nodes, &file, setting)?;
     std::thread::sleep(setting.settle);
     let before = look(&mut namespace, &fleet)?;
-    std::thread::sleep(IDLE);
+    std::thread::sleep(setting.idle);
     let idle = cost(&before, &look(&mut namespace, &fleet)?);
     let links = fleet.links()?;
 

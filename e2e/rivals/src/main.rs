@@ -86,6 +86,9 @@ struct CompareArgs {
     /// Time for meshes to form, s
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(0..=600))]
     settle_s: u64,
+    /// Time in which the cost at rest is measured, s; a quiet link is pinged only every 45 s
+    #[arg(long, default_value_t = 45, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    idle_s: u64,
     /// Runs of each; the median is shown
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=99))]
     rounds: u32,
@@ -144,6 +147,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
         processes: args.processes as usize,
         delay: Duration::from_millis(args.delay_ms),
         settle: Duration::from_secs(args.settle_s),
+        idle: Duration::from_secs(args.idle_s),
     };
     let all = if args.only.is_empty() { &Contender::ALL[..] } else { &args.only[..] };
     let mut runs: Vec<Vec<Figures>> = all.iter().map(|_| Vec::new()).collect();
