@@ -49,7 +49,12 @@ impl Links {
                     }
                     Liveness::Ping if phase == LinkPhase::Ready => {
                         pings.push((link, session.ping(members, now)));
-                        lower(now + interval);
+                        // The link may end, or have another notice, before its next heartbeat.
+                        lower(if let Liveness::Fine(at) = session.liveness(now, interval) {
+                            at
+                        } else {
+                            now
+                        });
                     }
                     Liveness::Ping => lower(now + interval),
                     Liveness::Fine(at) => lower(at),

@@ -391,8 +391,8 @@ impl Session {
             Some(quiet) => {
                 let owed = self.owes_since.map(|since| since.max(pinged) + interval);
                 let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
-                // An alarm takes a quarter of an interval longer than this peer's own heartbeat would have.
-                let wait = patience.saturating_sub(interval + interval / 4);
+                // An alarm comes up to half an interval later than this peer's own heartbeat would have.
+                let wait = patience.saturating_sub(interval + interval / 2);
                 let dead_at = quiet.probed().map(|probed| (probed + wait).max(heard + patience));
                 (earlier.fold(ping_after(quiet.pause(heard, interval)), Time::min), dead_at)
             }
