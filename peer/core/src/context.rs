@@ -47,12 +47,20 @@ pub(crate) struct Lifecycle {
 pub(crate) struct StoreStatus {
     /// Number of stored transactions: the store's count when the last round of reconciliation opened, plus arrivals since.
     pub(crate) held: u64,
-    /// Writes that have ended since the start, also failed ones.
-    pub(crate) writes: u64,
+    /// Transactions of open registers that were written since the start, and losses by damage. Private ones do not count, because
+    /// every linked peer can see when this number changes.
+    pub(crate) open_changes: u64,
     /// Transactions published before this are not accepted, and are kept only if they are in the outbox.
     pub(crate) floor: WallTime,
     /// Why nothing can be written.
     pub(crate) fault: Option<StoreFault>,
+}
+
+impl StoreStatus {
+    /// Records that a transaction was written; `private` as in its header.
+    pub(crate) fn note_transaction(&mut self, private: Option<RegisterId>) {
+        self.open_changes += u64::from(private.is_none());
+    }
 }
 
 /// Evidence against a peer, queued until the current input has been handled.
@@ -162,7 +170,6 @@ impl Context {
 
     /// Updates the store's fault status from the result of a write.
     pub(crate) fn note_written(&mut self, result: &Result<(), StoreFault>) {
-        self.store.writes += 1;
         let fault = result.as_ref().err();
         // A store that is busy, or refuses one request, is not faulty.
         let says_nothing = matches!(fault, Some(StoreFault::Busy(_) | StoreFault::Refused(_)));

@@ -122,6 +122,7 @@ impl Dissemination {
         let SyncKey { published, id } = envelope.key();
         self.seen.held(id, published, ctx.now.time);
         ctx.store.held += 1;
+        ctx.store.note_transaction(envelope.header().private);
         ctx.registers.note_stored(envelope.header().private);
         // The origin pushes to its own row itself, so a later push that makes it a head must not be relayed.
         self.seen.relay(&id);
@@ -153,6 +154,7 @@ impl Dissemination {
             self.seen.forget(id);
         }
         ctx.store.held = ctx.store.held.saturating_sub(ids.len() as u64);
+        ctx.store.open_changes += 1;
     }
 
     /// Handles a newly established link, which may lead to a holder of a body that is being fetched.

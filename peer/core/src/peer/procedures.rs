@@ -113,6 +113,7 @@ impl Peer {
             let SyncKey { published, id } = envelope.key();
             if result.is_ok() {
                 dissemination.seen.held(id, published, ctx.now.time);
+                ctx.store.note_transaction(envelope.header().private);
                 ctx.event(Event::PublishedAgain { id });
                 if is_pushed {
                     let network = &mut membership.network(links, ctx);

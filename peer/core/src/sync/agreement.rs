@@ -10,8 +10,8 @@ const SKIPPED_MAX: u32 = 5;
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
-    /// The digest, and the state of the store that it is valid for.
-    digest: Option<(u64, StoreVersion)>,
+    /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Retention does not end it: a round repairs no removal.
+    digest: Option<(u64, u64)>,
     /// Since the last periodic round, a pong has had this digest.
     is_confirmed: bool,
     /// Since the last periodic round, a pong has had another digest or none.
@@ -19,25 +19,17 @@ pub(crate) struct Agreement {
     skipped: u32,
 }
 
-/// Differs after anything that may have changed the stored transactions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct StoreVersion {
-    writes: u64,
-    held: u64,
-}
-
 impl Agreement {
-    /// Records the fingerprint of all open registers. `writes`: [`StoreStatus::writes`] when the store was asked for it.
-    pub(super) fn set_fingerprint(&mut self, fingerprint: &Fingerprint, writes: u64) {
+    /// Records the fingerprint of all open registers. `changes`: [`StoreStatus::open_changes`] when the store was asked for it.
+    pub(super) fn set_fingerprint(&mut self, fingerprint: &Fingerprint, changes: u64) {
         let hash = sha256(&[&fingerprint.count.to_le_bytes(), &fingerprint.sum]);
         let digest = hash.iter().take(8).fold(0, |digest, byte| digest << 8 | u64::from(*byte));
-        self.digest = Some((digest, StoreVersion { writes, held: fingerprint.count }));
+        self.digest = Some((digest, changes));
     }
 
     /// The digest for a pong; 0 if the store has changed since its fingerprint was read.
     pub(crate) fn digest(&self, store: &StoreStatus) -> u64 {
-        let current = StoreVersion { writes: store.writes, held: store.held };
-        self.digest.filter(|(_, version)| *version == current).map_or(0, |(digest, _)| digest)
+        self.digest.filter(|(_, changes)| *changes == store.open_changes).map_or(0, |(digest, _)| digest)
     }
 
     /// Compares the digest of a pong.

@@ -36,8 +36,8 @@ pub(crate) enum Operation {
     Open {
         link: LinkId,
         lower: SyncBound,
-        /// The store's count of writes at the time of the query.
-        writes: u64,
+        /// The store's count of changes at the time of the query.
+        changes: u64,
     },
     /// To find the end of a gap.
     MeasureGap(LinkId),
@@ -206,7 +206,7 @@ impl Reconciliation {
             link,
             Side::Own,
             vec![ranges::opening_query(lower, SyncBound::MAX)],
-            Operation::Open { link, lower, writes: ctx.store.writes },
+            Operation::Open { link, lower, changes: ctx.store.open_changes },
             ctx,
         );
     }
@@ -323,14 +323,14 @@ impl Reconciliation {
         ctx: &mut Context,
     ) {
         match self.operations.end(op) {
-            Some(Operation::Open { link, lower, writes }) => {
+            Some(Operation::Open { link, lower, changes }) => {
                 // Without an answer of the store the round times out.
                 let round = self.schedule.progress(link, Side::Own, ctx.now.time);
                 let (Some(view), Some(round)) = (views.pop(), round) else { return };
                 round.asking = false;
                 if round.scope == Scope::Open {
                     ctx.store.held = view.fingerprint.count;
-                    self.agreement.set_fingerprint(&view.fingerprint, writes);
+                    self.agreement.set_fingerprint(&view.fingerprint, changes);
                 }
                 self.proceed(link, Side::Own, ranges::open(lower, SyncBound::MAX, &view), true, links, ctx);
             }
