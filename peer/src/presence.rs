@@ -24,9 +24,9 @@ pub(crate) struct Presence {
 impl Presence {
     /// Whether the peer is linked and answers pings.
     pub(crate) fn answers(&self, peer: &PeerView) -> bool {
-        let (Some(link), Some(heard)) = (&peer.link, peer.last_seen) else { return false };
-        let silence = Duration::from_millis(self.now.as_unix_ms().saturating_sub(heard.as_unix_ms()));
-        silence <= self.heartbeat + link.agreed_silence + PONG_DELAY_MAX + 2 * link.rtt.unwrap_or_default()
+        peer.link.as_ref().is_some_and(|link| {
+            link.silence <= self.heartbeat + PONG_DELAY_MAX + 2 * link.rtt.unwrap_or_default()
+        })
     }
 
     /// Whether other peers may learn of the link to this peer. A link that exists because both are members of a private register would

@@ -229,8 +229,8 @@ pub struct LinkView {
     pub since: WallTime,
     /// A warning about the offset of the remote peer's clock; `None` while it is within `CLOCK_OFFSET_MS_MAX`.
     pub clock_fault: Option<String>,
-    /// How much longer than a heartbeat interval the link was left without a ping since [`PeerView::last_seen`], because it is quiet.
-    pub agreed_silence: Duration,
+    /// How long the remote peer has been silent. The pause before the ping of a quiet link counts as one heartbeat interval at most.
+    pub silence: Duration,
 }
 
 /// How full one of the core's collections is.

@@ -2,7 +2,7 @@
 
 mod network;
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use network::Network;
 use sorcha_peer_core::event::Event;
 use sorcha_peer_core::message::{Message, PingNotice};
+use sorcha_peer_core::types::Address;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -35,8 +36,7 @@ fn pings(network: &Network) -> BTreeMap<(usize, usize), usize> {
 fn silence(network: &Network, at: usize, other: usize) -> Option<Duration> {
     let peers = network.nodes[at].peer().peers(network.now());
     let view = peers.into_iter().find(|peer| peer.id == network.nodes[other].id())?;
-    let silence = Duration::from_millis(network.now().wall.as_unix_ms() - view.last_seen?.as_unix_ms());
-    Some(silence.saturating_sub(view.link?.agreed_silence))
+    Some(view.link?.silence)
 }
 
 fn links_ended(network: &Network) -> usize {
@@ -84,6 +84,47 @@ fn all_links_to_a_peer_that_falls_silent_end_within_three_heartbeats() {
         assert!(others().all(is_overdue), "{count} peers, peer {dead}");
         network.run_until(15 * SECOND / 2, "its links have ended", |network| {
             network.linked()[dead] == 0 && others().all(|at| silence(network, at, dead).is_none())
+        });
+    }
+}
+
+#[test]
+fn all_links_to_a_peer_whose_connections_are_reset_when_used_end_within_two_heartbeats() {
+    for dead in 0..5 {
+        let mut network = at_rest(10);
+        network.cut = (0..10).map(|other| (dead.min(other), dead.max(other))).collect();
+        let used = Rc::new(RefCell::new(Vec::new()));
+        let noted = Rc::clone(&used);
+        network.tamper = Some(Box::new(move |from, to, _| {
+            noted.borrow_mut().extend((to == dead).then_some(from));
+            from != dead && to != dead
+        }));
+        for _ in 0..100 {
+            network.run_for(SECOND / 10);
+            for from in used.take() {
+                network.reset(from, dead);
+            }
+        }
+        assert!((0..10).all(|at| silence(&network, at, dead).is_none()), "peer {dead}");
+    }
+}
+
+#[test]
+fn peers_that_cannot_be_dialled_do_not_hide_the_end_of_a_peer() {
+    for dead in 0..6 {
+        // The last twelve have no address, and reach one of the first six each.
+        let mut network = Network::with(18, |at, config| {
+            if at >= 6 {
+                config.advertise.clear();
+                config.bootstrap = vec![Address::new(format!("p{}:7450", at % 6))];
+            }
+        });
+        let is_apart = |one: usize, other: usize| other >= 6 && other % 6 != one;
+        cut(&mut network, is_apart);
+        network.run_for((300 + 7 * dead as u32) * SECOND);
+        cut(&mut network, move |one, other| is_apart(one, other) || one == dead || other == dead);
+        network.run_until(15 * SECOND, "its links have ended", |network| {
+            (0..18).all(|at| silence(network, at, dead).is_none())
         });
     }
 }
@@ -148,8 +189,8 @@ fn a_peer_of_an_earlier_version_gets_a_heartbeat_on_every_link_and_no_notice() {
         for other in [0, 1, 3, 4, 5] {
             let peers = network.nodes[other].peer().peers(network.now());
             let view = peers.iter().find(|peer| peer.id == network.nodes[2].id()).expect("it is known");
-            assert_eq!(view.link.as_ref().map(|link| link.agreed_silence), Some(Duration::ZERO));
-            assert!(silence(&network, other, 2).is_some_and(|silence| silence < 6 * SECOND));
+            let heard = view.last_seen.expect("it is linked");
+            assert!(network.now().wall.as_unix_ms() - heard.as_unix_ms() < 6_000);
         }
     }
     let is_notice = |message: &Message| matches!(message, Message::Ping { notice: Some(_), .. });

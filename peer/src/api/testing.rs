@@ -135,7 +135,7 @@ fn peers() -> Vec<PeerInfo> {
         rtt: Some(Duration::from_micros(1_234)),
         since: WallTime::from_unix_ms(1_000),
         clock_fault: Some("its clock is 10 minutes ahead of this peer's".to_owned()),
-        agreed_silence: Duration::ZERO,
+        silence: Duration::from_secs(60),
     };
     vec![peer("test-peers-1", Some(link), None), peer("test-peers-2", None, Some("connection refused"))]
 }

@@ -139,9 +139,8 @@ impl Links {
     /// Handles the remote peer's hello, and replies if that peer dialled. Returns `false` and closes the link if the two are incompatible.
     pub(crate) fn greet(&mut self, link: LinkId, theirs: &Hello, ours: Hello, ctx: &mut Context) -> bool {
         let Some(peer) = self.get(link).map(|session| session.peer.id) else { return false };
-        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
         let quiet =
-            theirs.quiet.then(|| self.quiet_limits.start_link(&peer, theirs.incarnation, now, interval));
+            theirs.quiet.then(|| self.quiet_limits.start_link(&peer, theirs.incarnation, ctx.now.time));
         let Some(session) = self.get_mut(link) else { return false };
         let Hello { version, version_min, network, .. } = theirs;
         if *version < VERSION || *version_min > VERSION {

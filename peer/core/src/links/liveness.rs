@@ -6,7 +6,7 @@ use super::handshake::retired;
 use super::session::{LOOKS_PER_INTERVAL, LinkPhase, Liveness, Session};
 use super::table::Links;
 use crate::context::Context;
-use crate::event::{Event, Output, SendPriority};
+use crate::event::{Event, Output, SendPriority, TransportKind};
 use crate::links::clock::measure_offset_ms;
 use crate::message::{GoodbyeReason, Message, PingNotice};
 use crate::timers::Timer;
@@ -89,12 +89,16 @@ impl Links {
     }
 
     /// Chooses the responsive linked peer with the next id as this peer's watcher. The watched links thus form long chains, and if a
-    /// peer fails together with its watcher, the failure of another one raises the alarm.
+    /// peer fails together with its watcher, the failure of another one raises the alarm. Peers that can be dialled go
+    /// first: any other may have no second link to carry its alarm.
     fn choose_watcher(&mut self, ctx: &Context) {
         let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
         let able =
             self.standing().filter(|session| session.quiet.is_some() && !session.is_suspect(now, interval));
-        let watcher = able.min_by_key(|session| (session.peer.id < ctx.me, session.peer.id));
+        let watcher = able.min_by_key(|session| {
+            let is_indirect = !session.reachable || session.transport == TransportKind::Relayed;
+            (is_indirect, session.peer.id < ctx.me, session.peer.id)
+        });
         let watcher = watcher.map(|session| session.link);
         for session in self.iter_mut() {
             if let Some(quiet) = &mut session.quiet {
@@ -119,12 +123,20 @@ impl Links {
         }
     }
 
-    /// Remembers a link that may have been cut because it was idle.
-    pub(crate) fn end_quiet(&mut self, session: &Session, ctx: &Context) {
-        if let Some(quiet) = &session.quiet {
-            let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
-            let process = (session.peer.id, session.incarnation);
-            self.quiet_limits.end_link(process, quiet, session.idle(now), now, interval);
+    /// Handles the loss of the last link to a peer: remembers that it may have been cut because it was idle, and raises an alarm if a
+    /// watcher's link broke.
+    pub(crate) fn end_quiet(&mut self, session: &Session, ctx: &mut Context) {
+        let is_lost = !session.unused && !session.superseded && !self.is_linked(&session.peer.id);
+        let Some(quiet) = session.quiet.as_ref().filter(|_| is_lost) else { return };
+        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        let process = (session.peer.id, session.incarnation);
+        self.quiet_limits.end_link(process, quiet, session.idle(now), now, interval);
+        if quiet.is_watch_link() {
+            // A firewall or a rebooted machine resets a connection only when it is used, so no pong becomes overdue.
+            if session.phase == LinkPhase::Ready {
+                self.raise_alarm(now, interval);
+            }
+            ctx.wake_at(Timer::Liveness, now);
         }
     }
 
@@ -206,6 +218,7 @@ impl Links {
         if jump_ms > CLOCK_OFFSET_MS_MAX / 2 {
             // Only the pongs of the other links tell which of the two clocks was set.
             self.raise_alarm(now, ctx.config.heartbeat_interval);
+            ctx.wake_at(Timer::Liveness, now);
         }
         self.ponged(link, sent, rtt, now);
     }

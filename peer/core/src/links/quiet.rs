@@ -15,8 +15,8 @@ const QUIET_INTERVALS: u32 = 9;
 /// Upper bound of that time, unless the interval is longer: below the 50 s of haproxy's packaged configuration, and the 60 s of nginx,
 /// of AWS's load balancers and of the transport's HTTP/2 pings.
 const QUIET_MAX: Duration = Duration::from_secs(45);
-/// Heartbeat intervals for which a new link is not quiet. The transport blames itself for a link that is cut within 10 s.
-const NEW_INTERVALS: u32 = 2;
+/// How long a new link is not quiet: the transport moves to another rung if a link is cut within this time.
+const NEW_FOR: Duration = Duration::from_secs(10);
 /// Heartbeat intervals for which no link is quiet after an alarm, and no further alarm is relayed. Frequent alarms, true or false, thus
 /// cost little more than the usual heartbeats. Guess: twice the time until a silent link ends.
 const ALARM_INTERVALS: u32 = 6;
@@ -65,12 +65,16 @@ enum Turn {
 impl QuietLink {
     /// The silence after which the link is pinged. `heard`: the last sign of life.
     pub(super) fn pause(&self, heard: Time, interval: Duration) -> Duration {
-        let is_quiet =
-            heard >= self.quiet_from && !self.is_watcher && !self.is_watched && self.probed.is_none();
+        let is_quiet = heard >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
         let pause =
             if is_quiet { (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval) } else { interval };
         // The lead is longer than most one-way delays: 0.3 s or more by default.
         if self.turn == Turn::Local { pause * 15 / 16 } else { pause }
+    }
+
+    /// Whether one of the two peers is the watcher of the other.
+    pub(super) fn is_watch_link(&self) -> bool {
+        self.is_watcher || self.is_watched
     }
 
     /// Whether the remote peer is to be told something without delay.
@@ -150,17 +154,11 @@ impl QuietLimits {
     }
 
     /// The heartbeat of a new link to this incarnation of a peer.
-    pub(super) fn start_link(
-        &self,
-        peer: &PeerId,
-        incarnation: u64,
-        now: Time,
-        interval: Duration,
-    ) -> QuietLink {
+    pub(super) fn start_link(&self, peer: &PeerId, incarnation: u64, now: Time) -> QuietLink {
         // If the peer was restarted, its end explains the lost link.
         let cut = self.cut.get(peer).filter(|(cut, _)| *cut == incarnation);
         let quiet_from = cut.map_or(self.alarm_until, |(_, until)| self.alarm_until.max(*until));
-        QuietLink { quiet_from: quiet_from.max(now + interval * NEW_INTERVALS), ..QuietLink::default() }
+        QuietLink { quiet_from: quiet_from.max(now + NEW_FOR), ..QuietLink::default() }
     }
 
     /// Handles the end of a link that had been [idle](QuietLink::idle) for this long.

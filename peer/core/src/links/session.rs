@@ -256,7 +256,7 @@ impl Session {
             rtt: self.rtt.smoothed(),
             since: self.since.wall,
             clock_fault: self.clock_offset_ms.and_then(peer_fault),
-            agreed_silence: self.idle(now).saturating_sub(interval),
+            silence: now.since(self.heard.time).saturating_sub(self.idle(now).saturating_sub(interval)),
         }
     }
 

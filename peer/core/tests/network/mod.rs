@@ -402,6 +402,14 @@ impl Network {
         }
     }
 
+    /// Breaks the connections between two nodes.
+    pub(crate) fn reset(&mut self, at: usize, other: usize) {
+        let between = self.links.iter().filter(|((one, _), (far, _))| (*one, *far) == (at, other));
+        for link in between.map(|((_, link), _)| *link).collect::<Vec<_>>() {
+            self.break_link(at, link, "the connection was reset");
+        }
+    }
+
     /// Breaks every connection at once.
     pub(crate) fn break_all(&mut self) {
         while let Some((at, link)) = self.links.keys().next().copied() {
