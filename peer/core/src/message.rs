@@ -167,6 +167,8 @@ pub enum Message {
         records: Vec<Arc<SignedRecord>>,
         /// Whether the receiver should forward them.
         news: bool,
+        /// They are renewals that travel along the rows of the grid, not by gossip.
+        routed: bool,
     },
     /// Reports members that did not answer a dial.
     Missed {

@@ -18,7 +18,7 @@ use crate::dissemination::{self, Dissemination, VerifiedChunk};
 use crate::durability::Durability;
 use crate::event::{Event, EvidenceKind, Input, Output, Wake};
 use crate::links::Links;
-use crate::membership::{self, Membership};
+use crate::membership::{self, Membership, RecordSource};
 use crate::message::{Frame, Message, Sync};
 use crate::register::Scope;
 use crate::register_table::RegisterTable;
@@ -327,9 +327,9 @@ impl Peer {
             Message::RecordsRequest { limit, digest, known } => {
                 membership.answer_records_request(link, limit, &digest, known.as_ref(), links, ctx);
             }
-            Message::Records { records, news } => {
+            Message::Records { records, news, routed } => {
                 for record in records {
-                    membership.consider(record, peer, news, ctx);
+                    membership.consider(record, peer, RecordSource::of(news, routed), ctx);
                 }
             }
             Message::Missed { peers } => membership.hear_missing(link, &peers, links, ctx),

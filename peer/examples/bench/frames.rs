@@ -123,6 +123,7 @@ pub(crate) fn frame(kind: Kind, number: u64, known: &Known) -> Result<v1::Frame>
         Kind::Records => Message::Records {
             records: (0..10).map(|_| Arc::new(ghost(&mut random, known))).collect(),
             news: true,
+            routed: false,
         },
         Kind::Replays => Message::Push(push()?),
         Kind::Forgeries => {

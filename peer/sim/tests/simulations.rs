@@ -116,13 +116,18 @@ fn who_is_silent_between_two_heartbeats_is_still_pushed_to() {
 fn a_peer_with_27_links_sends_at_most_250_bytes_a_second_at_rest() {
     /// gRPC 5, HTTP/2 9, TLS 22, TCP with timestamps and IPv4 52, and as much for TCP's acknowledgement.
     const OVERHEAD_BYTES: f64 = 140.0;
-    let mut scenario = reach(50);
-    (scenario.transactions, scenario.spacing_ms) = (1, 300_000);
-    (scenario.delay_ms, scenario.sigma) = (20.0, 0.1);
-    let report = scenario.run();
-    let at_rest = report.kinds.iter().filter(|kind| !["push", "announce"].contains(&kind.kind.as_str()));
-    let bytes: f64 = at_rest.map(|kind| kind.bytes_per_peer + kind.frames_per_peer * OVERHEAD_BYTES).sum();
-    assert!(report.links_mean > 26.0 && bytes / 300.0 <= 250.0, "{} B/s: {report}", bytes / 300.0);
+    // Five minutes, and two hours in which records are renewed.
+    for (transactions, seconds) in [(1, 300), (12, 600)] {
+        let mut scenario = reach(50);
+        (scenario.transactions, scenario.spacing_ms) = (transactions, seconds * 1_000);
+        (scenario.delay_ms, scenario.sigma) = (20.0, 0.1);
+        let report = scenario.run();
+        let at_rest = report.kinds.iter().filter(|kind| !["push", "announce"].contains(&kind.kind.as_str()));
+        let bytes: f64 =
+            at_rest.map(|kind| kind.bytes_per_peer + kind.frames_per_peer * OVERHEAD_BYTES).sum();
+        let rate = bytes / seconds as f64;
+        assert!(report.links_mean > 26.0 && rate <= 250.0, "{rate} B/s: {report}");
+    }
 }
 
 #[test]

@@ -273,9 +273,9 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         }
         Body::Records(records) => {
             at_most("records.records", records.records.len(), RECORDS_PER_FRAME_MAX)?;
-            let news = records.news;
+            let (news, routed) = (records.news, records.routed);
             let records = records.records.into_iter().filter_map(relayed_record).collect::<Result<_, _>>();
-            Message::Records { records: records?, news }
+            Message::Records { records: records?, news, routed }
         }
         Body::Missed(missed) => {
             at_most("missed.peers", missed.peers.len(), MISSED_PER_FRAME_MAX)?;

@@ -210,9 +210,10 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 marks: known.marks.concat().into(),
             }),
         }),
-        Message::Records { records, news } => Body::Records(v1::Records {
+        Message::Records { records, news, routed } => Body::Records(v1::Records {
             records: records.iter().map(|record| signed_record(record)).collect(),
             news: *news,
+            routed: *routed,
         }),
         Message::Missed { peers } => {
             let missed = |missing: &Missing| v1::MissedPeer {

@@ -244,8 +244,8 @@ fn message() -> impl Strategy<Value = Message> {
                 Message::RecordsRequest { limit, digest, known }
             }
         ),
-        (proptest::collection::vec(record(), 0..3), any::<bool>())
-            .prop_map(|(records, news)| Message::Records { records, news }),
+        (proptest::collection::vec(record(), 0..3), any::<(bool, bool)>())
+            .prop_map(|(records, (news, routed))| Message::Records { records, news, routed }),
         proptest::collection::vec((any::<[u8; 32]>(), any::<u64>(), any::<u64>()), 0..5).prop_map(|peers| {
             let missing = |(peer, incarnation, sequence)| Missing {
                 peer: PeerId::from_bytes(peer),
@@ -430,7 +430,7 @@ fn a_record_whose_address_nobody_can_dial_is_refused_from_its_peer_and_left_out_
             sequence: 0,
             ack: 0,
             ack_bits: 0,
-            message: Message::Records { records, news: true },
+            message: Message::Records { records, news: true, routed: false },
         };
         let mixed = records(vec![good.clone(), bad, good.clone()]);
         assert_eq!(

@@ -282,7 +282,7 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
         (
             "records",
             json!({"peers": [PeerId::of_uri(URI).to_string()], "news": true}),
-            Message::Records { records: vec![Arc::new(record())], news: true },
+            Message::Records { records: vec![Arc::new(record())], news: true, routed: false },
         ),
         (
             "sync",
@@ -328,6 +328,11 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
             "pong_with_digest",
             json!({"nonce": 99, "members": 7, "transactions": 8}),
             Message::Pong { nonce: 99, members: 7, clock: None, transactions: 8 },
+        ),
+        (
+            "records_routed",
+            json!({"peers": [PeerId::of_uri(URI).to_string()], "news": true, "routed": true}),
+            Message::Records { records: vec![Arc::new(record())], news: true, routed: true },
         ),
     ];
     let number = |(at, (name, says, message))| {

@@ -406,6 +406,11 @@ impl Session {
         }
     }
 
+    /// Whether the remote peer relays a routed renewal of a record to its row.
+    pub(crate) fn relays_renewals(&self) -> bool {
+        self.quiet.is_some()
+    }
+
     /// See [`QuietLink::idle`]; zero on a link that cannot be quiet.
     pub(super) fn idle(&self, now: Time) -> Duration {
         self.quiet.as_ref().map_or(Duration::ZERO, |quiet| quiet.idle(self.heard.time, now))

@@ -11,6 +11,7 @@ mod failure;
 mod members;
 mod missing;
 mod records;
+mod renewals;
 mod rivals;
 mod roster;
 mod window;
@@ -39,6 +40,7 @@ use crate::view::{PeerView, Size};
 
 pub(crate) use self::directory::Directory;
 pub use self::members::KnownRecords;
+pub(crate) use self::records::RecordSource;
 
 /// What dissemination needs of the network: its members, and the links to some of them.
 pub(crate) struct Network<'a> {
@@ -251,7 +253,7 @@ impl Membership {
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });
         if let Some(record) = hello.record {
             if record.peer == peer.id {
-                self.consider(record, peer.id, true, ctx);
+                self.consider(record, peer.id, RecordSource::Gossip, ctx);
             } else {
                 links.fault(link, format!("hello carries the record of {}", record.record.uri), ctx);
             }

@@ -8,6 +8,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use super::Membership;
 use super::dialer::HIGHER_ID_WAIT;
 use super::exchange::{self, Difference};
+use super::renewals;
 use super::roster::Change;
 use crate::context::{Context, Phase};
 use crate::envelope::{Record, SignedRecord};
@@ -24,14 +25,38 @@ const NEWS_LINKS: usize = 4;
 /// Fan-out of the records of leaving peers, which no exchange repairs. With 12 copies six peers in a million are missed (e^-12;
 /// with 8 the soak test found one peer in 150 networks that missed one).
 const FAREWELL_LINKS: usize = 12;
+/// A routed record that follows the one before it sooner than this is treated as gossip, whose rate is limited. Guess.
+const RELAY_PAUSE: Duration = Duration::from_secs(10);
 /// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer never dials it.
 const LEASE_REFRESHES: u32 = 4;
 
 /// What an effect is for.
 #[derive(Debug)]
 pub(crate) enum Operation {
-    Sign { leaving: bool },
-    Verify { record: Arc<SignedRecord>, from: PeerId, news: bool },
+    Sign { leaving: bool, is_periodic: bool },
+    Verify { record: Arc<SignedRecord>, from: PeerId, source: RecordSource },
+}
+
+/// How a record has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RecordSource {
+    /// In the answer to a request.
+    Response,
+    /// As news, or in a hello.
+    Gossip,
+    /// As a renewal along the rows of the grid.
+    Routed,
+}
+
+impl RecordSource {
+    /// From the flags of [`Message::Records`].
+    pub(crate) fn of(news: bool, routed: bool) -> Self {
+        match (news, routed) {
+            (false, _) => Self::Response,
+            (true, false) => Self::Gossip,
+            (true, true) => Self::Routed,
+        }
+    }
 }
 
 impl Membership {
@@ -44,6 +69,11 @@ impl Membership {
 
     /// Requests a signature for this peer's current record.
     pub(crate) fn sign_record(&mut self, leaving: bool, ctx: &mut Context) {
+        self.request_signature(leaving, false, ctx);
+    }
+
+    /// `is_periodic`: the only reason is the age of the last record.
+    fn request_signature(&mut self, leaving: bool, is_periodic: bool, ctx: &mut Context) {
         let record = Record {
             uri: ctx.uri.clone(),
             incarnation: self.choose_incarnation(leaving, ctx),
@@ -56,7 +86,7 @@ impl Membership {
         };
         if let Some(record) = self.exchange.sign(record, ctx.now.wall) {
             self.forgotten = 0;
-            let op = self.operations.begin(Operation::Sign { leaving }, ctx);
+            let op = self.operations.begin(Operation::Sign { leaving, is_periodic }, ctx);
             ctx.output(Output::SignRecord { op, record });
         }
     }
@@ -69,11 +99,16 @@ impl Membership {
         links: &mut Links,
         ctx: &mut Context,
     ) -> bool {
-        let Some(Operation::Sign { leaving }) = self.operations.end(op) else { return false };
-        if let Some(record) = record.clone() {
-            self.directory.set_own(record, ctx.now.time);
+        let Some(Operation::Sign { leaving, is_periodic }) = self.operations.end(op) else { return false };
+        let mut is_routed = false;
+        if let Some(record) = &record {
+            let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
+            is_routed = is_periodic
+                && self.directory.own().is_some_and(|old| record.only_renews(old, refresh_ms))
+                && renewals::send_own(record, &self.directory, links, ctx);
+            self.directory.set_own(record.clone(), ctx.now.time);
         }
-        let again = self.exchange.signed(record, ctx.now.time);
+        let again = self.exchange.signed(record.filter(|_| !is_routed), ctx.now.time);
         ctx.wake_at(Timer::News, ctx.now.time);
         let is_leaving = ctx.lifecycle.phase == Phase::Leaving;
         if leaving && is_leaving {
@@ -98,21 +133,21 @@ impl Membership {
         }
     }
 
-    /// Requests verification of a received record if it would change anything. `news`: it came by gossip, not in a response.
+    /// Requests verification of a received record if it would change anything.
     pub(crate) fn consider(
         &mut self,
         record: Arc<SignedRecord>,
         from: PeerId,
-        news: bool,
+        source: RecordSource,
         ctx: &mut Context,
     ) {
         let wanted = if record.peer == ctx.me {
-            self.duplicates.wants(&record, ctx.incarnation, news)
+            self.duplicates.wants(&record, ctx.incarnation, source != RecordSource::Response)
         } else {
             self.directory.roster.wants(&record, &from)
         };
         if wanted && self.exchange.check(&record) {
-            let op = self.operations.begin(Operation::Verify { record: record.clone(), from, news }, ctx);
+            let op = self.operations.begin(Operation::Verify { record: record.clone(), from, source }, ctx);
             ctx.output(Output::Verify { op, item: Verifiable::Record(record) });
         }
     }
@@ -124,11 +159,11 @@ impl Membership {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let Some(Operation::Verify { record, from, news }) = self.operations.end(op) else { return };
+        let Some(Operation::Verify { record, from, source }) = self.operations.end(op) else { return };
         self.exchange.checked(&record);
         match verdict {
             Verdict::Valid if record.peer == ctx.me => self.meet_rival(record, ctx),
-            Verdict::Valid => self.take_record(&record, from, news, links, ctx),
+            Verdict::Valid => self.take_record(&record, from, source, links, ctx),
             // The sender is at fault, not the peer that the record describes.
             Verdict::Forged(detail) => ctx.report(from, EvidenceKind::BadSignature, detail),
             Verdict::Untrusted(detail) => ctx.report(record.peer, EvidenceKind::UntrustedSigner, detail),
@@ -139,17 +174,20 @@ impl Membership {
         &mut self,
         record: &Arc<SignedRecord>,
         from: PeerId,
-        news: bool,
+        source: RecordSource,
         links: &mut Links,
         ctx: &mut Context,
     ) {
         let (peer, uri, now) = (record.peer, record.record.uri.clone(), ctx.now.time);
-        let from_itself = peer == from;
+        let (from_itself, news) = (peer == from, source != RecordSource::Response);
         let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
         let old = self.directory.roster.get(&peer).map(|member| &member.record);
         // If the member may be gone, other peers are waiting for its record, so it is forwarded promptly.
         let in_doubt = self.is_in_doubt(&peer);
         let periodic = !in_doubt && old.is_some_and(|old| record.only_renews(old, refresh_ms));
+        let pause = RELAY_PAUSE.min(ctx.config.refresh_interval / 2);
+        let is_frequent =
+            self.directory.roster.get(&peer).is_some_and(|member| now.since(member.heard) < pause);
         let has_new_certificate = old.is_some_and(|old| record.certificate != old.certificate);
         self.make_room(record, &from, links, ctx);
         let change = self.directory.roster.take(record.clone(), &from, now);
@@ -189,6 +227,15 @@ impl Membership {
         self.dialer.changed(&peer, &self.directory, links, ctx);
         if change == Change::Joined {
             self.recall_missing(&peer, links, ctx);
+        }
+        if source == RecordSource::Routed && !is_frequent {
+            if from_itself {
+                renewals::relay(record, &self.directory, links, ctx);
+            }
+            // The sender cannot keep anything but a renewal from being forwarded.
+            if periodic {
+                return;
+            }
         }
         // Also forward a renewal that came in a response: it may have overtaken the gossip, which would otherwise stop here.
         if news || from_itself || change == Change::Renewed {
@@ -241,7 +288,7 @@ impl Membership {
         for (frames, count) in [(leaving, farewell), (staying, news)] {
             for records in frames {
                 for link in &all[all.len() - count..] {
-                    let message = Message::Records { records: records.clone(), news: true };
+                    let message = Message::Records { records: records.clone(), news: true, routed: false };
                     links.send(*link, SendPriority::Control, message, ctx);
                 }
             }
@@ -284,7 +331,7 @@ impl Membership {
         ctx: &mut Context,
     ) {
         if self.directory.digest() == digest {
-            let nothing = Message::Records { records: Vec::new(), news: false };
+            let nothing = Message::Records { records: Vec::new(), news: false, routed: false };
             links.send(link, SendPriority::Control, nothing, ctx);
             return;
         }
@@ -304,7 +351,12 @@ impl Membership {
         let nothing = lacked_there.is_empty().then(Vec::new);
         let count = self.exchange.may_answer(lacked_there.len().min(limit), ctx.now.time);
         for records in exchange::pack(lacked_there.into_iter().take(count)).into_iter().chain(nothing) {
-            links.send(link, SendPriority::Control, Message::Records { records, news: false }, ctx);
+            links.send(
+                link,
+                SendPriority::Control,
+                Message::Records { records, news: false, routed: false },
+                ctx,
+            );
         }
         if lacked_here {
             self.ask_for_records(link, false, links, ctx);
@@ -318,7 +370,7 @@ impl Membership {
             self.ask_for_records(*link, false, links, ctx);
         }
         if now.since(self.exchange.signed_at) >= ctx.config.refresh_interval {
-            self.sign_record(false, ctx);
+            self.request_signature(false, true, ctx);
         }
         let stale = self.directory.roster.stale(now, ctx.config.refresh_interval * LEASE_REFRESHES);
         for peer in stale.into_iter().filter(|peer| !links.is_linked(peer)).collect::<Vec<_>>() {

@@ -86,7 +86,7 @@ impl Membership {
     ) {
         let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
         if let Some(known) = self.directory.roster.get(&peer).map(|member| member.record.clone()) {
-            let record = Message::Records { records: vec![known], news: false };
+            let record = Message::Records { records: vec![known], news: false, routed: false };
             links.send(link, SendPriority::Control, record, ctx);
         }
         let members = self.directory.checksum();
@@ -109,7 +109,7 @@ impl Membership {
         let (record, peer) = (given_up.record, session.peer.id);
         let Some(link) = links.of(&peer).map(|later| later.link) else { return };
         if let Some(record) = record.clone() {
-            let record = Message::Records { records: vec![record], news: true };
+            let record = Message::Records { records: vec![record], news: true, routed: false };
             links.send(link, SendPriority::Control, record, ctx);
         }
         if self.duplicates.tell(&peer, ctx.now.time) {

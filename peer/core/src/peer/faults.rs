@@ -409,7 +409,7 @@ fn a_forged_record_is_held_against_whoever_sent_it() {
     let now = now_at(0);
     let mut peer = linked_to("liar", Config::default(), now);
     let records = vec![testing::record("victim", 1, 1)];
-    say(&mut peer, 0, 2, Message::Records { records, news: true }, now);
+    say(&mut peer, 0, 2, Message::Records { records, news: true, routed: false }, now);
     for output in outputs(&mut peer) {
         if let Output::Verify { op, .. } = output {
             peer.handle(now, Input::Verified { op, verdict: Verdict::Forged("no".into()) });
@@ -494,7 +494,7 @@ fn whoever_gives_way_in_a_full_roster_is_told_of_and_has_no_link() {
     peer.membership.take_unchecked(records, &liar, &mut peer.context);
     let full = peer.peers(now).len();
     let records = (0..20).map(|number| testing::record(&format!("new{number}"), 1, 1)).collect();
-    say(&mut peer, 1, 0, Message::Records { records, news: true }, now);
+    say(&mut peer, 1, 0, Message::Records { records, news: true, routed: false }, now);
     let outputs = settle(&mut peer, now);
     let left_out = |output: &&Output| matches!(output, Output::Event(Event::PeerLeft { uri, reason, .. }) if uri.contains("/s") && reason.contains("full"));
     assert_eq!((outputs.iter().filter(left_out).count(), peer.peers(now).len()), (20, full));

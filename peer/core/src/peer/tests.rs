@@ -162,8 +162,8 @@ fn message() -> impl Strategy<Value = Message> {
         }),
         proptest::collection::vec(id(), 0..4).prop_map(|ids| Message::Unavailable { ids }),
         any::<u32>().prop_map(|limit| Message::RecordsRequest { limit, digest: Bytes::new(), known: None }),
-        (proptest::collection::vec(record(), 0..4), any::<bool>())
-            .prop_map(|(records, news)| Message::Records { records, news }),
+        (proptest::collection::vec(record(), 0..4), any::<(bool, bool)>())
+            .prop_map(|(records, (news, routed))| Message::Records { records, news, routed }),
         proptest::collection::vec((0..9_u8, 0..3_u64, any::<u64>()), 0..4).prop_map(|peers| {
             let missing = |(number, incarnation, sequence)| Missing {
                 peer: link_peer(number).id,
@@ -442,7 +442,11 @@ fn who_was_missed_before_it_was_known_is_in_doubt_from_the_start() {
         say(&mut peer, 1, hello());
         let missing = |number: &u8| Missing { peer: link_peer(*number).id, incarnation: 1, sequence: 1 };
         say(&mut peer, 2, Message::Missed { peers: heard_of.iter().map(missing).collect() });
-        say(&mut peer, 3, Message::Records { records: vec![testing::record("n2", 1, 1)], news: false });
+        say(
+            &mut peer,
+            3,
+            Message::Records { records: vec![testing::record("n2", 1, 1)], news: false, routed: false },
+        );
         settle(&mut peer, now, true);
         peer.membership.is_in_doubt(&link_peer(2).id)
     };

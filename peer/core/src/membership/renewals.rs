@@ -1,0 +1,65 @@
+//! Sends the periodic renewal of a record along the rows of the grid, so that each peer gets one copy where gossip brings four or more.
+//!
+//! Nothing is resent. A peer that is missed gets the renewal in its next exchange of records, before the earlier one expires.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use rand::seq::IndexedRandom;
+
+use super::directory::Directory;
+use crate::context::Context;
+use crate::envelope::SignedRecord;
+use crate::event::SendPriority;
+use crate::links::Links;
+use crate::message::Message;
+use crate::types::LinkId;
+
+/// Sends this peer's renewal to its row and to one peer of every other row. Sends nothing and returns `false` if a link for that is
+/// missing.
+pub(super) fn send_own(
+    record: &Arc<SignedRecord>,
+    directory: &Directory,
+    links: &mut Links,
+    ctx: &mut Context,
+) -> bool {
+    let (grid, now, interval) = (&directory.in_use, ctx.now.time, ctx.config.heartbeat_interval);
+    let own_row = grid.row(&ctx.me);
+    let mut targets = Vec::new();
+    let mut heads: BTreeMap<u32, Vec<LinkId>> = BTreeMap::new();
+    for peer in directory.peers() {
+        let session = links.of(peer).filter(|session| !session.is_suspect(now, interval));
+        if grid.row(peer) == own_row {
+            let Some(session) = session else { return false };
+            targets.push(session.link);
+        } else {
+            // Only a peer that can be dialled is linked to its whole row.
+            let head = session.filter(|session| session.reachable && session.relays_renewals());
+            heads.entry(grid.row(peer)).or_default().extend(head.map(|session| session.link));
+        }
+    }
+    for candidates in heads.values() {
+        let Some(head) = candidates.choose(&mut ctx.rng) else { return false };
+        targets.push(*head);
+    }
+    send(record, targets, links, ctx);
+    true
+}
+
+/// Relays a renewal that came from its own peer to this peer's row, unless that peer is in the row.
+pub(super) fn relay(record: &Arc<SignedRecord>, directory: &Directory, links: &mut Links, ctx: &mut Context) {
+    let grid = &directory.in_use;
+    let own_row = grid.row(&ctx.me);
+    if grid.row(&record.peer) != own_row {
+        let row = links.standing().filter(|session| grid.row(&session.peer.id) == own_row);
+        let targets = row.map(|session| session.link).collect();
+        send(record, targets, links, ctx);
+    }
+}
+
+fn send(record: &Arc<SignedRecord>, targets: Vec<LinkId>, links: &mut Links, ctx: &mut Context) {
+    for link in targets {
+        let message = Message::Records { records: vec![record.clone()], news: true, routed: true };
+        links.send(link, SendPriority::Control, message, ctx);
+    }
+}
