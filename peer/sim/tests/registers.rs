@@ -1,5 +1,7 @@
 //! Private registers and partial peers in whole simulations, small enough for every test run.
 
+use std::collections::BTreeMap;
+
 use clap::ValueEnum;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
@@ -141,6 +143,25 @@ fn members_learn_that_an_owner_left_while_it_was_cut_off() {
     wait(&mut world, 10);
     assert!(!is_member(&world, 1, 0));
     assert_no_violation(&world);
+}
+
+#[test]
+fn private_transactions_do_not_change_how_often_a_non_member_reconciles() {
+    let traffic_of_non_member = |is_used: bool| {
+        let mut world = network(3, true, |_| {});
+        change(&mut world, 0, &[(0, Some(OWNER)), (1, Some(WRITER))]);
+        wait(&mut world, 60);
+        world.ledger.traffic = Some(BTreeMap::new());
+        for number in 0..120 {
+            if is_used {
+                world.submit_to(0, NAME, format!("order {number}").into(), "");
+            }
+            wait(&mut world, 5);
+        }
+        world.ledger.traffic.expect("it is counted")[&2]
+    };
+    let (unused, used) = (traffic_of_non_member(false), traffic_of_non_member(true));
+    assert!(used < unused * 11 / 10, "{used} bytes, and {unused} without transactions");
 }
 
 #[test]
