@@ -117,7 +117,7 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "discovery.heartbeatInterval",
         duration("100ms", "10m"),
         "5s",
-        "A linked peer that sends nothing for this long is pinged.",
+        "A linked peer that sends nothing for this long is pinged; on most idle links only after nine times as long, up to 45s. A dead peer is noticed within three intervals.",
     ),
     // Guess: longer than a restart of a container.
     shared(

@@ -16,7 +16,7 @@ pub(super) const HTTP2_FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// HTTP/2 flow-control window of a stream and of a connection: allows 100 Mbit/s at a round trip of 160 ms. The core bounds the bulk
 /// data in front of urgent frames (docs/internals/flow-control.md).
 pub(super) const WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// HTTP/2 pings on a silent connection. The core pings each link more often, so these find connections without a link.
+/// HTTP/2 pings on a silent connection. The core pings even a quiet link more often, so these find connections without a link.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Until an unanswered HTTP/2 ping closes the connection.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
