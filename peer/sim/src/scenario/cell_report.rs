@@ -83,6 +83,7 @@ impl CellReport {
             ("copiesOfOrigin", most(|run| run.copies_of_origin)),
             ("noticeFrames", most(|run| run.notice_frames)),
             ("noticeBytes", most(|run| run.notice_bytes)),
+            ("wirePerBodyByte", most(|run| run.wire_per_body_byte)),
             ("hopsMean", most(|run| run.hops_mean)),
             ("hopsMax", most(|run| f64::from(run.hops_max))),
             ("egressFramesMax", most(|run| run.egress_frames_max as f64)),

@@ -88,6 +88,8 @@ pub struct Bars {
     pub origin_copies: Option<f64>,
     /// Bytes of announcements and requests per live peer and transaction.
     pub notice_bytes: Option<f64>,
+    /// Estimated bytes of IP packets per byte of a body that is delivered.
+    pub wire_per_body_byte: Option<f64>,
     /// Share of live peers after 3 s.
     pub reach_3_s: Option<f64>,
     /// Share of live peers after the rounds of reconciliation.
@@ -189,6 +191,7 @@ impl File {
                     copies: bar.copies.or(bars.copies),
                     origin_copies: bar.origin_copies.or(bars.origin_copies),
                     notice_bytes: bar.notice_bytes.or(bars.notice_bytes),
+                    wire_per_body_byte: bar.wire_per_body_byte.or(bars.wire_per_body_byte),
                     reach_3_s: bar.reach_3_s.or(bars.reach_3_s),
                     repaired: bar.repaired.or(bars.repaired),
                     real_s: bar.real_s.or(bars.real_s),

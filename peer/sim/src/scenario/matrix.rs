@@ -79,6 +79,7 @@ fn missed(report: &CellReport) -> Vec<String> {
         ("copies", median("copiesSent"), bars.copies, "", 3),
         ("copies of the origin", median("copiesOfOrigin"), bars.origin_copies, "", 2),
         ("notices", median("noticeBytes"), bars.notice_bytes, " B", 0),
+        ("bytes per body byte", median("wirePerBodyByte"), bars.wire_per_body_byte, "", 2),
         ("duration", worst("realS"), bars.real_s, " s", 0),
         ("memory", memory_gib, bars.memory_gib, " GiB", 1),
     ] {

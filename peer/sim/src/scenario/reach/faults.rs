@@ -43,6 +43,9 @@ pub struct Faults {
     /// Share of TCP segments lost: lost frames arrive late and delay later ones (0 to 0.9)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.9))]
     pub tcp_loss: f64,
+    /// Peers die and frames are lost from the first measured transaction on, after a warm-up without these faults
+    #[arg(long)]
+    pub sudden: bool,
 }
 
 impl Faults {

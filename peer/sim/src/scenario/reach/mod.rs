@@ -10,6 +10,7 @@ use clap::builder::TypedValueParser;
 use clap::{Args, ValueEnum};
 use rand::seq::SliceRandom;
 use rand::{Rng, RngCore};
+use rand_chacha::ChaCha8Rng;
 use serde::Serialize;
 use sorcha_peer_core::KnownRecords;
 use sorcha_registers::{Declaration, Edit, Roles};
@@ -112,6 +113,36 @@ fn megabits() -> impl TypedValueParser<Value = u64> {
     clap::value_parser!(u64).range(0..=1_000_000).map(|mbps| mbps * 1_000_000)
 }
 
+/// Submits random bodies at random origins.
+struct Load<'a> {
+    reach: &'a Reach,
+    bodies: ChaCha8Rng,
+    origins: ChaCha8Rng,
+}
+
+impl<'a> Load<'a> {
+    fn new(reach: &'a Reach) -> Self {
+        let child = |purpose| random::child(reach.seed, purpose, 0);
+        Self { reach, bodies: child("bodies"), origins: child("origins") }
+    }
+
+    /// Submits at one of these peers. Returns that peer and the token.
+    fn submit(&mut self, world: &mut World, from: &[usize]) -> (usize, u64) {
+        let body = random::bytes(&mut self.bodies, self.reach.body_bytes);
+        let origin = from[(self.origins.next_u32() as usize) % from.len()];
+        let register = if self.reach.members == 0 { "sim" } else { PRIVATE };
+        (origin, world.submit_to(origin, register, body, "").expect("live peers run"))
+    }
+
+    fn warm_up(&mut self, world: &mut World, from: &[usize]) {
+        for _ in 0..self.reach.warm_up {
+            self.submit(world, from);
+            world.run_until(world.now + WARM_UP_SPACING);
+        }
+        world.run_until(world.now + REST);
+    }
+}
+
 impl Reach {
     /// Runs it.
     pub fn run(&self) -> ReachReport {
@@ -140,12 +171,19 @@ impl Reach {
 
         let members = self.declare(&mut world);
         let is_member = |peer: &usize| self.members == 0 || members.contains(peer);
+        let mut load = Load::new(self);
+        if self.faults.sudden {
+            load.warm_up(&mut world, &(0..self.peers).filter(is_member).collect::<Vec<_>>());
+        }
         let mut live = self.faults.kill(&mut world, self.seed);
         live.retain(is_member);
         world.set_conditions(Conditions { drop: self.faults.drop, tcp_loss: self.faults.tcp_loss, ..calm });
+        if !self.faults.sudden {
+            load.warm_up(&mut world, &live);
+        }
         let mut turnover =
             Turnover::new(self.faults.churn_per_minute, self.peers, BOOTSTRAP_PEERS, self.seed);
-        let (tokens, stretches, links) = self.measure(&mut world, &mut turnover, &live);
+        let (tokens, stretches, links) = self.measure(&mut world, &mut load, &mut turnover, &live);
         let end = world.now + round * u64::from(self.repair_rounds) + REACH_BY;
         turnover.end();
         turnover.run_until(&mut world, end);
@@ -201,6 +239,7 @@ impl Reach {
             copies_of_origin: sum(|journey| journey.payload_of_origin) / bodies_bytes,
             notice_frames: notice_frames / peers,
             notice_bytes: notice_bytes / peers,
+            wire_per_body_byte: stretches.wire_bytes() / (bodies_bytes * (peers - 1.0).max(1.0)),
             hops_mean: sum(|journey| journey.hops_sum) / sum(|journey| journey.hops_count).max(1.0),
             hops_max: journeys.iter().map(|journey| journey.hops_max).max().unwrap_or(0),
             links_mean: links_sum as f64 / peers,
@@ -220,27 +259,15 @@ impl Reach {
         }
     }
 
-    /// Warms up, starts newcomers and submits the measured transactions. Returns their tokens, the frame counts, and each live peer's
+    /// Starts newcomers and submits the measured transactions. Returns their tokens, the frame counts, and each live peer's
     /// number of links before the measurement.
     fn measure(
         &self,
         world: &mut World,
+        load: &mut Load<'_>,
         turnover: &mut Turnover,
         live: &[usize],
     ) -> (Vec<u64>, Stretches, Vec<usize>) {
-        let mut bodies = random::child(self.seed, "bodies", 0);
-        let mut origins = random::child(self.seed, "origins", 0);
-        let mut submit = |world: &mut World, from: &[usize]| {
-            let body = random::bytes(&mut bodies, self.body_bytes);
-            let origin = from[(origins.next_u32() as usize) % from.len()];
-            let register = if self.members == 0 { "sim" } else { PRIVATE };
-            (origin, world.submit_to(origin, register, body, "").expect("live peers run"))
-        };
-        for _ in 0..self.warm_up {
-            submit(world, live);
-            world.run_until(world.now + WARM_UP_SPACING);
-        }
-        world.run_until(world.now + REST);
         let newcomers = (self.peers as f64 * self.faults.newcomers) as usize;
         let newcomers: Vec<usize> = (0..newcomers).map(|_| turnover.join(world)).collect();
         if !newcomers.is_empty() {
@@ -256,7 +283,7 @@ impl Reach {
             let is_newcomers = self.members == 0 && !newcomers.is_empty() && lots.random_bool(0.5);
             let mut from = if is_newcomers { newcomers.clone() } else { live.to_vec() };
             from.retain(|peer| world.machines[*peer].runs());
-            let (origin, token) = submit(world, &from);
+            let (origin, token) = load.submit(world, &from);
             turnover.origins.insert(origin);
             tokens.push(token);
             let next = world.now + self.spacing_ms * 1000;

@@ -56,6 +56,8 @@ pub struct ReachReport {
     pub notice_frames: f64,
     /// Their bytes.
     pub notice_bytes: f64,
+    /// Estimated bytes of IP packets per byte of a body that is delivered, with frames of all kinds.
+    pub wire_per_body_byte: f64,
     /// Mean hops of first copies.
     pub hops_mean: f64,
     /// Most hops of a first copy.
@@ -141,6 +143,7 @@ impl fmt::Display for ReachReport {
                 "announce and fetch per peer and transaction",
                 format!("{:.1} frames, {:.0} B", self.notice_frames, self.notice_bytes),
             ),
+            ("bytes of packets per body byte, estimated", format!("{:.2}", self.wire_per_body_byte)),
             ("hops, mean / most", format!("{:.2} / {}", self.hops_mean, self.hops_max)),
             ("links per peer, mean / most", format!("{:.1} / {}", self.links_mean, self.links_max)),
             ("largest egress for one transaction", format!("{} frames", self.egress_frames_max)),

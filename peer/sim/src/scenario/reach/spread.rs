@@ -9,6 +9,8 @@ use crate::queue::Micros;
 pub(super) const REACH_BY: Micros = 3_000_000;
 /// Points of the picture of reach over time.
 const PICTURE_POINTS: u64 = 60;
+/// Bytes around a frame that travels alone in one packet: gRPC 5, HTTP/2 9, TLS 22, TCP and IPv4 52, and 52 for TCP's acknowledgement.
+const FRAME_OVERHEAD_BYTES: u64 = 140;
 
 /// Frame counts summed over all measurement periods; each period covers one transaction.
 #[derive(Debug, Default)]
@@ -26,6 +28,11 @@ impl Stretches {
         }
         self.count += 1;
         self.egress_max = ledger.egress.values().copied().fold(self.egress_max, u64::max);
+    }
+
+    /// An estimate of the bytes of all IP packets.
+    pub(super) fn wire_bytes(&self) -> f64 {
+        self.sums.values().map(|count| count.bytes + count.frames * FRAME_OVERHEAD_BYTES).sum::<u64>() as f64
     }
 
     /// Mean frames and bytes of these kinds per transaction.
