@@ -19,6 +19,9 @@ pub(super) const BATCH: Duration = Duration::from_millis(5);
 /// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes to every peer and retries
 /// until acknowledged, so announcements only cover for an origin that died or lacks a link. Guess.
 pub(super) const BATCH_DIRECT: Duration = Duration::from_millis(25);
+/// The batching delay of announcements to the successors in the row, which only cover for a single lost push. With it a fetch still
+/// ends within the 3 s of docs/internals/benchmarks.md.
+pub(super) const BATCH_SUCCESSORS: Duration = Duration::from_secs(1);
 /// Links that get an announcement without a grid, while few pushes are missed: the peers with the next ids, so each peer gets two.
 const DIRECT_LINKS: usize = 2;
 /// Older transactions, which arrive by reconciliation, are not announced: other peers may no longer have them among their recent ids.
@@ -36,12 +39,34 @@ const WAVES_MAX: usize = 8192;
 /// the fifth (simulated, 1,000 such peers with a fifth of all frames lost: 99.8 instead of 99.6 % within 3 s, 3 % more frames).
 const WELL_LINKED_MAX: usize = 4;
 
+/// Short ids by link and salt: one frame each.
+type Frames = BTreeMap<(LinkId, u64), Vec<[u8; 8]>>;
+
+/// Announcements that are sent together, when the first of them is due.
+#[derive(Debug, Default)]
+struct Batch {
+    waiting: Frames,
+    due: Option<Time>,
+}
+
+impl Batch {
+    /// Returns how many ids wait for that frame. Ids that do not fit into it are left to reconciliation.
+    fn add(&mut self, link: LinkId, salt: u64, short: [u8; 8], due: Time) -> usize {
+        self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
+        let list = self.waiting.entry((link, salt)).or_default();
+        if list.len() < SHORT_IDS_PER_FRAME_MAX {
+            list.push(short);
+        }
+        list.len()
+    }
+}
+
 /// Announcements waiting to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
-    /// By link and salt.
-    waiting: BTreeMap<(LinkId, u64), Vec<[u8; 8]>>,
-    due: Option<Time>,
+    usual: Batch,
+    /// Those that few peers get. They are not acknowledged.
+    sparse: Batch,
     /// Wave size and remaining links of each transaction, by the time of its next wave.
     later: BTreeMap<(Time, TxId), (usize, Vec<LinkId>)>,
 }
@@ -52,13 +77,16 @@ impl Announcements {
         Size { name: "announcements for a later wave", len: self.later.len(), max: WAVES_MAX }
     }
 
-    /// Queues a short id to be sent on a link by `due`. Ids that do not fit into the frame are left to reconciliation.
+    /// Queues a short id to be sent on a link by `due`.
     pub(crate) fn add(&mut self, link: LinkId, salt: u64, short: [u8; 8], due: Time) {
-        let list = self.waiting.entry((link, salt)).or_default();
-        if list.len() < SHORT_IDS_PER_FRAME_MAX {
-            list.push(short);
+        self.usual.add(link, salt, short, due);
+    }
+
+    /// Queues a sparse announcement to be sent within `delay`, or at once when a frame is half full.
+    pub(crate) fn add_sparse(&mut self, link: LinkId, salt: u64, short: [u8; 8], now: Time, delay: Duration) {
+        if self.sparse.add(link, salt, short, now + delay) >= SHORT_IDS_PER_FRAME_MAX / 2 {
+            self.sparse.due = Some(now);
         }
-        self.due = Some(self.due.map_or(due, |earlier| earlier.min(due)));
     }
 
     /// Schedules announcements to these links in waves of `wave` links, starting at `at`.
@@ -82,20 +110,26 @@ impl Announcements {
         waves
     }
 
-    /// Drops the queued short ids of some links.
+    /// Drops the queued short ids of some links, except the sparse ones, which are all of open registers.
     pub(crate) fn drop_where(&mut self, is_dropped: impl Fn(LinkId) -> bool) {
-        self.waiting.retain(|(link, _), _| !is_dropped(*link));
+        self.usual.waiting.retain(|(link, _), _| !is_dropped(*link));
     }
 
-    /// Takes all queued short ids, by link and salt.
-    pub(crate) fn take(&mut self) -> BTreeMap<(LinkId, u64), Vec<[u8; 8]>> {
-        self.due = None;
-        std::mem::take(&mut self.waiting)
+    /// Takes all queued short ids, except the sparse ones.
+    pub(crate) fn take(&mut self) -> Frames {
+        std::mem::take(&mut self.usual).waiting
+    }
+
+    /// Takes the sparse announcements if they are due at `by`.
+    pub(crate) fn take_sparse(&mut self, by: Time) -> Frames {
+        let is_due = self.sparse.due.is_some_and(|due| due <= by);
+        if is_due { std::mem::take(&mut self.sparse).waiting } else { Frames::new() }
     }
 
     /// When the next announcement is due.
     pub(crate) fn next(&self) -> Option<Time> {
-        self.due.into_iter().chain(self.later.first_key_value().map(|((at, _), _)| *at)).min()
+        let wave = self.later.first_key_value().map(|((at, _), _)| *at);
+        [self.usual.due, self.sparse.due, wave].into_iter().flatten().min()
     }
 }
 
@@ -172,6 +206,20 @@ mod tests {
         let lengths: Vec<usize> = waiting.take().values().map(Vec::len).collect();
         assert_eq!(lengths, [2, SHORT_IDS_PER_FRAME_MAX, 1], "one frame for each link and salt");
         assert_eq!((waiting.take().len(), waiting.next()), (0, None));
+    }
+
+    #[test]
+    fn sparse_announcements_wait_until_they_are_due_or_fill_half_a_frame() {
+        let (mut waiting, now) = (Announcements::default(), Time::ZERO);
+        waiting.add_sparse(LinkId(1), 7, [1; 8], now, BATCH_SUCCESSORS);
+        waiting.add(LinkId(2), 7, [1; 8], now + BATCH);
+        assert_eq!((waiting.take().len(), waiting.take_sparse(now + BATCH).len()), (1, 0));
+        for _ in 1..SHORT_IDS_PER_FRAME_MAX / 2 {
+            assert_eq!(waiting.next(), Some(now + BATCH_SUCCESSORS));
+            waiting.add_sparse(LinkId(1), 7, [2; 8], now, BATCH_SUCCESSORS);
+        }
+        assert_eq!(waiting.next(), Some(now));
+        assert_eq!((waiting.take_sparse(now).len(), waiting.next()), (1, None));
     }
 
     #[test]

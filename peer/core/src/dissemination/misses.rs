@@ -28,6 +28,11 @@ const HEADS_MAX: f64 = 3.0;
 const JUDGED_AFTER: Duration = Duration::from_secs(3);
 /// Transactions that wait to be classified as pushed or missed; further ones are not counted. 3 s at 1,000 transactions/s.
 const JUDGING_MAX: usize = 4096;
+/// Transactions that must arrive by a push, one after the other, before the peer is calm. If one push in ten is lost, that happens by
+/// chance one time in thirty.
+const CALM_AFTER_PUSHES: u32 = 32;
+/// How long the peer is not calm after a repair or a change of its links. Guess: a newcomer has made its links by then.
+const CALM_AFTER: Duration = Duration::from_secs(10);
 
 /// The estimated loss rate, and the transactions that are not counted in it yet.
 #[derive(Debug, Default)]
@@ -35,6 +40,9 @@ pub(crate) struct LossEstimate {
     estimate: f64,
     pushed: BTreeMap<TxId, bool>,
     order: VecDeque<(Time, TxId)>,
+    /// Pushes since the last repair. Unlike the estimate it counts late pushes as missed, because announcements help against both.
+    streak: u32,
+    calm_from: Time,
 }
 
 impl LossEstimate {
@@ -49,6 +57,12 @@ impl LossEstimate {
     /// Records a received transaction. `pushed`: it arrived by a push, not by repair.
     pub(crate) fn received(&mut self, id: TxId, pushed: bool, now: Time) {
         self.judge(now);
+        if pushed {
+            self.streak = self.streak.saturating_add(1);
+        } else {
+            self.streak = 0;
+            self.disturb(now);
+        }
         if self.order.len() < JUDGING_MAX && self.pushed.insert(id, pushed).is_none() {
             self.order.push_back((now + JUDGED_AFTER, id));
         }
@@ -59,6 +73,16 @@ impl LossEstimate {
         if let Some(pushed) = self.pushed.get_mut(id) {
             *pushed = true;
         }
+    }
+
+    /// Records a sign that pushes may be missed soon: a link has begun, ended or fallen silent.
+    pub(crate) fn disturb(&mut self, now: Time) {
+        self.calm_from = now + CALM_AFTER;
+    }
+
+    /// Whether all recent pushes have arrived in time and the links are steady.
+    pub(crate) fn is_calm(&self, now: Time) -> bool {
+        self.streak >= CALM_AFTER_PUSHES && now >= self.calm_from && !self.is_lossy()
     }
 
     fn judge(&mut self, now: Time) {
@@ -134,6 +158,24 @@ mod tests {
         }
         misses.judge(Time::ZERO + JUDGED_AFTER);
         assert_eq!((misses.estimate, misses.pushed.len()), (0.0, 0));
+    }
+
+    #[test]
+    fn a_peer_is_calm_while_every_push_arrives_and_its_links_are_steady() {
+        let at = |seconds: u64| Time::ZERO + Duration::from_secs(seconds);
+        assert!(!after(31, 0.0).is_calm(at(40)));
+        let mut misses = after(32, 0.0);
+        assert!(misses.is_calm(at(40)));
+
+        misses.disturb(at(40));
+        assert_eq!([49, 50].map(|seconds| misses.is_calm(at(seconds))), [false, true]);
+
+        misses.received(id(100), false, at(50));
+        for number in 0..32 {
+            assert!(!misses.is_calm(at(99)), "{number} pushes after a miss");
+            misses.received(id(200 + number), true, at(51));
+        }
+        assert_eq!([59, 60].map(|seconds| misses.is_calm(at(seconds))), [false, true]);
     }
 
     #[test]

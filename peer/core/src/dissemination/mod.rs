@@ -17,6 +17,7 @@ mod seeding;
 mod seen;
 mod send;
 mod serve;
+mod sparse;
 mod swarm;
 mod transfer;
 mod unresolved;
@@ -158,7 +159,8 @@ impl Dissemination {
     }
 
     /// Handles a newly established link, which may lead to a holder of a body that is being fetched.
-    pub(crate) fn link_ready(&self, ctx: &mut Context) {
+    pub(crate) fn link_ready(&mut self, ctx: &mut Context) {
+        self.misses.disturb(ctx.now.time);
         if self.bodies.len() > 0 {
             ctx.wake_at(Timer::Bodies, ctx.now.time);
         }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use rand::Rng;
 
-use super::announce::{AGE_MS_MAX, BATCH, BATCH_DIRECT, WAVES, WAVES_LOSSY};
+use super::announce::{AGE_MS_MAX, BATCH, BATCH_DIRECT, BATCH_SUCCESSORS, WAVES, WAVES_LOSSY};
 use super::fetch::DueFetches;
 use super::intake::Incoming;
 use super::send::is_neighbour;
 use super::{Dissemination, announce};
-use crate::context::{Context, Signal};
+use crate::context::{Context, Phase, Signal};
 use crate::event::{EvidenceKind, SendPriority};
 use crate::grid;
 use crate::links::session::AckTiming;
@@ -57,18 +57,26 @@ impl Dissemination {
     pub(super) fn announce(&mut self, incoming: &Incoming, net: &mut Network<'_>) {
         let (envelope, holders) = (&incoming.push.envelope, &incoming.holders);
         let (id, published) = (envelope.id(), envelope.header().published);
-        let Network { directory, links, ctx } = net;
-        let (now, interval, grid) = (ctx.now, ctx.config.heartbeat_interval, &directory.in_use);
+        let now = net.ctx.now;
         if now.wall.as_unix_ms().saturating_sub(published.as_unix_ms()) > AGE_MS_MAX {
             return;
         }
-        let salt = announce::salt(&ctx.config.network, now.wall);
+        let salt = announce::salt(&net.ctx.config.network, now.wall);
         let short = short_id(salt, &id);
         let header = envelope.header();
         if header.private.is_some() {
             self.announce_private(incoming, (salt, short), net);
             return self.wake_for_announcements(net.ctx);
         }
+        self.announce_in_row(incoming, (salt, short), net);
+        if incoming.pushed && self.is_sparse(header, net) {
+            if incoming.push.head {
+                self.announce_to_next_rows(incoming, (salt, short), net);
+            }
+            return self.wake_for_announcements(net.ctx);
+        }
+        let Network { directory, links, ctx } = net;
+        let (interval, grid) = (ctx.config.heartbeat_interval, &directory.in_use);
         let standing = links.standing_links();
         let is_lossy = self.misses.is_lossy();
         if grid.rows <= 1 && !is_lossy {
@@ -143,6 +151,16 @@ impl Dissemination {
             if let Some(session) = links.get_mut(link) {
                 session.expect_answer(now.time, AckTiming::Lazily);
             }
+        }
+        let is_last = ctx.lifecycle.phase == Phase::Disconnected;
+        let sparse =
+            self.announcements.take_sparse(if is_last { now.time + BATCH_SUCCESSORS } else { now.time });
+        let is_silent = |session: &Session| session.is_suspect(now.time, ctx.config.heartbeat_interval);
+        if !sparse.is_empty() && self.misses.is_calm(now.time) && links.standing().any(is_silent) {
+            self.misses.disturb(now.time);
+        }
+        for ((link, salt), short_ids) in sparse {
+            links.send_unnumbered(link, SendPriority::Announce, Message::Announce { salt, short_ids }, ctx);
         }
         self.wake_for_announcements(ctx);
     }

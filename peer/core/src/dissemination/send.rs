@@ -57,7 +57,12 @@ impl Dissemination {
         let pushes_chunks = body.is_none() && chunks <= CHUNKS_PUSHED_MAX && !self.misses.is_lossy();
         let push =
             Push { body, chunks_follow: pushes_chunks || self.is_offered(&push.envelope.id()), ..push };
+        let is_sparse = push.hops > 1 && push.body.is_some() && self.is_sparse(push.envelope.header(), net);
         for Target { link, head, rows } in targets.iter().copied() {
+            if is_sparse {
+                relay_unnumbered(link, Push { rows, head, ..push.clone() }, reference.as_ref(), net);
+                continue;
+            }
             send_push(link, Push { rows, head, ..push.clone() }, reference.as_ref(), 1, net);
             if pushes_chunks {
                 self.serve_chunks(link, push.envelope.id(), 0..chunks, true, net);
@@ -125,6 +130,12 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
     if watched || own.is_some() {
         net.ctx.wake_at(Timer::Resend, session.watch(net.ctx.now.time, 0, again, own));
     }
+}
+
+/// Relays a push in the grid without asking for an acknowledgement, which would only be a sign of life.
+fn relay_unnumbered(link: LinkId, push: Push, reference: Option<&Referring>, net: &mut Network<'_>) {
+    let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
+    net.links.send_unnumbered(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);
 }
 
 /// Sends a transaction of the outbox to linked peers once more, as if it had just been accepted.

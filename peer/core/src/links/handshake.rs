@@ -51,6 +51,20 @@ impl Links {
         }
     }
 
+    /// Sends a message that is usually numbered, so that the remote peer does not acknowledge it.
+    pub(crate) fn send_unnumbered(
+        &mut self,
+        link: LinkId,
+        class: SendPriority,
+        message: Message,
+        ctx: &mut Context,
+    ) {
+        if let Some(session) = self.get_mut(link) {
+            let frame = session.stamp_as(0, message);
+            ctx.output(Output::Send { link, class, frame });
+        }
+    }
+
     /// Accepts or refuses a link that the transport has opened. `ban`: the reason, if its peer is banned.
     pub(crate) fn open(&mut self, session: Session, ban: Option<String>, hello: Hello, ctx: &mut Context) {
         let (link, dialled) = (session.link, session.dialled);
@@ -117,7 +131,10 @@ impl Links {
             Message::Push(_) | Message::Garbled { chunk: None, .. } => return Some(message),
             // Not acknowledged: that would mean that the frame was understood.
             Message::Unknown => return None,
-            Message::Announce { .. } => AckTiming::Lazily,
+            Message::Announce { .. } => {
+                self.get_mut(link)?.announces_sparsely = frame.sequence == 0;
+                AckTiming::Lazily
+            }
             _ => AckTiming::Soon,
         };
         self.acknowledge(link, frame.sequence, answer, ctx);

@@ -203,6 +203,8 @@ pub(crate) struct Session {
     pub(crate) knows_registers: bool,
     /// Both peers read offers of chunks.
     pub(crate) reads_offers: bool,
+    /// The last announcement of the remote peer was not numbered, so few other peers got it.
+    pub(crate) announces_sparsely: bool,
     /// The open registers that the remote peer holds.
     pub(crate) holds: OpenRegisters,
     /// Shared private registers whose declarations the remote peer has refused, each with the time until which it is left out.
@@ -334,6 +336,11 @@ impl Session {
                 self.sent
             }
         };
+        self.stamp_as(sequence, message)
+    }
+
+    /// As [`Session::stamp`], with this number.
+    pub(super) fn stamp_as(&mut self, sequence: u64, message: Message) -> Frame {
         let (ack, ack_bits) = self.acks.report();
         Frame { sequence, ack, ack_bits, message: message.for_reader_of(self.codings) }
     }

@@ -58,6 +58,11 @@ impl Directory {
         self.roster.len() + 1
     }
 
+    /// Whether another member holds only some of the open registers.
+    pub(crate) fn has_partial_peers(&self) -> bool {
+        self.roster.members.partial > 0
+    }
+
     /// All other peers that are known, by id.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &PeerId> {
         self.roster.iter().map(|(peer, _)| peer)

@@ -70,6 +70,7 @@ impl Peer {
         sync.link_ended(link, ctx);
         if !links.is_linked(&session.peer.id) {
             dissemination.bodies.unlinked(&session.peer.id);
+            dissemination.misses.disturb(ctx.now.time);
         }
         membership.link_ended(&session, &reason, links, ctx);
         if session.stood {

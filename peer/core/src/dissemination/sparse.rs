@@ -1,0 +1,98 @@
+//! Sparse announcements: while no push is lost, only the heads announce a small transaction to other rows, and each peer to its successor
+//! in its row (docs/internals/dissemination.md).
+
+use std::cmp::Reverse;
+
+use super::Dissemination;
+use super::announce::{BATCH, BATCH_SUCCESSORS};
+use super::intake::Incoming;
+use super::send::{is_neighbour, neighbours};
+use crate::envelope::Header;
+use crate::grid;
+use crate::membership::Network;
+use crate::types::bounds::PUSH_BODY_BYTES_MAX;
+
+/// Rows that a head announces to, so each row hears from this many heads. Guess: one of them may have failed too.
+const NEXT_ROWS: usize = 2;
+
+/// Whether a transaction may be announced sparsely. The announcers of a larger body are spare sources of its chunks, and a grid with
+/// partial peers has gaps that only announcements bridge.
+fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
+    net.directory.in_use.len() > 1
+        && header.private.is_none()
+        && header.body_bytes <= PUSH_BODY_BYTES_MAX as u64
+        && !net.directory.has_partial_peers()
+        && !net.ctx.config.holds.is_partial()
+}
+
+impl Dissemination {
+    /// Whether this peer announces a transaction sparsely, and relays it without asking for acknowledgements.
+    pub(super) fn is_sparse(&self, header: &Header, net: &Network<'_>) -> bool {
+        self.misses.is_calm(net.ctx.now.time) && may_be_sparse(header, net)
+    }
+
+    /// At a head: announces a transaction to one peer in each of the next rows, in case the head of that row has failed.
+    pub(super) fn announce_to_next_rows(
+        &mut self,
+        incoming: &Incoming,
+        (salt, short): (u64, [u8; 8]),
+        net: &Network<'_>,
+    ) {
+        let (envelope, grid) = (&incoming.push.envelope, &net.directory.in_use);
+        let (id, header, own) = (envelope.id(), envelope.header(), grid.row(&net.ctx.me));
+        // An origin that can be dialled serves its row without a head.
+        let served =
+            net.links.of(&header.origin).filter(|origin| origin.reachable).map(|_| grid.row(&header.origin));
+        let mut candidates = neighbours(header, net.links, net.ctx);
+        candidates.retain(|to| {
+            let row = grid.row(&to.peer);
+            to.live && row != own && Some(row) != served && !incoming.holders.contains(&to.peer)
+        });
+        // The head of a row ranks first, so the peer that ranks last is unlikely to be it.
+        candidates.sort_by_cached_key(|to| {
+            (grid.row(&to.peer).wrapping_sub(own), !to.reachable, Reverse(grid::rank(&id, &to.peer)))
+        });
+        candidates.dedup_by_key(|to| grid.row(&to.peer));
+        for to in candidates.iter().take(NEXT_ROWS) {
+            self.announcements.add_sparse(to.link, salt, short, net.ctx.now.time, BATCH);
+        }
+    }
+
+    /// Announces a transaction in this peer's row, whether or not this peer is calm: the other members may be.
+    pub(super) fn announce_in_row(
+        &mut self,
+        incoming: &Incoming,
+        (salt, short): (u64, [u8; 8]),
+        net: &Network<'_>,
+    ) {
+        let (header, ctx, grid) = (incoming.push.envelope.header(), &*net.ctx, &net.directory.in_use);
+        if !may_be_sparse(header, net) {
+            return;
+        }
+        let (now, own, standing) = (ctx.now.time, grid.row(&ctx.me), net.links.standing_links());
+        let (before, after) = standing.split_at(standing.partition_point(|(peer, _)| *peer < ctx.me));
+        let successors = after
+            .iter()
+            .chain(before)
+            .filter(|(peer, _)| grid.row(peer) == own && !incoming.holders.contains(peer))
+            .filter_map(|(_, link)| net.links.get(*link))
+            .filter(|to| is_neighbour(to, header, ctx) && !to.is_suspect(now, ctx.config.heartbeat_interval));
+        // The whole row may have missed the push, and few of its members have heard of it.
+        let row_may_lack =
+            !incoming.pushed && net.links.of(&incoming.from).is_some_and(|from| from.announces_sparsely);
+        if row_may_lack {
+            return successors.for_each(|to| self.announcements.add(to.link, salt, short, now + BATCH));
+        }
+        // With many losses no peer is calm.
+        if self.misses.is_lossy() || ctx.config.advertise.is_empty() {
+            return;
+        }
+        for successor in successors {
+            self.announcements.add_sparse(successor.link, salt, short, now, BATCH_SUCCESSORS);
+            // A peer that cannot be dialled leaves this to its predecessor: it may have no link to the next one.
+            if successor.reachable {
+                break;
+            }
+        }
+    }
+}
