@@ -1,0 +1,7 @@
+# Peers die in a network that has lost nothing so far, and announces sparsely.
+name: 10 % die suddenly
+peers: [50, 300]
+delayMs: [60]
+faults: { dead: 0.1, sudden: true }
+bars:
+- { copies: 2.2, noticeBytes: 1000, reach3S: 0.999, repaired: 1.0 }
