@@ -81,6 +81,20 @@ fn a_row_whose_head_fails_fetches_within_a_few_delays() {
 }
 
 #[test]
+fn a_transaction_whose_origin_names_no_heads_is_announced_in_full() {
+    let mut network = calm();
+    network.tamper = Some(Box::new(|_, _, frame| {
+        if let Message::Push(push) = &mut frame.message {
+            push.head = false;
+        }
+        true
+    }));
+    let pause = 20 * network.delay;
+    let id = publish(&mut network, 100, pause);
+    assert_eq!(network.holders(&id), PEERS);
+}
+
+#[test]
 fn a_peer_that_alone_misses_a_push_hears_of_it_from_its_row() {
     for hops in [1, 2] {
         let mut network = calm();

@@ -8,6 +8,7 @@ use super::announce::{AGE_MS_MAX, BATCH, BATCH_DIRECT, BATCH_SUCCESSORS, WAVES, 
 use super::fetch::DueFetches;
 use super::intake::Incoming;
 use super::send::is_neighbour;
+use super::sparse::came_by_grid;
 use super::{Dissemination, announce};
 use crate::context::{Context, Phase, Signal};
 use crate::event::{EvidenceKind, SendPriority};
@@ -69,7 +70,7 @@ impl Dissemination {
             return self.wake_for_announcements(net.ctx);
         }
         self.announce_in_row(incoming, (salt, short), net);
-        if incoming.pushed && self.is_sparse(header, net) {
+        if came_by_grid(incoming, net) && self.is_sparse(header, net) {
             if incoming.push.head {
                 self.announce_to_next_rows(incoming, (salt, short), net);
             }

@@ -25,6 +25,13 @@ fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
         && !net.ctx.config.holds.is_partial()
 }
 
+/// Whether a transaction came by the two hops of the grid. A retry from the outbox, or an origin that ignores the grid, reaches only
+/// some peers, and depends on their announcements.
+pub(super) fn came_by_grid(incoming: &Incoming, net: &Network<'_>) -> bool {
+    let (push, grid) = (&incoming.push, &net.directory.in_use);
+    incoming.pushed && push.rows > 1 && (push.head || grid.row(&incoming.from) == grid.row(&net.ctx.me))
+}
+
 impl Dissemination {
     /// Whether this peer announces a transaction sparsely, and relays it without asking for acknowledgements.
     pub(super) fn is_sparse(&self, header: &Header, net: &Network<'_>) -> bool {
