@@ -2,6 +2,7 @@
 name: 10 % die suddenly
 peers: [50, 300]
 delayMs: [60]
+sigma: 0.1
 faults: { dead: 0.1, sudden: true }
 bars:
 - { copies: 2.2, noticeBytes: 1000, reach3S: 0.999, repaired: 1.0 }
