@@ -1,6 +1,7 @@
 //! Output of commands for people or programs, and errors with exit codes.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
 use clap::{CommandFactory, FromArgMatches, ValueEnum};
@@ -37,6 +38,16 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// The command failed with this error.
+    pub fn failed(error: impl Display) -> Self {
+        Self::Failed(error.to_string())
+    }
+
+    /// This error is in the command line or in another input.
+    pub fn usage(error: impl Display) -> Self {
+        Self::Usage(error.to_string())
+    }
+
     /// The exit code.
     pub const fn code(&self) -> u8 {
         match self {

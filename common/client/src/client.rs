@@ -136,7 +136,7 @@ impl Token {
     fn read(file: Option<&Path>) -> Result<Self, Failure> {
         let Some(file) = file else { return Ok(Self::default()) };
         let about = |why: &dyn std::fmt::Display| Failure::Usage(format!("{}: {why}", file.display()));
-        let text = sorcha_text::read_text_file(file).map_err(|error| Failure::Usage(error.to_string()))?;
+        let text = sorcha_text::read_text_file(file).map_err(Failure::usage)?;
         let token = clean_token(&text);
         if token.is_empty() {
             return Err(about(&"it holds no token"));

@@ -41,8 +41,8 @@ impl Cluster {
     pub(super) async fn connect(global: &Global) -> Result<Self, Failure> {
         let config = client::config(global.kubeconfig.as_ref(), global.context.as_deref()).await;
         let config = config.map_err(|error| match error {
-            ClientError::Unusable(_) => Failure::Failed(error.to_string()),
-            _ => Failure::Usage(error.to_string()),
+            ClientError::Unusable(_) => Failure::failed(error),
+            _ => Failure::usage(error),
         })?;
         let namespace = global.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         let client = Client::try_from(config).map_err(|error| {

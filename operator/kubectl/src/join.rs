@@ -29,15 +29,14 @@ pub(super) async fn token(
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let network = cluster.network().await?.name_any();
-    let place =
-        NetworkRef::new(&cluster.namespace, &network).map_err(|error| Failure::Usage(error.to_string()))?;
+    let place = NetworkRef::new(&cluster.namespace, &network).map_err(Failure::usage)?;
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
     let making = join_token::create(&cluster.client, &place, &args.name, args.valid_for, now);
     let token = progress::shown("waiting for the API server", making).await.map_err(|error| match error {
         JoinError::Unreachable(sentence) => Failure::Unreachable(sentence),
         JoinError::Refused(sentence) => Failure::Refused(sentence),
-        _ => Failure::Usage(error.to_string()),
+        _ => Failure::usage(error),
     })?;
     let (text, uri) = (token.to_text(), token.uri.as_str());
     if cluster.global.output != Format::Table {

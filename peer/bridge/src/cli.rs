@@ -129,8 +129,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
 }
 
 async fn show_status(address: &str, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
-    let address = sorcha_text::parse_host_port(address, Some(8080))
-        .map_err(|error| Failure::Usage(error.to_string()))?;
+    let address = sorcha_text::parse_host_port(address, Some(8080)).map_err(Failure::usage)?;
     let url = format!("http://{address}{REGISTERS_PATH}");
     let answer =
         HttpClient::new().send(Method::GET, &url, None, None).await.map_err(|error| match error {

@@ -35,7 +35,7 @@ pub(crate) struct Services {
 /// Reads the file, if there is one, and the environment. The error lists everything that is wrong.
 pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<(Config, Vec<Problem>), Failure> {
     let yaml = file.map_or(Ok(String::new()), sorcha_text::read_text_file);
-    let yaml = yaml.map_err(|error| Failure::Usage(error.to_string()))?;
+    let yaml = yaml.map_err(Failure::usage)?;
     let environment: BTreeMap<String, String> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
         .collect();

@@ -43,7 +43,7 @@ pub(super) async fn settings(options: &GlobalOptions) -> Result<Vec<SettingJson>
 /// The token for a peer on another machine.
 pub(super) fn read_token(options: &GlobalOptions) -> Result<Option<String>, Failure> {
     let Some(file) = &options.token_file else { return Ok(None) };
-    let text = sorcha_text::read_text_file(file).map_err(|error| Failure::Usage(error.to_string()))?;
+    let text = sorcha_text::read_text_file(file).map_err(Failure::usage)?;
     Ok(Some(sorcha_text::clean_token(&text).to_owned()))
 }
 

@@ -113,14 +113,6 @@ pub(super) async fn cert(
     }
 }
 
-fn usage(error: impl std::fmt::Display) -> Failure {
-    Failure::Usage(error.to_string())
-}
-
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::Failed(error.to_string())
-}
-
 /// Advice on how to get a certificate, for the end of a message. Its commands can be pasted into a shell.
 fn advise_issuing(trust_domain: &str, uri: &str, directory: &Path) -> String {
     let (uri, out) = (shell_word(uri), shell_word(&directory.display().to_string()));
@@ -146,8 +138,8 @@ fn days(days: u32) -> SignedDuration {
 
 fn create(args: &CreateArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let authority =
-        Authority::generate(&args.trust_domain, Timestamp::now(), days(args.days)).map_err(usage)?;
-    files::write_authority(&args.out, &authority).map_err(failed)?;
+        Authority::generate(&args.trust_domain, Timestamp::now(), days(args.days)).map_err(Failure::usage)?;
+    files::write_authority(&args.out, &authority).map_err(Failure::failed)?;
     let (out, until) = (args.out.display(), authority.not_after());
     Ok(writeln!(
         console.out,
@@ -171,8 +163,8 @@ fn issue(args: &IssueArgs, console: &mut Console<'_>) -> Result<(), Failure> {
         not_after: args.not_after.unwrap_or_else(|| args.not_before.unwrap_or(now) + days(args.days)),
         ..defaults
     };
-    let issued = authority.issue(&request).map_err(usage)?;
-    files::write_identity(&args.out, &issued, authority.certificate_pem()).map_err(failed)?;
+    let issued = authority.issue(&request).map_err(Failure::usage)?;
+    files::write_identity(&args.out, &issued, authority.certificate_pem()).map_err(Failure::failed)?;
     let until = request.not_after.min(authority.not_after());
     let out = args.out.display();
     Ok(writeln!(console.out, "wrote the certificate of {} to {out}: it is valid until {until:.0}", args.uri)?)
@@ -180,7 +172,7 @@ fn issue(args: &IssueArgs, console: &mut Console<'_>) -> Result<(), Failure> {
 
 /// Reads a certificate directory and checks that a peer could use it now.
 pub(super) fn check_directory(directory: &Path, name: &str) -> Result<Credentials, Failure> {
-    Credentials::check(directory, name, Timestamp::now()).map_err(usage)
+    Credentials::check(directory, name, Timestamp::now()).map_err(Failure::usage)
 }
 
 /// Checks that the configured peer could use its certificate directory now.
@@ -192,7 +184,7 @@ pub(super) fn check_certificate(config: &Config) -> Result<Credentials, Failure>
     if found.uri.as_str() == wanted {
         return Ok(found);
     }
-    let file = IdentityFiles::of(directory, &config.name).map_err(usage)?.certificate;
+    let file = IdentityFiles::of(directory, &config.name).map_err(Failure::usage)?.certificate;
     Err(Failure::Usage(format!(
         "{} is the certificate of {}, but the configuration is for {wanted}: correct networkId, trustDomain and name, or {advice}",
         file.display(),
@@ -206,11 +198,11 @@ fn show(path: &Path, name: Option<&str>, format: Format, console: &mut Console<'
     let name = name.map(str::to_owned).or_else(host_name).unwrap_or_default();
     let file = match (path.is_dir(), is_ca) {
         (true, true) => path.join(TRUST_FILE),
-        (true, false) => IdentityFiles::of(path, &name).map_err(usage)?.certificate,
+        (true, false) => IdentityFiles::of(path, &name).map_err(Failure::usage)?.certificate,
         (false, _) => path.to_owned(),
     };
     let about = |error: &dyn std::fmt::Display| Failure::Usage(format!("{}: {error}", file.display()));
-    let pem = read_input(&file).map_err(usage)?;
+    let pem = read_input(&file).map_err(Failure::usage)?;
     let chain = certificates_from_pem(&pem).map_err(|error| about(&error))?;
     let described: Vec<CertificateInfo> =
         chain.iter().map(|der| describe(der)).collect::<Result<_, _>>().map_err(|error| about(&error))?;

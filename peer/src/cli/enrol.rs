@@ -32,9 +32,7 @@ pub(super) struct EnrolArgs {
 
 pub(super) async fn enrol(args: &EnrolArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     let text = match &args.token_file {
-        Some(file) => {
-            sorcha_text::read_text_input(file).map_err(|error| Failure::Usage(error.to_string()))?
-        }
+        Some(file) => sorcha_text::read_text_input(file).map_err(Failure::usage)?,
         None => args.token.clone().unwrap_or_default(),
     };
     let token: JoinToken = text.parse().map_err(|error| Failure::Usage(format!("the token: {error}")))?;

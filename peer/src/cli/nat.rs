@@ -90,7 +90,7 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
             let _ended = timeout(time, interrupted).await;
         }
         mapped.stop.cancel();
-        mapped.task.await.map_err(|error| Failure::Failed(error.to_string()))?;
+        mapped.task.await.map_err(Failure::failed)?;
         if let Some(error) = mapped.mapping.error {
             shown?;
             return Err(Failure::Failed(error));

@@ -8,7 +8,7 @@ use sorcha_cli::text::duration;
 use sorcha_cli::{Failure, Format};
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_client::{Ask, Client};
-use sorcha_text::api_address::{ApiAddress, ParseApiAddressError};
+use sorcha_text::api_address::ApiAddress;
 use sorcha_text::environment::read_variable;
 
 use super::local_network::{self, LocalNetwork, LocalPeer};
@@ -72,7 +72,7 @@ impl GlobalOptions {
             Some(_) => self.local_peer()?.api,
             None => self.api.clone().unwrap_or_else(|| API_DEFAULT.to_owned()),
         };
-        address.parse().map_err(|error: ParseApiAddressError| Failure::Usage(error.to_string()))
+        address.parse().map_err(Failure::usage)
     }
 }
 

@@ -133,8 +133,8 @@ fn access<T>(directory: &Path, work: impl FnOnce(&Path) -> Result<T, OpenError>)
             OpenError::Missing(_) if inner.join("store.redb").is_file() => {
                 Failure::Usage(format!("{error}; there is one in {}", inner.display()))
             }
-            OpenError::Missing(_) => Failure::Usage(error.to_string()),
-            _ => Failure::Failed(error.to_string()),
+            OpenError::Missing(_) => Failure::usage(error),
+            _ => Failure::failed(error),
         }
     })
 }

@@ -9,7 +9,7 @@ use sorcha_cli::{Console, Failure};
 use sorcha_pki::files::{self, AUTHORITY_KEY_FILE};
 use sorcha_pki::{Authority, IssueRequest, SpiffeId};
 
-use super::{ROOT_DAYS, check_directory, days, failed, usage};
+use super::{ROOT_DAYS, check_directory, days};
 
 /// A certificate that expires within this time is replaced (docs/operating/certificates.md).
 const RENEW_BEFORE: SignedDuration = SignedDuration::from_hours(10 * 24);
@@ -37,14 +37,15 @@ pub(super) fn network(args: &NetworkArgs, console: &mut Console<'_>) -> Result<(
     let (mut issued, mut kept) = (0, 0);
     for peer in &args.peers {
         let uri = format!("spiffe://{}/{}/{peer}", args.trust_domain, args.network_id);
-        let uri: SpiffeId = uri.parse().map_err(usage)?;
+        let uri: SpiffeId = uri.parse().map_err(Failure::usage)?;
         let directory = args.out.join(peer);
         if is_usable(&directory, peer, &uri, &authority, now) {
             kept += 1;
             continue;
         }
-        let certificate = authority.issue(&IssueRequest::new(uri, now)).map_err(usage)?;
-        files::write_identity(&directory, &certificate, authority.certificate_pem()).map_err(failed)?;
+        let certificate = authority.issue(&IssueRequest::new(uri, now)).map_err(Failure::usage)?;
+        files::write_identity(&directory, &certificate, authority.certificate_pem())
+            .map_err(Failure::failed)?;
         issued += 1;
     }
     let certificates = if issued == 1 { "certificate" } else { "certificates" };
@@ -56,10 +57,10 @@ pub(super) fn network(args: &NetworkArgs, console: &mut Console<'_>) -> Result<(
 fn authority(args: &NetworkArgs, now: Timestamp) -> Result<Authority, Failure> {
     let directory = args.out.join("ca");
     if directory.join(AUTHORITY_KEY_FILE).exists() {
-        return files::read_authority(&directory).map_err(failed);
+        return files::read_authority(&directory).map_err(Failure::failed);
     }
-    let authority = Authority::generate(&args.trust_domain, now, days(ROOT_DAYS)).map_err(usage)?;
-    files::write_authority(&directory, &authority).map_err(failed)?;
+    let authority = Authority::generate(&args.trust_domain, now, days(ROOT_DAYS)).map_err(Failure::usage)?;
+    files::write_authority(&directory, &authority).map_err(Failure::failed)?;
     Ok(authority)
 }
 

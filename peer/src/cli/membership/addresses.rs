@@ -74,7 +74,7 @@ pub(super) async fn report_reach(
 
 /// Addresses for an invitation, the best first. Asks the running peer.
 pub(super) async fn of_peer(config: &Config) -> Result<Vec<String>, Failure> {
-    let api = config.listen_api.to_string().parse().map_err(|error| Failure::Usage(format!("{error}")))?;
+    let api = config.listen_api.to_string().parse().map_err(Failure::usage)?;
     let client = Client::connect(&api, config.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
     let status = client.answer(client.node.clone().get_status(GetStatusRequest {})).await?.into_inner();
     let peers = client.answer(client.node.clone().list_peers(ListPeersRequest {})).await?.into_inner().peers;

@@ -146,7 +146,7 @@ pub(in crate::cli) async fn init(
 ) -> Result<Option<PathBuf>, Failure> {
     let network = args.network.to_ascii_lowercase();
     let name = args.name.clone().unwrap_or_else(name_of_host).to_ascii_lowercase();
-    let uri = SpiffeId::new(&network, &network, &name).map_err(|error| Failure::Usage(error.to_string()))?;
+    let uri = SpiffeId::new(&network, &network, &name).map_err(Failure::usage)?;
     let files = args.peer.files(&uri)?;
     let now = Timestamp::now();
     let code =
@@ -181,12 +181,10 @@ pub(in crate::cli) async fn join(
     console: &mut Console<'_>,
 ) -> Result<Option<PathBuf>, Failure> {
     let text = match args.invitation.as_str() {
-        "-" => {
-            sorcha_text::read_text_input(Path::new("-")).map_err(|error| Failure::Usage(error.to_string()))?
-        }
+        "-" => sorcha_text::read_text_input(Path::new("-")).map_err(Failure::usage)?,
         text => text.to_owned(),
     };
-    let invitation: Invitation = text.parse().map_err(|error| Failure::Usage(format!("{error}")))?;
+    let invitation: Invitation = text.parse().map_err(Failure::usage)?;
     let uri = &invitation.uri;
     let files = args.peer.files(uri)?;
     let proxy = proxy_of_environment(uri)?;

@@ -38,7 +38,7 @@ pub(in crate::cli) async fn invite(args: &InviteArgs, console: &mut Console<'_>)
     let (config, files) = (&membership.config, &membership.files);
     let name = args.name.to_ascii_lowercase();
     let uri = SpiffeId::new(&config.trust_domain, &config.network_id, &name);
-    let uri = uri.map_err(|error| Failure::Usage(error.to_string()))?;
+    let uri = uri.map_err(Failure::usage)?;
     if name == config.name {
         return Err(Failure::Refused(format!("{name} is this peer itself: choose another name")));
     }

@@ -45,7 +45,7 @@ impl CodeArgs {
     /// Reads the code, and checks that it is that of the network.
     fn network_key(&self, roster: &Roster, console: &mut Console<'_>) -> Result<NetworkKey, Failure> {
         let text = if let Some(file) = &self.code_file {
-            sorcha_text::read_text_input(file).map_err(|error| Failure::Usage(error.to_string()))?
+            sorcha_text::read_text_input(file).map_err(Failure::usage)?
         } else {
             write!(console.err, "Recovery code: ")?;
             console.err.flush()?;
@@ -53,13 +53,17 @@ impl CodeArgs {
             std::io::stdin().lock().read_line(&mut line)?;
             line
         };
-        let code: RecoveryCode = text.parse().map_err(|error| Failure::Usage(format!("{error}")))?;
+        let code: RecoveryCode = text.parse().map_err(Failure::usage)?;
         let key = code.network_key();
         if key.public_key() == *roster.network_key() {
             return Ok(key);
         }
         Err(Failure::Refused("this is the recovery code of another network".to_owned()))
     }
+}
+
+fn parse_since(text: &str) -> Result<Timestamp, Box<dyn std::error::Error>> {
+    Ok(Timestamp::from_millisecond(sorcha_text::parse_time(text)?)?)
 }
 
 fn active_issuers_of(roster: &Roster, peer: &str) -> Vec<IssuerEntry> {
@@ -74,12 +78,8 @@ pub(in crate::cli) fn remove(args: &RemoveArgs, console: &mut Console<'_>) -> Re
     }
     let issuer = membership.issuer()?;
     let roster = files.roster()?;
-    let since = args.since.as_deref().map(|text| {
-        let unix_ms =
-            sorcha_text::parse_time(text).map_err(|error| Failure::Usage(format!("--since: {error}")))?;
-        Timestamp::from_millisecond(unix_ms).map_err(|error| Failure::Usage(format!("--since: {error}")))
-    });
-    let since = since.transpose()?;
+    let since = args.since.as_deref().map(parse_since).transpose();
+    let since = since.map_err(|error| Failure::Usage(format!("--since: {error}")))?;
     let issuers = active_issuers_of(&roster, &name);
     let key = if issuers.is_empty() { None } else { Some(args.code.network_key(&roster, console)?) };
     let (network, now) = ((config.trust_domain.as_str(), config.network_id.as_str()), Timestamp::now());

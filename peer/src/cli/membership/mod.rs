@@ -44,7 +44,7 @@ impl ConfigArgs {
     fn membership(&self) -> Result<Membership, Failure> {
         let config = config_file::load(&self.config, None, Mode::Run)?.config;
         owner::become_owner(&config.state_directory)?;
-        let uri: SpiffeId = config.uri().parse().map_err(|error| Failure::Usage(format!("{error}")))?;
+        let uri: SpiffeId = config.uri().parse().map_err(Failure::usage)?;
         let files = MemberFiles::new(&config.state_directory, &config.tls_directory, uri);
         if files.has_roster()? {
             return Ok(Membership { config, files });
