@@ -36,7 +36,7 @@ pub async fn list(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failu
 /// Returns the bans of one peer.
 pub async fn of(ask: &impl Ask) -> Result<Bans, Failure> {
     let client = ask.connect().await?;
-    Ok(client.answer(client.node.clone().list_bans(ListBansRequest {})).await?.into_inner())
+    client.answer(client.node().list_bans(ListBansRequest {})).await
 }
 
 /// `ban`.
@@ -65,7 +65,7 @@ pub async fn keep_out(ask: &impl Ask, args: &BanArgs) -> Result<Bans, Failure> {
         )));
     }
     let request = BanRequest { who, reason: args.reason.clone(), duration_ms };
-    Ok(client.answer(client.node.clone().ban(request)).await?.into_inner())
+    client.answer(client.node().ban(request)).await
 }
 
 /// `unban`.
@@ -85,18 +85,17 @@ pub async fn unban(ask: &impl Ask, who: &str, console: &mut Console<'_>) -> Resu
 /// Lifts a ban at one peer. Returns whose ban it was, and the remaining bans.
 pub async fn let_in(ask: &impl Ask, who: &str) -> Result<(String, Bans), Failure> {
     let client = ask.connect().await?;
-    let mut node = client.node.clone();
     let (mut who, is_known) = links::resolve_peer(&client, who).await?;
     if !is_known {
         // A banned peer may be known by its ban only.
-        let bans = client.answer(node.list_bans(ListBansRequest {})).await?.into_inner().bans;
+        let bans = client.answer(client.node().list_bans(ListBansRequest {})).await?.bans;
         let uris: BTreeSet<String> =
             bans.into_iter().map(|ban| ban.who).filter(|who| who.contains("://")).collect();
         let peer = |uri: String| PeerInfo { name: name_of(&uri).to_owned(), uri, ..PeerInfo::default() };
         let banned = uris.into_iter().map(peer);
         (who, _) = links::find_peer(&banned.collect::<Vec<_>>(), &who)?;
     }
-    let left = client.answer(node.unban(UnbanRequest { who: who.clone() })).await?.into_inner();
+    let left = client.answer(client.node().unban(UnbanRequest { who: who.clone() })).await?;
     Ok((who, left))
 }
 

@@ -13,7 +13,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Response, Status};
 
 use sorcha_cli::progress;
 use sorcha_cli::{Failure, Format};
@@ -41,8 +41,7 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// A connected client.
 #[derive(Clone)]
 pub struct Client {
-    /// The gRPC client.
-    pub node: NodeClient<InterceptedService<Channel, Token>>,
+    node: NodeClient<InterceptedService<Channel, Token>>,
     place: String,
     timeout: Duration,
 }
@@ -67,27 +66,37 @@ impl Client {
         Self { node: NodeClient::with_interceptor(channel, Token::default()), place, timeout }
     }
 
+    /// The gRPC client, for one request.
+    pub fn node(&self) -> NodeClient<InterceptedService<Channel, Token>> {
+        self.node.clone()
+    }
+
     /// The timeout of one request.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
     /// The status of the peer.
-    pub(crate) async fn status(&self) -> Result<v1::Status, Failure> {
-        Ok(self.answer(self.node.clone().get_status(GetStatusRequest {})).await?.into_inner())
+    pub async fn status(&self) -> Result<v1::Status, Failure> {
+        self.answer(self.node().get_status(GetStatusRequest {})).await
     }
 
     /// Waits for a response, and shows on the terminal that it does.
-    pub async fn answer<T>(&self, call: impl Future<Output = Result<T, Status>>) -> Result<T, Failure> {
-        progress::shown(&format!("waiting for {}", self.place), self.answer_quietly(call)).await
+    pub async fn answer<T>(
+        &self,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        let what = format!("waiting for {}", self.place);
+        progress::shown(&what, self.answer_within(self.timeout, call)).await.map(Response::into_inner)
     }
 
-    /// Waits for a response without showing it.
-    pub async fn answer_quietly<T>(
+    /// Waits for a response for this time, without showing it.
+    pub async fn answer_within<T>(
         &self,
+        within: Duration,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Failure> {
-        match tokio::time::timeout(self.timeout, call).await {
+        match tokio::time::timeout(within, call).await {
             Ok(answer) => answer.map_err(|status| self.failure(&status)),
             Err(_) => Err(self.late()),
         }

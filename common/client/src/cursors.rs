@@ -29,13 +29,12 @@ pub enum CursorsVerb {
 /// `cursors`.
 pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
-    let mut node = client.node.clone();
     if let CursorsVerb::Delete { name } = verb {
         let request = DeleteCursorRequest { name: name.clone() };
-        client.answer(node.delete_cursor(request)).await?;
+        client.answer(client.node().delete_cursor(request)).await?;
         return Ok(());
     }
-    let found = client.answer(node.list_cursors(ListCursorsRequest {})).await?.into_inner();
+    let found = client.answer(client.node().list_cursors(ListCursorsRequest {})).await?;
     let CursorsVerb::Show { name } = verb else {
         return print(console, ask.output(), &found, &found.cursors);
     };

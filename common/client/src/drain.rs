@@ -34,8 +34,8 @@ pub async fn drain(ask: &impl Ask, args: &DrainArgs, console: &mut Console<'_>) 
             let longest = client.timeout().as_millis() / 2;
             let wait_ms = left.as_millis().min(REQUEST_WAIT_MS_MAX).min(longest) as u32;
             let request = DrainRequest { wait_ms, leaving: Vec::new(), leave: args.leave };
-            let mut node = client.node.clone();
-            let answer = client.answer_quietly(node.drain(request)).await?.into_inner();
+            let answer =
+                client.answer_within(client.timeout(), client.node().drain(request)).await?.into_inner();
             if answer.drained || left == Duration::ZERO {
                 return Ok::<_, Failure>(answer);
             }
@@ -62,6 +62,6 @@ pub async fn drain(ask: &impl Ask, args: &DrainArgs, console: &mut Console<'_>) 
 /// `resume`.
 pub async fn resume(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
-    let status = client.answer(client.node.clone().resume(ResumeRequest {})).await?.into_inner();
+    let status = client.answer(client.node().resume(ResumeRequest {})).await?;
     Ok(writeln!(console.out, "{} accepts again", escape::text(&status.name))?)
 }

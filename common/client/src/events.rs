@@ -37,7 +37,7 @@ pub async fn events(ask: &impl Ask, args: &EventsArgs, console: &mut Console<'_>
     let client = ask.connect().await?;
     let end = ask.timeout().map(|timeout| Instant::now() + timeout);
     let request = WatchEventsRequest { recent: args.recent, past_only: args.no_follow };
-    let mut events = client.answer(client.node.clone().watch_events(request)).await?.into_inner();
+    let mut events = client.answer(client.node().watch_events(request)).await?;
     let (mut printed, mut names) = (0, PeerNames::default());
     while args.count.is_none_or(|count| printed < count) {
         let message = wait_until(end, events.message()).await;

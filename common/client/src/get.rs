@@ -65,9 +65,10 @@ async fn locate(client: &Client, id: &TypedId) -> Result<BodySource, Failure> {
     match trace::read_trace(client, id.clone(), Duration::ZERO).await {
         Ok(trace) => Ok(BodySource::Position(trace.position)),
         Err(refusal @ Failure::Refused(_)) => {
-            let (mut node, request) = (client.node.clone(), GetTransactionRequest { id, header_only: false });
-            let parts = client.answer_quietly(node.get_returned_body(request)).await.map_err(|_| refusal)?;
-            Ok(BodySource::Returned(Box::new(parts.into_inner())))
+            let request = GetTransactionRequest { id, header_only: false };
+            let parts =
+                client.answer_within(client.timeout(), client.node().get_returned_body(request)).await;
+            Ok(BodySource::Returned(Box::new(parts.map_err(|_| refusal)?.into_inner())))
         }
         Err(failure) => Err(failure),
     }
@@ -77,7 +78,7 @@ async fn copy(client: Client, source: BodySource, to: &mut dyn Write) -> Result<
     match source {
         BodySource::Position(position) => tail::body(client, position, to).await,
         BodySource::Returned(mut parts) => {
-            while let Some(part) = client.answer_quietly(parts.message()).await? {
+            while let Some(part) = client.answer_within(client.timeout(), parts.message()).await? {
                 to.write_all(&part.body)?;
             }
             Ok(())

@@ -40,8 +40,7 @@ impl TypedId {
         let ask = async |last: char| {
             let id = hex::decode(format!("{}{last}", self.0)).unwrap_or_default().into();
             let request = GetTransactionRequest { id, header_only: true };
-            let mut node = client.node.clone();
-            match tokio::time::timeout(client.timeout(), node.get_transaction(request)).await {
+            match tokio::time::timeout(client.timeout(), client.node().get_transaction(request)).await {
                 Ok(Ok(found)) => Ok(Some(found.into_inner().id)),
                 Ok(Err(status)) if status.code() == Code::NotFound => Ok(None),
                 Ok(Err(status)) => Err(client.failure(&status)),
@@ -68,9 +67,8 @@ impl TypedId {
         if id.len() * 2 == DIGITS {
             return Ok(id);
         }
-        let mut node = client.node.clone();
         let request = GetTransactionRequest { id, header_only: true };
-        Ok(client.answer(node.get_transaction(request)).await?.into_inner().id)
+        Ok(client.answer(client.node().get_transaction(request)).await?.id)
     }
 }
 

@@ -57,8 +57,7 @@ pub async fn links(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fail
 
 /// All other peers, sorted by name in natural order (`peer-2` before `peer-10`).
 pub async fn known(client: &Client) -> Result<Vec<PeerInfo>, Failure> {
-    let answer = client.answer(client.node.clone().list_peers(ListPeersRequest {})).await?;
-    let mut peers = answer.into_inner().peers;
+    let mut peers = client.answer(client.node().list_peers(ListPeersRequest {})).await?.peers;
     peers.sort_by(|a, b| text::natural_sort_key(&a.name).cmp(&text::natural_sort_key(&b.name)));
     Ok(peers)
 }

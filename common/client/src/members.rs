@@ -10,7 +10,7 @@ use crate::print_list;
 /// `members`.
 pub async fn members(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
-    let answer = client.answer(client.node.clone().list_members(ListMembersRequest {})).await?.into_inner();
+    let answer = client.answer(client.node().list_members(ListMembersRequest {})).await?;
     let row = |member: &MemberInfo| {
         let tone = match member.state.as_str() {
             "connected" => Tone::Good,

@@ -73,19 +73,17 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
     for id in &typed {
         named.ids.push(id.whole(&client).await?);
     }
-    let mut node = client.node.clone();
-    let answer = match verb {
+    let outbox = match verb {
         OutboxVerb::List { limit } => {
-            client.answer(node.list_outbox(ListOutboxRequest { limit: *limit })).await?
+            client.answer(client.node().list_outbox(ListOutboxRequest { limit: *limit })).await?
         }
-        OutboxVerb::Retry { .. } => client.answer(node.retry_outbox(named)).await?,
-        OutboxVerb::Discard { .. } => client.answer(node.discard_outbox(named)).await?,
+        OutboxVerb::Retry { .. } => client.answer(client.node().retry_outbox(named)).await?,
+        OutboxVerb::Discard { .. } => client.answer(client.node().discard_outbox(named)).await?,
         OutboxVerb::Export { file, .. } => {
             let id = named.ids.into_iter().next().unwrap_or_default();
             return export(&client, id, file, console).await;
         }
     };
-    let outbox = answer.into_inner();
     if ask.output() != Format::Table {
         return console.value(ask.output(), &outbox);
     }
@@ -116,7 +114,7 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
 
 async fn export(client: &Client, id: Bytes, path: &Path, console: &mut Console<'_>) -> Result<(), Failure> {
     let request = GetTransactionRequest { id, header_only: false };
-    let transaction = client.answer(client.node.clone().get_transaction(request)).await?.into_inner();
+    let transaction = client.answer(client.node().get_transaction(request)).await?;
     let mut content = serde_json::to_vec(&transaction).expect("text and numbers");
     content.push(b'\n');
     content.extend_from_slice(&transaction.body);
@@ -134,14 +132,11 @@ pub async fn holders(ask: &impl Ask, args: &HoldersArgs, console: &mut Console<'
     let id = TypedId::parse(&args.id)?;
     let client = ask.connect().await?;
     let id = id.bytes(&client).await?;
-    let mut node = client.node.clone();
     let wait = args.wait.or(args.wanted.map(|_| client.timeout())).unwrap_or_default();
     let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
     let request = GetHoldersRequest { id, wanted: args.wanted.unwrap_or(0), wait_ms };
-    let asking =
-        tokio::time::timeout(client.timeout() + wait + Duration::from_secs(1), node.get_holders(request));
-    let answer = asking.await.map_err(|_| client.late())?.map_err(|status| client.failure(&status))?;
-    let found = answer.into_inner();
+    let within = client.timeout() + wait + Duration::from_secs(1);
+    let found = client.answer_within(within, client.node().get_holders(request)).await?.into_inner();
     if ask.output() == Format::Table {
         writeln!(console.out, "{}", found.holders)?;
     } else {
@@ -160,8 +155,7 @@ pub async fn holders(ask: &impl Ask, args: &HoldersArgs, console: &mut Console<'
 pub async fn quarantine(ask: &impl Ask, retry: bool, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
     let request = ListQuarantineRequest { retry };
-    let answer = client.answer(client.node.clone().list_quarantine(request)).await?;
-    let kept = answer.into_inner();
+    let kept = client.answer(client.node().list_quarantine(request)).await?;
     let now = text::now_unix_ms();
     let row = |entry: &QuarantineEntry| {
         vec![

@@ -37,8 +37,7 @@ pub async fn ping(ask: &impl Ask, args: &PingArgs, console: &mut Console<'_>) ->
             tokio::time::sleep(PAUSE).await;
         }
         let request = PingRequest { who: who.clone(), wait_ms: wait.as_millis() as u32 };
-        let mut node = client.node.clone();
-        let asked = client.answer_quietly(node.ping(request));
+        let asked = async { client.answer_within(client.timeout(), client.node().ping(request)).await };
         let pong = progress::shown(&format!("waiting for {}", args.who), asked).await?.into_inner();
         if ask.output() != Format::Table {
             console.value(ask.output(), &pong)?;

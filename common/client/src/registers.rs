@@ -136,9 +136,8 @@ fn parse_time(given: &str) -> Result<u64, String> {
 /// `register`.
 pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
     let client = ask.connect().await?;
-    let mut node = client.node.clone();
     let is_new = matches!(verb, RegisterVerb::Create { .. });
-    let answer = match verb {
+    let register = match verb {
         RegisterVerb::Read(verb) => return read_with(&client, ask.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age } => {
             let request = CreateRegisterRequest {
@@ -149,10 +148,12 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
                 owners,
                 retention_age_ms: retention_age,
             };
-            client.answer(node.create_register(request)).await?
+            client.answer(client.node().create_register(request)).await?
         }
         RegisterVerb::Add { name, peers, writer, owner } => {
-            client.answer(node.add_to_register(AddToRegisterRequest { name, peers, writer, owner })).await?
+            client
+                .answer(client.node().add_to_register(AddToRegisterRequest { name, peers, writer, owner }))
+                .await?
         }
         RegisterVerb::Remove { name, peers, writer, owner, force } => {
             let role = match (writer, owner) {
@@ -161,14 +162,13 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
                 (false, false) => "member",
             };
             let request = RemoveFromRegisterRequest { name, peers, role: role.to_owned(), force };
-            client.answer(node.remove_from_register(request)).await?
+            client.answer(client.node().remove_from_register(request)).await?
         }
         RegisterVerb::Set { name, retention_age } => {
             let request = SetRegisterRetentionRequest { name, age_ms: retention_age };
-            client.answer(node.set_register_retention(request)).await?
+            client.answer(client.node().set_register_retention(request)).await?
         }
     };
-    let register = answer.into_inner();
     if ask.output() != Format::Table {
         return console.value(ask.output(), &register);
     }
@@ -204,8 +204,8 @@ async fn read_with(
 }
 
 async fn list(client: &Client, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
-    let mut node = client.node.clone().max_decoding_message_size(LIST_BYTES_MAX);
-    let found = client.answer(node.list_registers(ListRegistersRequest::default())).await?.into_inner();
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    let found = client.answer(node.list_registers(ListRegistersRequest::default())).await?;
     let row = |register: &RegisterInfo| {
         // A warning begins with the condition, and goes on with advice.
         let conditions: Vec<&str> =
@@ -235,14 +235,13 @@ async fn show(
     args: &ShowArgs,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let mut node = client.node.clone();
     let request = GetRegisterRequest { name: args.register.clone() };
-    let register = client.answer(node.get_register(request)).await?.into_inner();
+    let register = client.answer(client.node().get_register(request)).await?;
     let name = register.name.as_str();
     let (readers, heading) = if let Some(id) = &args.transaction {
         let request =
             GetTransactionRequest { id: TypedId::parse(id)?.bytes(client).await?, header_only: true };
-        let found = client.answer(node.get_transaction(request)).await?.into_inner();
+        let found = client.answer(client.node().get_transaction(request)).await?;
         let (id, at_unix_ms) = (hex::encode(&found.id), found.published_unix_ms);
         if !found.private || found.register != name {
             let kind = if found.private { "private" } else { "open" };
@@ -356,8 +355,9 @@ pub(crate) async fn warn_of_bare_label(
     if label.is_empty() || label.contains('/') {
         return Ok(());
     }
-    let (mut node, request) = (client.node.clone(), ListRegistersRequest { short_name: label.to_owned() });
-    let registers = match client.answer_quietly(node.list_registers(request)).await {
+    let request = ListRegistersRequest { short_name: label.to_owned() };
+    let registers = match client.answer_within(client.timeout(), client.node().list_registers(request)).await
+    {
         Ok(answer) => answer.into_inner().registers,
         Err(failure @ Failure::TimedOut(_)) => return Err(failure),
         Err(_) => return Ok(()),

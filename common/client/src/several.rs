@@ -34,7 +34,7 @@ pub async fn ask_all(peers: Vec<(String, Option<bool>, impl Ask)>) -> Vec<Asked>
         .map(|(peer, ready, way)| async move {
             let asked = async {
                 let client = way.connect().await?;
-                client.answer_quietly(client.node.clone().get_status(GetStatusRequest {})).await
+                client.answer_within(client.timeout(), client.node().get_status(GetStatusRequest {})).await
             };
             let (status, error) = match asked.await {
                 Ok(answer) => (Some(answer.into_inner()), String::new()),

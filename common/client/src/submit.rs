@@ -172,8 +172,7 @@ async fn send(client: &Client, parts: &mpsc::Sender<SubmitPart>, part: Part) -> 
 }
 
 async fn answer(client: &Client, parts: mpsc::Receiver<SubmitPart>) -> Result<SubmitResponse, Failure> {
-    let mut node = client.node.clone();
-    let answers = node.submit_stream(ReceiverStream::new(parts)).await;
+    let answers = client.node().submit_stream(ReceiverStream::new(parts)).await;
     match answers.map_err(|status| client.failure(&status))?.into_inner().message().await {
         Ok(Some(answer)) => Ok(answer),
         Ok(None) => Err(Failure::Failed("the peer ended the call without an answer".to_owned())),

@@ -302,9 +302,8 @@ impl Subscription {
         let (requests, queued) = mpsc::channel(ACKS_QUEUED_MAX);
         let first = SubscribeRequest { request: Some(subscribe_request::Request::Open(open)) };
         requests.try_send(first).expect("the queue is new");
-        let events = client.answer(client.node.clone().subscribe(ReceiverStream::new(queued))).await?;
+        let events = client.answer(client.node().subscribe(ReceiverStream::new(queued))).await?;
         let named = !args.cursor.is_empty();
-        let events = events.into_inner();
         Ok(Self { client, requests, events, end, named, acknowledged: 0, is_broken: false })
     }
 

@@ -87,11 +87,9 @@ pub async fn trace(ask: &impl Ask, args: &TraceArgs, console: &mut Console<'_>) 
 }
 
 pub(crate) async fn read_trace(client: &Client, id: Bytes, wait: Duration) -> Result<Trace, Failure> {
-    let wait_ms = wait.min(WAIT_MAX).as_millis() as u32;
-    let mut node = client.node.clone();
-    let asking =
-        tokio::time::timeout(client.timeout() + wait, node.trace_transaction(TraceRequest { id, wait_ms }));
-    let answer = asking.await.map_err(|_| client.late())?.map_err(|status| client.failure(&status))?;
+    let request = TraceRequest { id, wait_ms: wait.min(WAIT_MAX).as_millis() as u32 };
+    let answer =
+        client.answer_within(client.timeout() + wait, client.node().trace_transaction(request)).await?;
     let mut trace = answer.into_inner();
     // Earlier versions return the position beside the header only.
     trace.transaction.get_or_insert_default().position = trace.position;

@@ -95,8 +95,7 @@ pub(super) async fn unban(
     for (peer, connection) in cluster.all_peers().await? {
         let asked = async {
             let client = connection.connect().await?;
-            let mut node = client.node.clone();
-            client.answer(node.unban(UnbanRequest { who: who.clone() })).await
+            client.answer(client.node().unban(UnbanRequest { who: who.clone() })).await
         };
         match asked.await {
             Ok(_) => at_peers += 1,
@@ -141,8 +140,7 @@ async fn ban_temporarily(
         };
         let asked = async {
             let client = connection.connect().await?;
-            let mut node = client.node.clone();
-            client.answer(node.ban(request)).await
+            client.answer(client.node().ban(request)).await
         };
         match asked.await {
             Ok(_) => told += 1,

@@ -76,11 +76,11 @@ impl PeerApi {
     }
 
     pub(crate) async fn status(&self) -> Result<PeerStatus, PeerError> {
-        Ok(self.0.node.clone().get_status(GetStatusRequest {}).await?.into_inner())
+        Ok(self.0.node().get_status(GetStatusRequest {}).await?.into_inner())
     }
 
     pub(crate) async fn peers(&self) -> Result<Vec<PeerInfo>, PeerError> {
-        Ok(self.0.node.clone().list_peers(ListPeersRequest {}).await?.into_inner().peers)
+        Ok(self.0.node().list_peers(ListPeersRequest {}).await?.into_inner().peers)
     }
 
     /// Publishes a message, and waits while the peer is busy. Returns whether `key` was used before: then this message is dropped. An empty
@@ -109,7 +109,7 @@ impl PeerApi {
         }
         parts.push(Part::End(SubmitEnd {}));
         let parts = parts.into_iter().map(|part| SubmitPart { part: Some(part) });
-        let mut answers = self.0.node.clone().submit_stream(stream::iter(parts)).await?.into_inner();
+        let mut answers = self.0.node().submit_stream(stream::iter(parts)).await?.into_inner();
         let answer = answers.message().await?;
         answer
             .map(|answer| answer.duplicate)
@@ -148,7 +148,7 @@ impl PeerApi {
         let (requests, queue) = mpsc::channel(ACKS_QUEUED_MAX);
         let open = SubscribeRequest { request: Some(subscribe_request::Request::Open(open)) };
         requests.try_send(open).expect("the queue is new");
-        let events = self.0.node.clone().subscribe(ReceiverStream::new(queue)).await?.into_inner();
+        let events = self.0.node().subscribe(ReceiverStream::new(queue)).await?.into_inner();
         Ok(Subscription { events, requests, partial: None, has_gap: false })
     }
 }

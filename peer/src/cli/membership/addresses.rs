@@ -7,7 +7,7 @@ use sorcha_cli::{Console, Failure, progress};
 use sorcha_client::Client;
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_config::Config;
-use sorcha_proto::v1::{GetStatusRequest, ListPeersRequest};
+use sorcha_proto::v1::ListPeersRequest;
 use sorcha_settings::setting;
 
 use crate::cli::nat;
@@ -76,8 +76,8 @@ pub(super) async fn report_reach(
 pub(super) async fn of_peer(config: &Config) -> Result<Vec<String>, Failure> {
     let api = config.listen_api.to_string().parse().map_err(Failure::usage)?;
     let client = Client::connect(&api, config.token_file.as_deref(), TIMEOUT_DEFAULT).await?;
-    let status = client.answer(client.node.clone().get_status(GetStatusRequest {})).await?.into_inner();
-    let peers = client.answer(client.node.clone().list_peers(ListPeersRequest {})).await?.into_inner().peers;
+    let status = client.status().await?;
+    let peers = client.answer(client.node().list_peers(ListPeersRequest {})).await?.peers;
 
     let port = config.listen_peer.port();
     let local =
