@@ -64,7 +64,7 @@ impl Checks {
                 };
                 vec![verdict, Cell::new(&check.check), Cell::new(&check.found)]
             };
-            console.table(&["", "CHECK", "FOUND"], &self.checks.iter().map(row).collect::<Vec<_>>())?;
+            console.table(&["", "CHECK", "FOUND"], self.checks.iter().map(row))?;
         } else {
             console.value(format, self)?;
         }

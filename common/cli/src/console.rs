@@ -196,18 +196,27 @@ impl<'a> Console<'a> {
         Ok(writeln!(self.out, "{}", serde_json::to_string(value).expect("text and numbers"))?)
     }
 
+    /// Prints each name with its value, which begins in column `width`. Empty values are left out.
+    pub fn fields(&mut self, width: usize, fields: &[(&str, String)]) -> Result<(), Failure> {
+        for (name, value) in fields.iter().filter(|(_, value)| !value.is_empty()) {
+            writeln!(self.out, "{name:<width$}{value}")?;
+        }
+        Ok(())
+    }
+
     /// Prints rows in aligned columns.
-    pub fn table(&mut self, head: &[&str], rows: &[Vec<Cell>]) -> Result<(), Failure> {
+    pub fn table(&mut self, head: &[&str], rows: impl Iterator<Item = Vec<Cell>>) -> Result<(), Failure> {
         let columns = head.len();
-        let head: Vec<Cell> = head.iter().map(|name| Cell::toned(name, Tone::Dim)).collect();
+        let head = head.iter().map(|name| Cell::toned(name, Tone::Dim)).collect();
+        let rows: Vec<Vec<Cell>> = std::iter::once(head).chain(rows).collect();
         let mut widths = vec![0; columns];
-        for row in std::iter::once(&head).chain(rows) {
+        for row in &rows {
             for (width, cell) in widths.iter_mut().zip(row) {
                 *width = cell.text.chars().count().max(*width);
             }
         }
         let mut lines = String::new();
-        for row in std::iter::once(&head).chain(rows) {
+        for row in &rows {
             for (at, cell) in row.iter().enumerate() {
                 let pad = if at + 1 == columns { 0 } else { widths[at] + 2 - cell.text.chars().count() };
                 match cell.tone {

@@ -121,15 +121,14 @@ pub fn is_network(who: &str) -> bool {
 
 fn show(ask: &impl Ask, console: &mut Console<'_>, bans: &Bans) -> Result<(), Failure> {
     let head = ["WHO", "BY", "SINCE", "UNTIL", "REASON"];
-    let row = |ban: &BanEntry| row(ban).into();
     print_list(console, ask.output(), bans, &bans.bans, "there are no bans", &head, row)
 }
 
 /// A ban as a table row.
-pub fn row(ban: &BanEntry) -> [Cell; 5] {
+pub fn row(ban: &BanEntry) -> Vec<Cell> {
     let time = text::second;
     let until = if ban.until_unix_ms == 0 { "no end".to_owned() } else { time(ban.until_unix_ms) };
-    [
+    vec![
         Cell::new(&ban.who),
         Cell::new(&ban.by),
         Cell::new(time(ban.since_unix_ms)),

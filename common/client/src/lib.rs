@@ -47,7 +47,7 @@ fn print_list<T: Serialize, I>(
     if items.is_empty() {
         return Ok(writeln!(console.out, "{none}")?);
     }
-    console.table(head, &items.iter().map(row).collect::<Vec<_>>())
+    console.table(head, items.iter().map(row))
 }
 
 /// Waits for `work` until `end`, if there is an end. `None`: it came first.

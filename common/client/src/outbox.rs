@@ -105,7 +105,7 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
     };
     let head: &[&str] =
         if has_private { &["ID", "AGE", "REGISTER", "STATE"] } else { &["ID", "AGE", "STATE"] };
-    console.table(head, &outbox.entries.iter().map(row).collect::<Vec<_>>())?;
+    console.table(head, outbox.entries.iter().map(row))?;
     match outbox.transactions.saturating_sub(outbox.entries.len() as u64) {
         0 => Ok(()),
         more => Ok(writeln!(console.out, "and {more} more, of earlier starts or beyond --limit")?),

@@ -16,7 +16,6 @@ use sorcha_proto::v1::{
 use crate::client::{Ask, Client};
 use crate::ids::TypedId;
 use crate::print_list;
-use crate::status::print_lines;
 
 /// Longest list of registers: 16 KiB for each that a peer may hold.
 const LIST_BYTES_MAX: usize = 256 << 20;
@@ -313,16 +312,13 @@ fn print_register(console: &mut Console<'_>, register: &RegisterInfo) -> Result<
     lines.extend(
         register.warnings.iter().map(|it| ("warning", console.tone(Tone::Warning, &escape::text(it)))),
     );
-    print_lines(console, &lines)?;
+    console.fields(14, &lines)?;
     let row = |member: &String| {
         let mark = |peers: &[String]| Cell::new(if peers.contains(member) { "yes" } else { "-" });
         vec![Cell::new(member), mark(&register.writers), mark(&register.owners), mark(&register.linked)]
     };
     writeln!(console.out)?;
-    console.table(
-        &["MEMBER", "WRITER", "OWNER", "LINKED"],
-        &register.members.iter().map(row).collect::<Vec<_>>(),
-    )
+    console.table(&["MEMBER", "WRITER", "OWNER", "LINKED"], register.members.iter().map(row))
 }
 
 fn print_history(console: &mut Console<'_>, history: &[RegisterHistoryEntry]) -> Result<(), Failure> {
@@ -342,7 +338,7 @@ fn print_history(console: &mut Console<'_>, history: &[RegisterHistoryEntry]) ->
     };
     writeln!(console.out)?;
     let head = ["DECLARATION", "TIME", "PEER", "CHANGE", "BY", "LAST VALID TRANSACTION"];
-    console.table(&head, &history.iter().map(row).collect::<Vec<_>>())
+    console.table(&head, history.iter().map(row))
 }
 
 /// Warns if `label` is the name of a private register without its trust domain: the transaction would be open. Only a timeout is an

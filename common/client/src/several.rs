@@ -50,7 +50,7 @@ pub async fn ask_all(peers: Vec<(String, Option<bool>, impl Ask)>) -> Vec<Asked>
 /// Prints a line for each peer.
 pub fn table(console: &mut Console<'_>, peers: &[Asked]) -> Result<(), Failure> {
     let head = ["PEER", "STATE", "LINKED", "TRANSACTIONS", "OUTBOX", "CERTIFICATE UNTIL", "VERSION", ""];
-    console.table(&head, &peers.iter().map(row).collect::<Vec<_>>())
+    console.table(&head, peers.iter().map(row))
 }
 
 fn row(asked: &Asked) -> Vec<Cell> {

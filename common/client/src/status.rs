@@ -81,7 +81,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
                 .to_owned(),
         ),
     ];
-    print_lines(console, &lines)
+    console.fields(14, &lines)
 }
 
 /// The private registers, and those that need attention. Empty if there are none.
@@ -112,14 +112,6 @@ fn registers(console: &Console<'_>, status: &Status, options: &str) -> String {
 fn away(console: &Console<'_>, away: &[MemberInfo]) -> String {
     let line = |member: &MemberInfo| format!("{} since {}", member.name, text::second(member.since_unix_ms));
     toned(console, Tone::Warning, &away.iter().map(line).collect::<Vec<_>>().join(", "))
-}
-
-/// Prints names and values in two columns, without empty values.
-pub(crate) fn print_lines(console: &mut Console<'_>, lines: &[(&str, String)]) -> Result<(), Failure> {
-    for (name, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
-        writeln!(console.out, "{name:<13} {value}")?;
-    }
-    Ok(())
 }
 
 /// The text in its colour, escaped. An empty text stays empty.

@@ -13,7 +13,6 @@ use sorcha_proto::v1::{Trace, TraceRequest, Transaction};
 use crate::client::{Ask, Client};
 use crate::ids::TypedId;
 use crate::name_of;
-use crate::status::print_lines;
 
 /// The longest wait that a peer accepts.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
@@ -83,7 +82,7 @@ pub async fn trace(ask: &impl Ask, args: &TraceArgs, console: &mut Console<'_>) 
         ("came", came),
         ("held by", holders),
     ];
-    print_lines(console, &lines)
+    console.fields(14, &lines)
 }
 
 pub(crate) async fn read_trace(client: &Client, id: Bytes, wait: Duration) -> Result<Trace, Failure> {
@@ -162,5 +161,5 @@ fn show(told: &[PeerTrace], format: Format, console: &mut Console<'_>) -> Result
             vec![Cell::new(&told.peer), Cell::toned("no", Tone::Bad), Cell::new("-"), Cell::new(&told.error)]
         }
     };
-    console.table(&["PEER", "HOLDS IT", "AFTER", "CAME FROM"], &told.iter().map(row).collect::<Vec<_>>())
+    console.table(&["PEER", "HOLDS IT", "AFTER", "CAME FROM"], told.iter().map(row))
 }

@@ -62,7 +62,7 @@ pub(super) async fn certificates(cluster: &Cluster, console: &mut Console<'_>) -
         let until = if until == 0 { Cell::new("-") } else { Cell::new(text::second(until)) };
         vec![Cell::new(&certificate.of), until, left, Cell::new(&certificate.note)]
     };
-    console.table(&["OF", "UNTIL", "LEFT", ""], &found.iter().map(row).collect::<Vec<_>>())
+    console.table(&["OF", "UNTIL", "LEFT", ""], found.iter().map(row))
 }
 
 const AUTHORITY: &str = "authority";

@@ -51,7 +51,7 @@ pub(super) async fn status(
             Cell::new(message),
         ]
     };
-    console.table(&["NETWORK", "READY", "PEERS", "MESSAGE"], &all.iter().map(row).collect::<Vec<_>>())
+    console.table(&["NETWORK", "READY", "PEERS", "MESSAGE"], all.iter().map(row))
 }
 
 fn condition<'a>(status: &'a SorchaPeerNetworkStatus, kind: &str) -> Option<&'a Condition> {
@@ -109,8 +109,8 @@ async fn one(
             Vec::from([it.name.clone(), members, writers, number].map(Cell::new))
         };
         writeln!(console.out)?;
-        let rows: Vec<_> = status.registers.iter().map(row).collect();
-        console.table(&["REGISTER", "MEMBERS", "WRITERS", "DECLARATION"], &rows)?;
+        console
+            .table(&["REGISTER", "MEMBERS", "WRITERS", "DECLARATION"], status.registers.iter().map(row))?;
     }
     if peers.is_empty() {
         return Ok(());

@@ -151,10 +151,10 @@ async fn show_status(address: &str, format: Format, console: &mut Console<'_>) -
         )?);
     }
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let tone = |state: &str| match state {
-        "current" => Tone::Good,
-        "failed" | "refused" => Tone::Bad,
-        _ => Tone::Warning,
+    let state = |of: &Value| match text(&of["state"]).as_str() {
+        state @ "current" => Cell::toned(state, Tone::Good),
+        state @ ("failed" | "refused") => Cell::toned(state, Tone::Bad),
+        state => Cell::toned(state, Tone::Warning),
     };
     let row = |register: &Value| {
         let field = |name: &str| text(&register[name]);
@@ -164,34 +164,16 @@ async fn show_status(address: &str, format: Format, console: &mut Console<'_>) -
             if error.is_empty() && !refused.is_empty() { format!("refused {refused}") } else { error };
         let [id, name, dockets, behind] =
             ["id", "name", "dockets", "behind"].map(|name| Cell::new(field(name)));
-        let state = text(&register["state"]);
-        vec![
-            id,
-            name,
-            Cell::new(home),
-            Cell::toned(&state, tone(&state)),
-            dockets,
-            behind,
-            Cell::new(problem),
-        ]
+        vec![id, name, Cell::new(home), state(register), dockets, behind, Cell::new(problem)]
     };
     let head = ["REGISTER", "NAME", "HOME", "STATE", "DOCKETS", "BEHIND", "PROBLEM"];
-    console.table(&head, &registers.iter().map(row).collect::<Vec<_>>())?;
-    let submissions: Vec<Vec<Cell>> = registers
-        .iter()
-        .flat_map(|register| register["submissions"].as_array().into_iter().flatten())
-        .map(|submission| {
-            let state = text(&submission["state"]);
-            vec![
-                Cell::new(text(&submission["transactionId"])),
-                Cell::toned(&state, tone(&state)),
-                Cell::new(text(&submission["reason"])),
-            ]
-        })
-        .collect();
-    if !submissions.is_empty() {
+    console.table(&head, registers.iter().map(row))?;
+    let submissions = registers.iter().filter_map(|register| register["submissions"].as_array()).flatten();
+    let row =
+        |it: &Value| vec![Cell::new(text(&it["transactionId"])), state(it), Cell::new(text(&it["reason"]))];
+    if submissions.clone().next().is_some() {
         writeln!(console.out)?;
-        console.table(&["SUBMITTED TRANSACTION", "STATE", "REASON"], &submissions)?;
+        console.table(&["SUBMITTED TRANSACTION", "STATE", "REASON"], submissions.map(row))?;
     }
     Ok(())
 }

@@ -63,18 +63,13 @@ pub(super) async fn list(
     if options.output != Format::Table {
         return console.value(options.output, &peers);
     }
-    let rows = peers.iter().flat_map(|peer| {
-        peer.bans.bans.iter().map(|ban| {
-            let mut row = vec![Cell::new(&peer.peer)];
-            row.extend(bans::row(ban));
-            row
-        })
-    });
-    let rows: Vec<Vec<Cell>> = rows.collect();
-    if rows.is_empty() {
+    if peers.iter().all(|peer| peer.bans.bans.is_empty()) {
         return Ok(writeln!(console.out, "none of the {} peers has a ban", peers.len())?);
     }
-    console.table(&["PEER", "WHO", "BY", "SINCE", "UNTIL", "REASON"], &rows)
+    let rows = peers.iter().flat_map(|PeerBans { peer, bans }| {
+        bans.bans.iter().map(move |ban| [vec![Cell::new(peer)], bans::row(ban)].concat())
+    });
+    console.table(&["PEER", "WHO", "BY", "SINCE", "UNTIL", "REASON"], rows)
 }
 
 pub(super) async fn ban(
@@ -129,7 +124,7 @@ async fn change_all(
             let (text, tone) = if result.done { (done, Tone::Good) } else { ("failed", Tone::Warning) };
             vec![Cell::new(&result.peer), Cell::toned(text, tone), Cell::new(&result.error)]
         };
-        console.table(&["PEER", "RESULT", "ERROR"], &results.iter().map(row).collect::<Vec<_>>())?;
+        console.table(&["PEER", "RESULT", "ERROR"], results.iter().map(row))?;
     } else {
         console.value(options.output, &results)?;
     }

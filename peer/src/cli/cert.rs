@@ -237,8 +237,5 @@ fn table(certificate: &CertificateInfo, console: &mut Console<'_>) -> Result<(),
         ("serial", certificate.serial.clone()),
         ("SHA-256", certificate.sha256.clone()),
     ];
-    for (name, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
-        writeln!(console.out, "{name:<12} {}", escape::text(value))?;
-    }
-    Ok(())
+    console.fields(13, &lines.map(|(name, value)| (name, escape::text(&value))))
 }

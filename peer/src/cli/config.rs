@@ -29,7 +29,7 @@ fn table(settings: &[SettingJson], format: Format, console: &mut Console<'_>) ->
         let tone = if setting.from == "default" { Tone::Dim } else { Tone::Good };
         vec![Cell::new(&setting.key), Cell::new(&setting.value), Cell::toned(&setting.from, tone)]
     };
-    console.table(&["KEY", "VALUE", "FROM"], &settings.iter().map(row).collect::<Vec<_>>())
+    console.table(&["KEY", "VALUE", "FROM"], settings.iter().map(row))
 }
 
 /// The result of `config check` for a valid file.

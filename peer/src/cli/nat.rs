@@ -173,12 +173,13 @@ fn table(report: &Report, console: &mut Console<'_>) -> Result<(), Failure> {
     let row = |LocalAddress { interface, address, scope }: &LocalAddress| {
         vec![Cell::new(interface), Cell::new(address.to_string()), Cell::new(scope.as_str())]
     };
-    let rows: Vec<_> = report.interfaces.iter().map(row).collect();
-    console.table(&["INTERFACE", "ADDRESS", "REACHED BY"], &rows)?;
+    console.table(&["INTERFACE", "ADDRESS", "REACHED BY"], report.interfaces.iter().map(row))?;
     if !report.servers.is_empty() {
         writeln!(console.out)?;
-        let rows: Vec<_> = report.servers.iter().map(server_row).collect();
-        console.table(&["SERVER", "ADDRESS", "RTT", "SEES THIS MACHINE AS"], &rows)?;
+        console.table(
+            &["SERVER", "ADDRESS", "RTT", "SEES THIS MACHINE AS"],
+            report.servers.iter().map(server_row),
+        )?;
     }
     for outside in &report.outside {
         writeln!(console.out)?;
@@ -191,9 +192,7 @@ fn table(report: &Report, console: &mut Console<'_>) -> Result<(), Failure> {
             ("filtering", behaviour(outside.filtering)),
             ("kind", outside.kind.as_str().to_owned()),
         ];
-        for (name, value) in lines {
-            writeln!(console.out, "{name:<10} {value}")?;
-        }
+        console.fields(11, &lines)?;
     }
     if let Some(MappingJson { port, mapping }) = &report.port_mapping {
         let outcome = match (mapping.external, mapping.protocol) {

@@ -71,9 +71,7 @@ pub(super) fn show_stats(directory: &Path, format: Format, console: &mut Console
         ("certificates", certificates.to_string()),
         ("peers", records.to_string()),
     ];
-    for (name, value) in lines.iter().filter(|(_, value)| !value.is_empty()) {
-        writeln!(console.out, "{name:<13} {value}")?;
-    }
+    console.fields(14, &lines)?;
     for cursor in &report.cursors {
         let name = escape::text(&cursor.name);
         writeln!(console.out, "{:<13} {name} at {}, {} behind", "cursor", cursor.position, cursor.behind)?;
