@@ -32,6 +32,8 @@ pub enum Failure {
     Refused(String),
     /// Exit code 5.
     TimedOut(String),
+    /// A signal has ended the command: exit code 130, as a shell reports Ctrl-C.
+    Interrupted(String),
     /// The reader of the output has closed it, as `head` does: exit code 0.
     #[error("the reader of the output has gone")]
     OutputClosed,
@@ -57,6 +59,7 @@ impl Failure {
             Self::Unreachable(_) => 3,
             Self::Refused(_) => 4,
             Self::TimedOut(_) => 5,
+            Self::Interrupted(_) => 130,
         }
     }
 }

@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use sorcha_cli::{Console, Failure, Format, progress};
 use sorcha_operator_kube::join_token;
-use sorcha_operator_services::enrolment::{JoinError, enrol_hint, expiry, parse_validity};
+use sorcha_operator_services::enrolment::{enrol_hint, expiry, parse_validity};
 use sorcha_pki::enrolment::NetworkRef;
 
 use super::cluster::Cluster;
@@ -33,11 +33,7 @@ pub(super) async fn token(
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
     let making = join_token::create(&cluster.client, &place, &args.name, args.valid_for, now);
-    let token = progress::shown("waiting for the API server", making).await.map_err(|error| match error {
-        JoinError::Unreachable(sentence) => Failure::Unreachable(sentence),
-        JoinError::Refused(sentence) => Failure::Refused(sentence),
-        _ => Failure::usage(error),
-    })?;
+    let token = progress::shown("waiting for the API server", making).await?;
     let (text, uri) = (token.to_text(), token.uri.as_str());
     if cluster.global.output != Format::Table {
         let value = json!({ "token": text, "uri": uri, "expires": format!("{until:.0}") });

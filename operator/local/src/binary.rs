@@ -4,7 +4,9 @@ use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use super::error::LocalError;
+use sorcha_cli::Failure;
+
+use super::state::file_failure;
 
 const NAME: &str = "sorcha-peer";
 
@@ -13,12 +15,12 @@ pub(super) fn find_peer(
     flag: Option<&Path>,
     own_program: Option<&Path>,
     path: Option<&OsStr>,
-) -> Result<PathBuf, LocalError> {
+) -> Result<PathBuf, Failure> {
     if let Some(flag) = flag {
         return if is_executable(flag) {
-            std::path::absolute(flag).map_err(LocalError::state("finding the path of", flag))
+            std::path::absolute(flag).map_err(|error| file_failure("finding the path of", flag, error))
         } else {
-            Err(LocalError::NotExecutable(flag.to_owned()))
+            Err(Failure::Usage(format!("--peer-binary {} is not an executable file", flag.display())))
         };
     }
     let beside = own_program.and_then(Path::parent).map(|directory| directory.join(NAME));
@@ -28,7 +30,7 @@ pub(super) fn find_peer(
             .as_deref()
             .and_then(Path::parent)
             .map_or_else(String::new, |directory| format!("in {} nor ", directory.display()));
-        LocalError::NoPeer(format!(
+        Failure::Failed(format!(
             "the program {NAME} is neither {place}on PATH; build it with `cargo build --release -p {NAME}` or \
              name it with --peer-binary"
         ))

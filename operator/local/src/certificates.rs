@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use jiff::Timestamp;
+use sorcha_cli::Failure;
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::files::{
     AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, TRUST_FILE, read, read_authority, write_authority,
@@ -13,15 +14,14 @@ use sorcha_pki::files::{
 };
 use sorcha_pki::{Authority, Denied, IssueRequest, SigningKey, SpiffeId, certificates_from_pem, describe};
 
-use super::error::LocalError;
+use super::state::file_failure;
 
 pub(super) fn load_or_create_authority(
     directory: &Path,
     trust_domain: &str,
     now: Timestamp,
-) -> Result<Authority, LocalError> {
-    let failed =
-        |action, message: String| LocalError::Certificate { action, path: directory.to_owned(), message };
+) -> Result<Authority, Failure> {
+    let failed = |action, message: String| file_failure(action, directory, message);
     let (certificate, key) = (directory.join(TRUST_FILE), directory.join(AUTHORITY_KEY_FILE));
     if !certificate.exists() && !key.exists() {
         let made = Authority::generate(trust_domain, now, ROOT_VALIDITY)
@@ -60,16 +60,12 @@ pub(super) fn ensure_certificate(
     uri: &str,
     PeerTrust { denied, federated }: PeerTrust<'_>,
     now: Timestamp,
-) -> Result<bool, LocalError> {
+) -> Result<bool, Failure> {
     let trust = authority.certificate_pem().to_owned() + federated;
     if is_usable(directory, (authority, &trust), uri, denied, now) {
         return Ok(false);
     }
-    let failed = |message: String| LocalError::Certificate {
-        action: "issuing the certificate in",
-        path: directory.to_owned(),
-        message,
-    };
+    let failed = |message: String| file_failure("issuing the certificate in", directory, message);
     let uri: SpiffeId = uri.parse().map_err(|error| failed(format!("{error}")))?;
     let valid_from = revoked_before(denied, &uri, now).unwrap_or(Timestamp::MIN);
     // The loopback address is for browsers and curl. Peers check the URI alone.

@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use sorcha_cli::Failure;
 use sorcha_operator_plan::processes::{PeerProcess, Ports};
 
-use super::error::LocalError;
 use super::state;
 
 /// The content of `endpoints.json`.
@@ -48,7 +48,7 @@ impl Endpoint {
 const PROMETHEUS_FILE: &str = "prometheus.json";
 
 /// Writes both files if they have changed.
-pub(super) fn write(path: &Path, endpoints: &Endpoints) -> Result<(), LocalError> {
+pub(super) fn write(path: &Path, endpoints: &Endpoints) -> Result<(), Failure> {
     write_json(path, endpoints)?;
     let addresses: Vec<&str> = endpoints.peers.iter().map(|peer| peer.admin.as_str()).collect();
     write_json(&path.with_file_name(PROMETHEUS_FILE), &serde_json::json!([{ "targets": addresses }]))
@@ -65,7 +65,7 @@ pub(super) fn remove(path: &Path) {
     }
 }
 
-fn write_json(path: &Path, value: &impl Serialize) -> Result<(), LocalError> {
+fn write_json(path: &Path, value: &impl Serialize) -> Result<(), Failure> {
     let mut text = serde_json::to_vec_pretty(value).expect("strings and numbers always have a JSON form");
     text.push(b'\n');
     state::write_if_changed(path, &text, 0o644).map(drop)

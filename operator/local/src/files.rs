@@ -1,10 +1,10 @@
 //! Writes the plan to disk: a folder per peer with its configuration and its certificate.
 
 use jiff::Timestamp;
+use sorcha_cli::Failure;
 use sorcha_operator_plan::processes::{PeerProcess, ProcessPlan};
 
 use super::certificates::{self, PeerTrust};
-use super::error::LocalError;
 use super::state::{PeerFolder, StateDirectory, create_directory, write_if_changed};
 
 /// First line of every `peer.yaml`.
@@ -15,7 +15,7 @@ pub(super) fn write_plan(
     state: &StateDirectory,
     plan: &ProcessPlan,
     now: Timestamp,
-) -> Result<Vec<String>, LocalError> {
+) -> Result<Vec<String>, Failure> {
     for process in plan.peers.iter().chain(&plan.leaving) {
         let folder = PeerFolder(&process.directory);
         create_directory(&folder.state())?;
@@ -31,7 +31,7 @@ pub(super) fn renew_certificates<'a>(
     trust_domain: &str,
     peers: impl IntoIterator<Item = &'a PeerProcess>,
     now: Timestamp,
-) -> Result<Vec<String>, LocalError> {
+) -> Result<Vec<String>, Failure> {
     let authority = certificates::load_or_create_authority(&state.ca(), trust_domain, now)?;
     let mut renewed = Vec::new();
     for process in peers {

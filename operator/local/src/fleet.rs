@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use sorcha_operator_plan::processes::{PeerProcess, ProcessPlan};
-use sorcha_operator_services::error_chain;
 use tokio::sync::{mpsc, watch};
 
 use super::endpoints::{Endpoint, Endpoints};
@@ -250,7 +249,7 @@ impl Fleet {
                 if has_handed_over {
                     self.leaving.retain(|process| process.name != peer);
                     if let Err(error) = PeerFolder(&directory).set_leaving(false) {
-                        events.push(Event::Warning { message: error_chain(&error) });
+                        events.push(Event::Warning { message: error.to_string() });
                     }
                 }
                 if !stopping {

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use super::error::LocalError;
+use sorcha_cli::Failure;
 
 /// From SIGTERM to SIGKILL: the peer's default shutdown deadline of 10 s and a margin.
 const TERM_DEADLINE: Duration = Duration::from_secs(12);
@@ -80,7 +79,7 @@ pub(super) fn find_processes(root: &Path) -> Vec<Leftover> {
 }
 
 /// Stops all of them by SIGTERM, then by SIGKILL, and waits until they have ended.
-pub(super) async fn stop_processes(leftovers: &[Leftover]) -> Result<(), LocalError> {
+pub(super) async fn stop_processes(leftovers: &[Leftover]) -> Result<(), Failure> {
     for leftover in leftovers {
         leftover.signal(Signal::TERM);
     }
@@ -88,7 +87,10 @@ pub(super) async fn stop_processes(leftovers: &[Leftover]) -> Result<(), LocalEr
         if !leftover.wait_for_exit(TERM_DEADLINE).await {
             leftover.signal(Signal::KILL);
             if !leftover.wait_for_exit(KILL_DEADLINE).await {
-                return Err(LocalError::Leftover { pid: leftover.pid });
+                return Err(Failure::Failed(format!(
+                    "process {}, a peer left over from an earlier run, does not end even on SIGKILL; its state is in use",
+                    leftover.pid
+                )));
             }
         }
     }

@@ -10,7 +10,6 @@ mod certificates;
 pub mod dashboard;
 mod endpoints;
 mod enrolment;
-mod error;
 mod event;
 mod files;
 mod fleet;
@@ -37,7 +36,6 @@ use jiff::Timestamp;
 use sorcha_operator_services::enrolment::JoinError;
 use sorcha_pki::enrolment::JoinToken;
 
-pub use error::LocalError;
 pub use options::Options;
 pub use supervise::run;
 

@@ -7,7 +7,9 @@ use std::io::{Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use super::error::LocalError;
+use sorcha_cli::Failure;
+
+use super::state::file_failure;
 
 /// Held until dropped.
 #[derive(Debug)]
@@ -16,36 +18,32 @@ pub(super) struct Lock {
 }
 
 /// Acquires the lock and writes process id and manifest into the file, for the error of a second supervisor.
-pub(super) fn acquire(path: &Path, network: &str, manifest: &Path) -> Result<Lock, LocalError> {
-    let failed = || LocalError::state("locking", path);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .mode(0o600)
-        .open(path)
-        .map_err(failed())?;
+pub(super) fn acquire(path: &Path, network: &str, manifest: &Path) -> Result<Lock, Failure> {
+    let failed = |error: std::io::Error| file_failure("locking", path, error);
+    let mut file =
+        OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path).map_err(failed)?;
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Err(already_locked(path, network)),
-        Err(TryLockError::Error(error)) => return Err(failed()(error)),
+        Err(TryLockError::Error(error)) => return Err(failed(error)),
     }
     let holder = format!("{}\n{}\n", std::process::id(), manifest.display());
     file.set_len(0)
         .and_then(|()| file.rewind())
         .and_then(|()| file.write_all(holder.as_bytes()))
-        .map_err(failed())?;
+        .map_err(failed)?;
     Ok(Lock { _file: file })
 }
 
-fn already_locked(path: &Path, network: &str) -> LocalError {
+fn already_locked(path: &Path, network: &str) -> Failure {
     let holder = fs::read_to_string(path).unwrap_or_default();
     let mut lines = holder.lines();
-    LocalError::AlreadyRuns {
-        network: network.to_owned(),
-        pid: lines.next().and_then(|pid| pid.parse().ok()).unwrap_or(0),
-        manifest: lines.next().unwrap_or("its manifest").to_owned(),
-    }
+    let pid: u32 = lines.next().and_then(|pid| pid.parse().ok()).unwrap_or(0);
+    let manifest = lines.next().unwrap_or("its manifest");
+    Failure::Refused(format!(
+        "the network {network} is already run by process {pid} from {manifest}; edit that manifest to change \
+         the network, or stop that process first"
+    ))
 }
 
 #[cfg(test)]

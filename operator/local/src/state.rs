@@ -5,7 +5,10 @@ use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use super::error::LocalError;
+use sorcha_cli::Failure;
+
+const NO_HOME: &str =
+    "neither XDG_STATE_HOME nor HOME is set; say where the network's state goes with --state-dir";
 
 /// The directory of one network: `ca/`, `endpoints.json`, `prometheus.json`, `supervisor.lock` and a folder per peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,11 +18,11 @@ pub(super) struct StateDirectory {
 
 impl StateDirectory {
     /// Opens or creates `<base>/<network>`, with mode 0700 because it holds private keys.
-    pub(super) fn open(base: &Path, network: &str) -> Result<Self, LocalError> {
+    pub(super) fn open(base: &Path, network: &str) -> Result<Self, Failure> {
         let root = base.join(network);
         create_directory(&root)?;
         // Canonical, so that `leftover` recognises the command lines of processes started from here.
-        let root = root.canonicalize().map_err(LocalError::state("finding the path of", &root))?;
+        let root = root.canonicalize().map_err(|error| file_failure("finding the path of", &root, error))?;
         Ok(Self { root })
     }
 
@@ -42,7 +45,7 @@ impl StateDirectory {
 }
 
 /// `--state-dir`, else `$XDG_STATE_HOME/sorcha`, else `$HOME/.local/state/sorcha`.
-pub(super) fn find_base(flag: Option<&Path>) -> Result<PathBuf, LocalError> {
+pub(super) fn find_base(flag: Option<&Path>) -> Result<PathBuf, Failure> {
     base_directory(flag, std::env::var_os("XDG_STATE_HOME"), std::env::var_os("HOME"))
 }
 
@@ -50,14 +53,14 @@ fn base_directory(
     flag: Option<&Path>,
     xdg_state_home: Option<OsString>,
     home: Option<OsString>,
-) -> Result<PathBuf, LocalError> {
+) -> Result<PathBuf, Failure> {
     if let Some(flag) = flag {
         return Ok(flag.to_owned());
     }
     // The XDG base directory specification: a relative path there is invalid and ignored.
     let xdg = xdg_state_home.map(PathBuf::from).filter(|path| path.is_absolute());
     let home = || home.filter(|home| !home.is_empty()).map(|home| PathBuf::from(home).join(".local/state"));
-    Ok(xdg.or_else(home).ok_or(LocalError::NoHome)?.join("sorcha"))
+    Ok(xdg.or_else(home).ok_or_else(|| Failure::usage(NO_HOME))?.join("sorcha"))
 }
 
 /// The folder of one peer.
@@ -95,14 +98,14 @@ impl PeerFolder<'_> {
         self.leaving().exists()
     }
 
-    pub(super) fn set_leaving(self, leaving: bool) -> Result<(), LocalError> {
+    pub(super) fn set_leaving(self, leaving: bool) -> Result<(), Failure> {
         let file = self.leaving();
         if leaving {
             return write_if_changed(&file, b"", 0o644).map(drop);
         }
         match fs::remove_file(&file) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(LocalError::state("removing", file)(error))
+                Err(file_failure("removing", &file, error))
             }
             _ => Ok(()),
         }
@@ -115,17 +118,26 @@ impl PeerFolder<'_> {
 }
 
 /// Creates a directory and its parents with mode 0700.
-pub(super) fn create_directory(path: &Path) -> Result<(), LocalError> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(LocalError::state("making", path))
+pub(super) fn create_directory(path: &Path) -> Result<(), Failure> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(path)
+        .map_err(|error| file_failure("making", path, error))
 }
 
 /// Replaces a file atomically. True if the content differs and was written.
-pub(super) fn write_if_changed(path: &Path, content: &[u8], mode: u32) -> Result<bool, LocalError> {
+pub(super) fn write_if_changed(path: &Path, content: &[u8], mode: u32) -> Result<bool, Failure> {
     if fs::read(path).is_ok_and(|present| present == content) {
         return Ok(false);
     }
-    sorcha_pki::files::write(path, content, mode).map_err(|error| LocalError::Write(error.to_string()))?;
+    sorcha_pki::files::write(path, content, mode).map_err(Failure::failed)?;
     Ok(true)
+}
+
+/// An action on a file has failed. `action` begins the sentence, such as "removing".
+pub(super) fn file_failure(action: &str, path: &Path, why: impl std::fmt::Display) -> Failure {
+    Failure::Failed(format!("{action} {} failed: {why}", path.display()))
 }
 
 #[cfg(test)]

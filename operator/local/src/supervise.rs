@@ -3,21 +3,21 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use sorcha_cli::Failure;
 use sorcha_operator_plan::check::check_processes;
 use sorcha_operator_plan::names::PORT_DASHBOARD;
 use sorcha_operator_plan::processes::{Notice, PeerProcess, ProcessPlan, declares_registers};
 use sorcha_operator_plan::registers::{PeerStage, PoolPeer};
-use sorcha_operator_services::{dashboard, enrolment, error_chain};
+use sorcha_operator_services::{dashboard, enrolment};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::error::LocalError;
 use super::event::Event;
 use super::fleet::{Completion, Difference, Fleet};
 use super::load::LocalManifest;
@@ -46,12 +46,10 @@ const ENROLMENT_PORTS: [u16; 4] = [7460, 7480, 7500, 7520];
 const DASHBOARD_PORTS: [u16; 4] = [PORT_DASHBOARD, 7482, 7502, 7522];
 
 /// Runs the network until a signal. Every process that it starts has ended when it returns.
-pub async fn run(options: Options) -> Result<(), LocalError> {
+pub async fn run(options: Options) -> Result<(), Failure> {
     let signals = Signals::new()?;
-    let text = super::watch::read(&options.manifest)
-        .map_err(|source| LocalError::Unreadable { path: options.manifest.clone(), source })?;
-    let manifest = LocalManifest::parse(&text)
-        .map_err(|message| LocalError::Invalid { path: options.manifest.clone(), message })?;
+    let text = super::watch::read(&options.manifest).map_err(|error| unreadable(&options.manifest, error))?;
+    let manifest = LocalManifest::parse(&text).map_err(|why| invalid(&options.manifest, &why))?;
     let own_program = std::env::current_exe().ok();
     let search_path = std::env::var_os("PATH");
     let binary =
@@ -103,6 +101,14 @@ pub async fn run(options: Options) -> Result<(), LocalError> {
     supervisor.supervise(updates, events, manifest_watcher, signals, kill_sender).await
 }
 
+fn unreadable(manifest: &Path, why: impl std::fmt::Display) -> Failure {
+    Failure::Usage(format!("the manifest {} cannot be read: {why}", manifest.display()))
+}
+
+fn invalid(manifest: &Path, why: &str) -> Failure {
+    Failure::Usage(format!("the manifest {} is not valid: {why}", manifest.display()))
+}
+
 /// Listens on the first free port of 127.0.0.1.
 async fn listen(ports: [u16; 4]) -> Option<(TcpListener, SocketAddr)> {
     for port in ports {
@@ -141,7 +147,7 @@ impl Supervisor {
         self.reporter.report(&Event::Warning { message });
     }
 
-    async fn clear_leftovers(&mut self) -> Result<(), LocalError> {
+    async fn clear_leftovers(&mut self) -> Result<(), Failure> {
         let leftovers = leftover::find_processes(self.state.root());
         leftover::stop_processes(&leftovers).await?;
         for it in leftovers {
@@ -175,7 +181,7 @@ impl Supervisor {
     }
 
     /// The first start. Every error is fatal, because nothing runs yet.
-    fn start(&mut self) -> Result<(), LocalError> {
+    fn start(&mut self) -> Result<(), Failure> {
         let plan = self.plan(&self.manifest.clone(), None)?;
         self.reporter.report(&Event::Planned {
             network: self.name.clone(),
@@ -195,15 +201,15 @@ impl Supervisor {
     }
 
     /// Observes the machine, plans, checks the plan, and reserves its ports. `down`: a peer whose ports other programs may have taken.
-    fn plan(&mut self, manifest: &LocalManifest, down: Option<&str>) -> Result<ProcessPlan, LocalError> {
+    fn plan(&mut self, manifest: &LocalManifest, down: Option<&str>) -> Result<ProcessPlan, Failure> {
         loop {
             let own = self.fleet.ports_except(down);
             let observed = observe(&self.state, manifest.peers(), &own, &self.reservations);
-            let plan = manifest
-                .plan(&observed)
-                .map_err(|message| LocalError::Invalid { path: self.options.manifest.clone(), message })?;
+            let plan = manifest.plan(&observed).map_err(|why| invalid(&self.options.manifest, &why))?;
             if let Some(contradiction) = check_processes(&plan, &manifest.network, &observed).first() {
-                return Err(LocalError::InvalidPlan(contradiction.to_string()));
+                return Err(Failure::Failed(format!(
+                    "the plan made from the manifest contradicts itself, which is a bug in sorcha-operator: {contradiction}"
+                )));
             }
             let processes = plan.peers.iter().chain(&plan.leaving);
             let ports = processes.flat_map(|process| process.ports.all()).chain(own).collect();
@@ -215,7 +221,7 @@ impl Supervisor {
     }
 
     /// Writes files and certificates, and reports new notices.
-    fn prepare(&mut self, plan: &ProcessPlan) -> Result<(), LocalError> {
+    fn prepare(&mut self, plan: &ProcessPlan) -> Result<(), Failure> {
         for notice in &plan.notices {
             if !self.notices.contains(notice) {
                 let Notice { field, message } = notice.clone();
@@ -233,29 +239,28 @@ impl Supervisor {
         Ok(())
     }
 
-    fn parse_changed_manifest(&self, text: Result<String, String>) -> Result<LocalManifest, String> {
-        let path = self.options.manifest.display();
-        let invalid = |message: String| format!("the manifest {path} is not valid: {message}");
-        let text = text.map_err(|error| format!("the manifest {path} cannot be read: {error}"))?;
-        let manifest = LocalManifest::parse(&text).map_err(invalid)?;
+    fn parse_changed_manifest(&self, text: Result<String, String>) -> Result<LocalManifest, Failure> {
+        let path = &self.options.manifest;
+        let text = text.map_err(|error| unreadable(path, error))?;
+        let manifest = LocalManifest::parse(&text).map_err(|why| invalid(path, &why))?;
         if manifest.name() != self.name {
-            return Err(invalid(format!(
+            let why = format!(
                 "metadata.name is now {}, but this network is {}; write the old name, or start another \
                  `sorcha-operator local` for the new one",
                 manifest.name(),
                 self.name
-            )));
+            );
+            return Err(invalid(path, &why));
         }
         Ok(manifest)
     }
 
     /// Applies a changed manifest. One that is not valid is reported, and the network stays as it is.
     fn handle_manifest_change(&mut self, text: Result<String, String>) {
-        let manifest = self.parse_changed_manifest(text);
-        let outcome = manifest.and_then(|it| self.apply_manifest(it).map_err(|error| error_chain(&error)));
+        let outcome = self.parse_changed_manifest(text).and_then(|manifest| self.apply_manifest(manifest));
         let was_rejected = std::mem::replace(&mut self.is_rejected, outcome.is_err());
         match outcome {
-            Err(message) => self.reporter.report(&Event::ManifestRejected { message }),
+            Err(failure) => self.reporter.report(&Event::ManifestRejected { message: failure.to_string() }),
             // A change is reported as `Changing`.
             Ok(false) if was_rejected => {
                 self.reporter.report(&Event::ManifestAccepted { peers: self.fleet.peer_count() });
@@ -267,7 +272,7 @@ impl Supervisor {
     }
 
     /// True if this changes the network.
-    fn apply_manifest(&mut self, manifest: LocalManifest) -> Result<bool, LocalError> {
+    fn apply_manifest(&mut self, manifest: LocalManifest) -> Result<bool, Failure> {
         let plan = self.plan(&manifest, None)?;
         self.prepare(&plan)?;
         self.manifest = manifest;
@@ -288,7 +293,7 @@ impl Supervisor {
     }
 
     /// Gives other ports to a peer that is down, after another program has taken one of them.
-    fn reassign_ports(&mut self, peer: &str) -> Result<(), LocalError> {
+    fn reassign_ports(&mut self, peer: &str) -> Result<(), Failure> {
         let plan = self.plan(&self.manifest.clone(), Some(peer))?;
         self.prepare(&plan)?;
         self.fleet.reassign_ports(plan, self.manifest.shutdown_deadline());
@@ -305,7 +310,7 @@ impl Supervisor {
         mut manifest_watcher: FileWatcher,
         mut signals: Signals,
         kill: watch::Sender<bool>,
-    ) -> Result<(), LocalError> {
+    ) -> Result<(), Failure> {
         let mut renewal =
             tokio::time::interval_at(tokio::time::Instant::now() + RENEWAL_INTERVAL, RENEWAL_INTERVAL);
         loop {
@@ -350,7 +355,7 @@ impl Supervisor {
             && self.fleet.ports_of(&peer).into_iter().any(is_taken)
             && let Err(error) = self.reassign_ports(&peer)
         {
-            self.warn(error_chain(&error));
+            self.warn(error.to_string());
         }
         // Status updates are frequent and change no endpoint.
         if self.fleet.reconcile() || !is_status {
@@ -382,7 +387,7 @@ impl Supervisor {
     }
 
     /// Reports the peers that are not linked. Fails on the first start if `--exit-unless-linked` is set.
-    fn report_overdue(&mut self) -> Result<(), LocalError> {
+    fn report_overdue(&mut self) -> Result<(), Failure> {
         let (event, is_first) = self.fleet.mark_overdue();
         self.reporter.report(&event);
         if !(is_first && self.options.exit_unless_linked) {
@@ -396,7 +401,7 @@ impl Supervisor {
             self.state.root().display()
         );
         self.reporter.report(&Event::Stopping { reason: "the join deadline has passed".to_owned() });
-        Err(LocalError::NotLinked(message))
+        Err(Failure::TimedOut(message))
     }
 
     fn renew_certificates(&mut self) {
@@ -407,7 +412,7 @@ impl Supervisor {
                     self.reporter.report(&Event::Renewed { peer });
                 }
             }
-            Err(error) => self.warn(error_chain(&error)),
+            Err(error) => self.warn(error.to_string()),
         }
     }
 
@@ -426,7 +431,7 @@ impl Supervisor {
         });
         self.update_registers();
         if let Err(error) = endpoints::write(&self.state.endpoints(), &endpoints) {
-            self.warn(error_chain(&error));
+            self.warn(error.to_string());
         }
     }
 
@@ -453,7 +458,7 @@ impl Supervisor {
         mut updates: mpsc::Receiver<PeerMessage>,
         mut signals: Signals,
         kill: watch::Sender<bool>,
-    ) -> Result<(), LocalError> {
+    ) -> Result<(), Failure> {
         let begin = Instant::now();
         for peer in self.fleet.stop_all() {
             self.warn(format!(
@@ -470,7 +475,7 @@ impl Supervisor {
                 }
                 _ = signals.next(), if outcome.is_ok() => {
                     kill.send_replace(true);
-                    outcome = Err(LocalError::Killed);
+                    outcome = Err(Failure::Interrupted("interrupted a second time: all peers were killed at once".to_owned()));
                 }
             }
         }
@@ -496,9 +501,9 @@ struct Signals {
 }
 
 impl Signals {
-    fn new() -> Result<Self, LocalError> {
+    fn new() -> Result<Self, Failure> {
         let listen = |kind| {
-            signal(kind).map_err(|source| LocalError::Process { action: "listening for signals", source })
+            signal(kind).map_err(|error| Failure::Failed(format!("listening for signals failed: {error}")))
         };
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
@@ -526,4 +531,15 @@ fn ignores_hang_up() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_reads_as_one_line_with_its_cause() {
+        let failure = unreadable(Path::new("a.yaml"), std::io::Error::other("no such file"));
+        assert_eq!(failure.to_string(), "the manifest a.yaml cannot be read: no such file");
+    }
 }

@@ -10,8 +10,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use sorcha_operator_kube::client;
+use sorcha_operator_services::error_chain;
 
-use super::{Exit, Failure, print};
+use super::{Failure, print};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
@@ -43,7 +44,7 @@ impl ClusterArgs {
         let config = client::config(self.kubeconfig.as_ref(), self.context.as_deref()).await;
         let config = config.map_err(Failure::usage)?;
         let namespace = config.default_namespace.clone();
-        let client = kube::Client::try_from(config).map_err(|error| Failure::new(Exit::Failed, error))?;
+        let client = kube::Client::try_from(config).map_err(|error| Failure::Failed(error_chain(&error)))?;
         Ok((client, namespace))
     }
 }
@@ -51,7 +52,7 @@ impl ClusterArgs {
 /// Runs the future on this thread. The error is that of the runtime.
 fn block_on<F: Future>(work: F) -> Result<F::Output, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(runtime.map_err(|error| Failure::new(Exit::Failed, error))?.block_on(work))
+    Ok(runtime.map_err(Failure::failed)?.block_on(work))
 }
 
 pub(super) fn run(verb: Verb) -> Result<(), Failure> {

@@ -1,14 +1,14 @@
 //! `sorcha-operator local`.
 
-use sorcha_operator_local::{LocalError, Options};
+use sorcha_operator_local::Options;
 
-use super::{Exit, Failure};
+use super::Failure;
 
 /// Runs the verb.
 pub(super) fn run(options: Options) -> Result<(), Failure> {
     sorcha_cli::limits::raise_open_files();
     if options.manifest.as_os_str() == "-" {
-        return Err(Failure::input(
+        return Err(Failure::usage(
             "-f -: the manifest is followed while the network runs, so it must be a file: save it, and name it with -f",
         ));
     }
@@ -16,21 +16,8 @@ pub(super) fn run(options: Options) -> Result<(), Failure> {
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(|error| Failure::new(Exit::Failed, error))?;
-    runtime.block_on(sorcha_operator_local::run(options)).map_err(|error| Failure::new(exit(&error), error))
-}
-
-fn exit(error: &LocalError) -> Exit {
-    match error {
-        LocalError::Unreadable { .. }
-        | LocalError::Invalid { .. }
-        | LocalError::NotExecutable(_)
-        | LocalError::NoHome => Exit::Usage,
-        LocalError::AlreadyRuns { .. } => Exit::Refused,
-        LocalError::NotLinked(_) => Exit::TimedOut,
-        LocalError::Killed => Exit::Interrupted,
-        _ => Exit::Failed,
-    }
+        .map_err(Failure::failed)?;
+    runtime.block_on(sorcha_operator_local::run(options))
 }
 
 #[cfg(test)]
@@ -44,7 +31,7 @@ mod tests {
         let command = Options::augment_args(clap::Command::new("local"));
         let matches = command.try_get_matches_from(["local", "-f", "-"]).expect("parsed");
         let failure = run(Options::from_arg_matches(&matches).expect("parsed")).expect_err("no file");
-        assert_eq!(failure.exit, Exit::Usage);
+        assert_eq!(failure.code(), 2);
         assert!(failure.to_string().contains("it must be a file"), "{failure}");
     }
 }

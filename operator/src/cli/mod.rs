@@ -2,7 +2,6 @@
 
 #[cfg(feature = "cluster")]
 mod cluster;
-mod exit;
 mod local;
 mod render;
 
@@ -11,9 +10,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use sorcha_cli::completions::{self, Shell};
-use sorcha_cli::environment;
-
-use exit::{Exit, Failure};
+use sorcha_cli::{Failure, environment};
 
 /// Runs networks of Sorcha peers from SorchaPeerNetwork manifests.
 #[derive(Debug, Parser)]
@@ -60,7 +57,7 @@ pub(crate) fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             let _ = error.print();
-            return if error.use_stderr() { Exit::Usage.into() } else { ExitCode::SUCCESS };
+            return ExitCode::from(if error.use_stderr() { 2 } else { 0 });
         }
     };
     let outcome = match cli.verb {
@@ -72,8 +69,9 @@ pub(crate) fn main() -> ExitCode {
         Verb::Reference => {
             print(&sorcha_cli::reference::markdown("sorcha-operator", &Cli::command()), "the reference")
         }
-        Verb::Manual { directory } => sorcha_cli::manual::write_pages(Cli::command(), &directory)
-            .map_err(|error| Failure::new(Exit::Failed, anyhow::Error::new(error))),
+        Verb::Manual { directory } => {
+            sorcha_cli::manual::write_pages(Cli::command(), &directory).map_err(Failure::failed)
+        }
         Verb::Completions { shell } => {
             print(&completions::script(shell, Cli::command(), "sorcha-operator"), "the script")
         }
@@ -82,7 +80,7 @@ pub(crate) fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             let _ = writeln!(std::io::stderr().lock(), "error: {failure}");
-            failure.exit.into()
+            failure.code().into()
         }
     }
 }
@@ -90,10 +88,9 @@ pub(crate) fn main() -> ExitCode {
 /// Writes a result to standard output. A closed pipe, as after `head`, is no failure.
 fn print(text: &str, what: &str) -> Result<(), Failure> {
     match std::io::stdout().lock().write_all(text.as_bytes()) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => Err(Failure::new(
-            Exit::Failed,
-            anyhow::Error::new(error).context(format!("{what} cannot be written")),
-        )),
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+            Err(Failure::Failed(format!("{what} cannot be written: {error}")))
+        }
         _ => Ok(()),
     }
 }

@@ -8,7 +8,7 @@ use sorcha_operator_plan::plan;
 use sorcha_operator_plan::{ObservedNetwork, render};
 use sorcha_operator_services::manifest::validate;
 
-use super::{Exit, Failure};
+use super::Failure;
 
 /// Arguments of `sorcha-operator render`.
 #[derive(Debug, clap::Args)]
@@ -48,7 +48,7 @@ pub(super) fn run(args: &RenderArgs) -> Result<(), Failure> {
 
 fn read(file: &Path) -> Result<String, Failure> {
     let way_out = "Give a readable file with -f, or `-f -` for standard input.";
-    sorcha_text::read_text_input(file).map_err(|error| Failure::input(format!("{error}. {way_out}")))
+    sorcha_text::read_text_input(file).map_err(|error| Failure::Usage(format!("{error}. {way_out}")))
 }
 
 /// The output, and a note for standard error.
@@ -68,7 +68,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
         args.file.display().to_string()
     };
     let input =
-        |error: &dyn std::fmt::Display| Failure::input(format!("{name} is not a usable manifest.\n{error}"));
+        |error: &dyn std::fmt::Display| Failure::Usage(format!("{name} is not a usable manifest.\n{error}"));
     let sorcha_crds::Manifest { network: mut manifest, other_objects } =
         sorcha_crds::load_file(manifest).map_err(|error| input(&error))?;
     for object in other_objects {
@@ -77,7 +77,7 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
     if let Some(namespace) = &args.namespace {
         let named = manifest.metadata.namespace.get_or_insert_with(|| namespace.clone());
         if named != namespace {
-            return Err(Failure::input(format!(
+            return Err(Failure::Usage(format!(
                 "--namespace {namespace} contradicts metadata.namespace of the manifest, {named}: remove one of them."
             )));
         }
@@ -90,10 +90,9 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
     let network = validate(&manifest).map_err(|error| input(&error))?;
     let plan = plan(&network, &ObservedNetwork::empty(&network)).map_err(|error| input(&error))?;
     if let Some(broken) = check_network(&plan, &network).first() {
-        return Err(Failure::new(
-            Exit::Failed,
-            anyhow::anyhow!("the plan contradicts itself, a mistake of this program: {broken}"),
-        ));
+        return Err(Failure::Failed(format!(
+            "the plan contradicts itself, a mistake of this program: {broken}"
+        )));
     }
     let objects = match args.output {
         Form::Yaml => render::to_yaml(&plan),
@@ -118,7 +117,7 @@ mod tests {
 
     fn refusal(manifest: &str, args: &RenderArgs) -> String {
         let failure = rendered(manifest, args).expect_err("the input is wrong");
-        assert_eq!(failure.exit, Exit::Usage);
+        assert_eq!(failure.code(), 2);
         failure.to_string()
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
+use sorcha_cli::Failure;
 use sorcha_operator_plan::{Pool, Validated, names};
 use sorcha_pki::enrolment::{JoinToken, NetworkRef, OPERATOR};
 use sorcha_pki::{SpiffeError, SpiffeId};
@@ -32,6 +33,16 @@ pub enum JoinError {
     /// The network itself uses this name.
     #[error("{0} is a name of the network's own peers or of its operator: choose another, such as laptop-1")]
     Taken(String),
+}
+
+impl From<JoinError> for Failure {
+    fn from(error: JoinError) -> Self {
+        match error {
+            JoinError::Unreachable(sentence) => Self::Unreachable(sentence),
+            JoinError::Refused(sentence) => Self::Refused(sentence),
+            JoinError::NoNetwork(_) | JoinError::Name(_) | JoinError::Taken(_) => Self::usage(error),
+        }
+    }
 }
 
 /// Creates a token for a peer that the operator does not run. `root` (DER) is the network's root, by which the peer recognises

@@ -8,10 +8,10 @@ use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
 use sorcha_operator_kube::join_token;
-use sorcha_operator_services::enrolment::{JoinError, enrol_hint, expiry, parse_validity};
+use sorcha_operator_services::enrolment::{enrol_hint, expiry, parse_validity};
 use sorcha_pki::enrolment::{JoinToken, NetworkRef};
 
-use super::{ClusterArgs, Exit, Failure, block_on};
+use super::{ClusterArgs, Failure, block_on};
 
 /// Create a token with which a peer outside the cluster gets its certificate, once.
 #[derive(Debug, Args)]
@@ -67,18 +67,12 @@ To withdraw it: kubectl delete secrets -l sorcha.org/join=NETWORK";
 pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
-    let printed = |token, server: Option<&str>| {
-        print(&token, until, server, args.output).map_err(|error| Failure::new(Exit::Failed, error))
-    };
+    let printed =
+        |token, server: Option<&str>| print(&token, until, server, args.output).map_err(Failure::failed);
     if let Some(file) = &args.file {
-        let made = sorcha_operator_local::join_token(
-            file,
-            args.state_dir.as_deref(),
-            &args.peer,
-            args.valid_for,
-            now,
-        );
-        let (token, server) = made.map_err(|error| Failure::new(exit(&error), error))?;
+        let state = args.state_dir.as_deref();
+        let (token, server) =
+            sorcha_operator_local::join_token(file, state, &args.peer, args.valid_for, now)?;
         return printed(token, Some(&server));
     }
     let token = block_on(async {
@@ -86,18 +80,9 @@ pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
         let namespace = args.namespace.clone().unwrap_or(default_namespace);
         let network = args.network.as_deref().unwrap_or_default();
         let place = NetworkRef::new(&namespace, network).map_err(Failure::usage)?;
-        let token = join_token::create(&client, &place, &args.peer, args.valid_for, now).await;
-        token.map_err(|error| Failure::new(exit(&error), error))
+        join_token::create(&client, &place, &args.peer, args.valid_for, now).await.map_err(Failure::from)
     })??;
     printed(token, None)
-}
-
-fn exit(error: &JoinError) -> Exit {
-    match error {
-        JoinError::Unreachable(_) => Exit::Unreachable,
-        JoinError::Refused(_) => Exit::Refused,
-        JoinError::NoNetwork(_) | JoinError::Name(_) | JoinError::Taken(_) => Exit::Usage,
-    }
 }
 
 fn print(token: &JoinToken, until: Timestamp, server: Option<&str>, form: Form) -> std::io::Result<()> {

@@ -40,11 +40,11 @@ pub(super) fn init(level: &str, format: LogFormat) -> Result<(), Failure> {
 
 fn filter(level: &str) -> Result<EnvFilter, Failure> {
     let directives =
-        parse_log_filter(level).map_err(|error| Failure::input(format!("--log-level: {error}.")))?;
+        parse_log_filter(level).map_err(|error| Failure::Usage(format!("--log-level: {error}.")))?;
     let directives: Vec<String> = directives.split(',').map(with_module_path).collect();
     // The operator logs failed requests itself. A filter can enable the logs of kube's crates.
     EnvFilter::try_new(format!("kube_client=off,kube_runtime=off,{}", directives.join(",")))
-        .map_err(|error| Failure::input(format!("--log-level {level:?} cannot be read: {error}. Try info.")))
+        .map_err(|error| Failure::Usage(format!("--log-level {level:?} cannot be read: {error}. Try info.")))
 }
 
 /// Replaces a module name with its actual path. `sorcha_operator` alone already matches all crates of the operator, because a filter

@@ -1,6 +1,6 @@
 //! `sorcha-operator metrics`: lists the metrics of port 7461, without a running operator.
 
-use super::{Exit, Failure};
+use super::Failure;
 
 /// Arguments of `sorcha-operator metrics`.
 #[derive(Debug, clap::Args)]
@@ -24,9 +24,7 @@ pub(super) fn run(args: &MetricsArgs) -> Result<(), Failure> {
     let list = sorcha_operator_controller::metrics::Metrics::new().list();
     let text = match args.output {
         Form::Table => sorcha_metrics::format_columns(&list),
-        Form::Json => {
-            serde_json::to_string_pretty(&list).map_err(|error| Failure::new(Exit::Failed, error))? + "\n"
-        }
+        Form::Json => serde_json::to_string_pretty(&list).map_err(Failure::failed)? + "\n",
     };
     super::print(&text, "the list")
 }

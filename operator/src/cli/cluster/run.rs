@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use sorcha_operator_controller::RunError;
+use sorcha_operator_services::error_chain;
 use sorcha_text::environment::split_list;
 use sorcha_text::{parse_boolean, parse_duration, parse_listen_address};
 
 use super::log::{self, LogFormat};
-use super::{Exit, Failure, block_on};
+use super::{Failure, block_on};
 
 /// Run the networks of a Kubernetes cluster: the operator's main program.
 #[derive(Debug, Args)]
@@ -137,33 +138,29 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     log::init(&args.log_level, args.log_format)?;
     for namespace in namespaces(args) {
         if !is_label(namespace) {
-            return Err(Failure::input(format!(
+            return Err(Failure::Usage(format!(
                 "--namespace {namespace:?} is no namespace: use lower-case letters, digits and hyphens."
             )));
         }
     }
     if let Some(wrong) = architectures(args).iter().find(|name| !is_label(name)) {
-        return Err(Failure::input(format!(
+        return Err(Failure::Usage(format!(
             "--peer-architectures {wrong:?} is no architecture: write names such as amd64,arm64, or any."
         )));
     }
     if let Some(address) = args.dashboard_address.0.filter(|address| !address.ip().is_loopback()) {
-        return Err(Failure::input(format!(
+        return Err(Failure::Usage(format!(
             "--dashboard-address {address} can be reached from elsewhere, and the dashboard asks for no password: use \
              127.0.0.1:{}, and forward the port (`kubectl port-forward`).",
             address.port()
         )));
     }
     let outcome = block_on(sorcha_operator_controller::run(options(args)))?;
-    outcome.map_err(|error| Failure::new(exit(&error), error))
-}
-
-fn exit(error: &RunError) -> Exit {
-    match error {
-        RunError::Client(_) => Exit::Usage,
-        RunError::Listen { .. } | RunError::Serve(_) => Exit::Failed,
-        RunError::Interrupted => Exit::Interrupted,
-    }
+    outcome.map_err(|error| match error {
+        RunError::Client(_) => Failure::Usage(error_chain(&error)),
+        RunError::Listen { .. } | RunError::Serve(_) => Failure::Failed(error_chain(&error)),
+        RunError::Interrupted => Failure::Interrupted(error_chain(&error)),
+    })
 }
 
 fn listen_address(text: &str) -> Result<SocketAddr, String> {

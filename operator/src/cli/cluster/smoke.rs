@@ -1,6 +1,5 @@
 //! `sorcha-operator smoke`: its arguments.
 
-mod error;
 mod peer;
 mod steps;
 
@@ -9,8 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{ClusterArgs, Exit, Failure, block_on};
-use error::SmokeError;
+use super::{ClusterArgs, Failure, block_on};
 
 /// Test the operator of a cluster: create a network, send a transaction through it, and delete it.
 #[derive(Debug, Args)]
@@ -67,20 +65,9 @@ pub(super) fn run(args: &SmokeArgs) -> Result<(), Failure> {
             let _ = writeln!(std::io::stdout().lock(), "{seconds:>6.1} s  {line}");
         })
         .await
-        .map_err(|error| Failure::new(exit(&error), error))
     })?
 }
 
 fn deadline(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(super::run::seconds(text, 10..=3600)?.into()))
-}
-
-fn exit(error: &SmokeError) -> Exit {
-    match error {
-        SmokeError::Api { .. } | SmokeError::Peer { .. } => Exit::Failed,
-        SmokeError::Taken { .. } => Exit::Refused,
-        SmokeError::Unreached { .. } => Exit::Unreachable,
-        SmokeError::Late { .. } => Exit::TimedOut,
-        SmokeError::Stopped => Exit::Interrupted,
-    }
 }

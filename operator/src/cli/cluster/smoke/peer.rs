@@ -8,11 +8,10 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use serde::Deserialize;
+use sorcha_cli::Failure;
 use sorcha_operator_plan::names::PORT_API;
 use sorcha_operator_services::error_chain;
 use tokio_util::bytes::Bytes;
-
-use super::error::SmokeError;
 
 /// Longest response that is read.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -27,12 +26,7 @@ struct Submitted {
 }
 
 /// Submits a transaction and returns its id. A retry with the same key creates no second one.
-pub(super) async fn submit(
-    pods: &Api<Pod>,
-    peer: &str,
-    key: &str,
-    body: &[u8],
-) -> Result<String, SmokeError> {
+pub(super) async fn submit(pods: &Api<Pod>, peer: &str, key: &str, body: &[u8]) -> Result<String, Failure> {
     let request = Request::builder()
         .method(Method::POST)
         .uri(format!("/v1/transactions?register={REGISTER}"))
@@ -44,7 +38,7 @@ pub(super) async fn submit(
 }
 
 /// The body of a transaction; none if the peer does not have it yet.
-pub(super) async fn body(pods: &Api<Pod>, peer: &str, id: &str) -> Result<Option<Bytes>, SmokeError> {
+pub(super) async fn body(pods: &Api<Pod>, peer: &str, id: &str) -> Result<Option<Bytes>, Failure> {
     let request = Request::builder().uri(format!("/v1/transactions/{id}/body"));
     let (status, answer) = ask(pods, peer, request, &[]).await?;
     match status {
@@ -54,19 +48,18 @@ pub(super) async fn body(pods: &Api<Pod>, peer: &str, id: &str) -> Result<Option
     }
 }
 
-fn refuses(peer: &str, status: StatusCode, answer: &[u8]) -> SmokeError {
-    let says = format!("answers {status}: {}", String::from_utf8_lossy(answer).trim());
-    SmokeError::Peer { peer: peer.to_owned(), says }
+fn refuses(peer: &str, status: StatusCode, answer: &[u8]) -> Failure {
+    Failure::Failed(format!("the peer {peer} answers {status}: {}", String::from_utf8_lossy(answer).trim()))
 }
 
-/// Sends a request over a newly forwarded port.
+/// Sends a request over a newly forwarded port. Fails only if the peer does not respond.
 async fn ask(
     pods: &Api<Pod>,
     peer: &str,
     request: http::request::Builder,
     body: &[u8],
-) -> Result<(StatusCode, Bytes), SmokeError> {
-    let failed = |says: String| SmokeError::Unreached { peer: peer.to_owned(), says };
+) -> Result<(StatusCode, Bytes), Failure> {
+    let failed = |says: String| Failure::Unreachable(format!("the peer {peer} {says}"));
     let asking = async {
         let forwarded = pods.portforward(peer, &[PORT_API]).await;
         let mut forwarded =

@@ -10,13 +10,13 @@ use kube::api::{Api, DeleteParams, PostParams, Preconditions};
 use kube::{Client, ResourceExt as _};
 use rand::Rng as _;
 use serde_json::json;
+use sorcha_cli::Failure;
 use sorcha_crds::SorchaPeerNetwork;
 use sorcha_operator_controller::wait_for_signal;
 use sorcha_operator_kube::peers_of;
 use sorcha_operator_plan::names;
 use sorcha_operator_services::error_chain;
 
-use super::error::SmokeError;
 use super::{SmokeArgs, peer};
 
 /// Marks networks of smoke tests.
@@ -32,11 +32,7 @@ const BODY_BYTES: usize = 20_000;
 const NO_ANSWER: &str = "an answer of the API server";
 
 /// Runs the test and reports each step.
-pub(super) async fn run(
-    client: Client,
-    options: &SmokeArgs,
-    report: &dyn Fn(&str),
-) -> Result<(), SmokeError> {
+pub(super) async fn run(client: Client, options: &SmokeArgs, report: &dyn Fn(&str)) -> Result<(), Failure> {
     let smoke = SmokeTest {
         networks: Api::namespaced(client.clone(), &options.namespace),
         pods: Api::namespaced(client, &options.namespace),
@@ -47,7 +43,7 @@ pub(super) async fn run(
     };
     let outcome = tokio::select! {
         biased;
-        () = wait_for_signal() => Err(SmokeError::Stopped),
+        () = wait_for_signal() => Err(Failure::Interrupted("stopped by a signal".to_owned())),
         outcome = tokio::time::timeout(options.deadline, smoke.steps()) => {
             outcome.unwrap_or_else(|_| Err(smoke.late()))
         }
@@ -74,18 +70,20 @@ struct SmokeTest<'a> {
     report: &'a dyn Fn(&str),
     /// Set just before the network is created. It identifies the network even if the response to that request is lost.
     run_id: OnceCell<String>,
-    /// What the test waits for, and the last observed state, for [`SmokeError::Late`].
+    /// What the test waits for, and the last observed state, for the message at the deadline.
     seen: RefCell<(String, String)>,
 }
 
 impl SmokeTest<'_> {
-    async fn steps(&self) -> Result<(), SmokeError> {
+    async fn steps(&self) -> Result<(), Failure> {
         let name = &self.options.name;
         let found = self.get_network().await?;
         if let Some(found) = &found {
             if !found.labels().contains_key(LABEL) {
-                let namespace = self.options.namespace.clone();
-                return Err(SmokeError::Taken { namespace, name: name.clone() });
+                return Err(Failure::Refused(format!(
+                    "{} has a network {name} that no smoke test made: choose another name with --name",
+                    self.options.namespace
+                )));
             }
             (self.report)("removing the network of an earlier try");
         }
@@ -135,17 +133,18 @@ impl SmokeTest<'_> {
         *self.seen.borrow_mut() = (what.to_owned(), seen.to_owned());
     }
 
-    fn late(&self) -> SmokeError {
+    fn late(&self) -> Failure {
         let (what, seen) = self.seen.take();
         let seen = if seen.is_empty() { seen } else { format!(". {seen}") };
-        SmokeError::Late { what, seen, deadline: self.options.deadline }
+        Failure::TimedOut(format!("not within {} s: {what}{seen}", self.options.deadline.as_secs()))
     }
 
-    fn api(&self, what: &'static str, error: &kube::Error) -> SmokeError {
-        SmokeError::Api { what, namespace: self.options.namespace.clone(), why: error_chain(error) }
+    fn api(&self, what: &str, error: &kube::Error) -> Failure {
+        let namespace = &self.options.namespace;
+        Failure::Failed(format!("{what} in the namespace {namespace} fails: {}", error_chain(error)))
     }
 
-    async fn wait_ready(&self) -> Result<(), SmokeError> {
+    async fn wait_ready(&self) -> Result<(), Failure> {
         let mut last_reported = String::new();
         loop {
             let network = match self.networks.get(&self.options.name).await {
@@ -179,7 +178,7 @@ impl SmokeTest<'_> {
     }
 
     /// Submits a transaction at the first peer and reads it at all others.
-    async fn test_transaction(&self) -> Result<(), SmokeError> {
+    async fn test_transaction(&self) -> Result<(), Failure> {
         let mut body = vec![0; BODY_BYTES];
         rand::rng().fill(body.as_mut_slice());
         let key = hex::encode(&body[..16]);
@@ -200,7 +199,7 @@ impl SmokeTest<'_> {
             };
             if found != body {
                 let says = format!("holds {} other bytes as the transaction {id}", found.len());
-                return Err(SmokeError::Peer { peer: other, says });
+                return Err(Failure::Failed(format!("the peer {other} {says}")));
             }
         }
         (self.report)(&format!("read at all of them after {:.1} s", began.elapsed().as_secs_f64()));
@@ -208,15 +207,15 @@ impl SmokeTest<'_> {
     }
 
     /// Retries a call until the peer responds.
-    async fn until_reached<T, F: Future<Output = Result<T, SmokeError>>>(
+    async fn until_reached<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         peer: &str,
         ask: impl Fn() -> F,
-    ) -> Result<T, SmokeError> {
+    ) -> Result<T, Failure> {
         self.set_waiting_for(&format!("an answer of the peer {peer}"), "");
         loop {
             match ask().await {
-                Err(error @ SmokeError::Unreached { .. }) => {
+                Err(error @ Failure::Unreachable(_)) => {
                     self.set_waiting_for(&format!("an answer of the peer {peer}"), &error.to_string());
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
@@ -225,12 +224,12 @@ impl SmokeTest<'_> {
         }
     }
 
-    async fn get_network(&self) -> Result<Option<SorchaPeerNetwork>, SmokeError> {
+    async fn get_network(&self) -> Result<Option<SorchaPeerNetwork>, Failure> {
         self.networks.get_opt(&self.options.name).await.map_err(|error| self.api("getting a network", &error))
     }
 
     /// Deletes the network only if this run created it.
-    async fn remove_own(&self) -> Result<(), SmokeError> {
+    async fn remove_own(&self) -> Result<(), Failure> {
         let Some(found) = self.get_network().await? else { return Ok(()) };
         let run_id = found.annotations().get(ANNOTATION_RUN);
         if run_id.is_some() && run_id == self.run_id.get() {
@@ -240,7 +239,7 @@ impl SmokeTest<'_> {
     }
 
     /// Deletes the network with this UID, if one is given. Then waits until no network or pod of that name is left.
-    async fn remove(&self, uid: Option<String>) -> Result<(), SmokeError> {
+    async fn remove(&self, uid: Option<String>) -> Result<(), Failure> {
         let name = &self.options.name;
         if uid.is_some() {
             let preconditions = Some(Preconditions { uid, resource_version: None });
