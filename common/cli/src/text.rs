@@ -1,5 +1,6 @@
 //! Formats and parses numbers, times and names for people.
 
+use std::ops::RangeInclusive;
 use std::time::{Duration, SystemTime};
 
 /// The system's clock in milliseconds since 1970, or 0 if it is earlier.
@@ -61,6 +62,15 @@ pub fn round_trip(us: u64) -> String {
 pub fn duration(text: &str) -> Result<Duration, String> {
     let read = sorcha_text::parse_duration(text).map_err(|error| error.advice().to_owned())?;
     if read.is_zero() { Err("write a time above zero, such as 10s".to_owned()) } else { Ok(read) }
+}
+
+/// Parses whole seconds within a range, as a number or a duration: `15`, `15s`, `10m`.
+pub fn seconds(text: &str, range: RangeInclusive<u64>) -> Result<Duration, String> {
+    let read = sorcha_text::parse_duration(text).map_err(|error| error.advice().to_owned())?;
+    let is_valid = range.contains(&read.as_secs()) && read.subsec_nanos() == 0;
+    is_valid
+        .then_some(read)
+        .ok_or_else(|| format!("write whole seconds from {} to {}", range.start(), range.end()))
 }
 
 /// Sort key by which peer 2 comes before peer 10.

@@ -22,4 +22,4 @@ mod serve;
 mod term;
 
 pub use operator::{RunError, run, wait_for_signal};
-pub use options::Options;
+pub use options::{AddressOrOff, Options};

@@ -54,7 +54,7 @@ pub enum RunError {
 }
 
 /// Runs until a signal.
-pub async fn run(mut options: Options) -> Result<(), RunError> {
+pub async fn run(options: Options) -> Result<(), RunError> {
     let metrics = Arc::new(Metrics::new());
     let config = client::config(options.kubeconfig.as_ref(), options.context.as_deref()).await?;
     let observer: RequestObserver = {
@@ -67,21 +67,21 @@ pub async fn run(mut options: Options) -> Result<(), RunError> {
     let client = client(options.requests_per_second)?;
     let health = Arc::new(Health::new(Heartbeat::new(ROUND_MAX)));
     let listener = listen(options.metrics_address, "--metrics-address")?;
-    options.identity = unique_identity(&options.identity);
+    let identity = unique_identity(options.identity.as_deref().unwrap_or_default());
     // Dropping the set stops the servers.
     let mut servers = JoinSet::new();
-    serve_enrolment(&mut servers, &options, &service_client, &metrics)?;
+    serve_enrolment(&mut servers, &options, &identity, &service_client, &metrics)?;
     serve_dashboard(&mut servers, &options, service_client);
     let lease = LeaseSettings {
         namespace: options.lease_namespace.clone().unwrap_or_else(|| config.default_namespace.clone()),
         name: options.lease_name.clone(),
-        identity: options.identity.clone(),
+        identity: identity.clone(),
         duration: options.lease_duration,
     };
-    info!(version = env!("CARGO_PKG_VERSION"), identity = options.identity, "started");
+    info!(version = env!("CARGO_PKG_VERSION"), identity, "started");
     let served =
         serve::serve(listener, Served { metrics: Arc::clone(&metrics), health: Arc::clone(&health) });
-    let replica = Replica { options: Arc::new(options), client, health, metrics };
+    let replica = Replica { options: Arc::new(options), identity, client, health, metrics };
     let stop = CancellationToken::new();
     tokio::select! {
         outcome = served => outcome.map_err(RunError::Serve),
@@ -100,28 +100,29 @@ fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, RunErr
 fn serve_enrolment(
     servers: &mut JoinSet<()>,
     options: &Options,
+    identity: &str,
     client: &Client,
     metrics: &Arc<Metrics>,
 ) -> Result<(), RunError> {
-    let Some(address) = options.enrolment_address else { return Ok(()) };
+    let Some(address) = options.enrolment_address.0 else { return Ok(()) };
     let listener = listen(address, "--enrolment-address (or `off`)")?;
     // TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks.
-    let tokens = if options.namespaces.is_empty() {
+    let tokens = if options.namespaces().is_empty() {
         TokenVerifier::Review(client.clone())
     } else {
         TokenVerifier::by_keys(client.clone())
     };
-    let source = ClusterSource::new(client.clone(), tokens, &options.identity, Arc::clone(metrics));
+    let source = ClusterSource::new(client.clone(), tokens, identity, Arc::clone(metrics));
     servers.spawn(enrolment::serve(listener, source));
     Ok(())
 }
 
 /// Serves the dashboard, on every replica. If its port is taken, the operator runs without it.
 fn serve_dashboard(servers: &mut JoinSet<()>, options: &Options, client: Client) {
-    let Some(address) = options.dashboard_address else { return };
+    let Some(address) = options.dashboard_address.0 else { return };
     match sorcha_web::listen::listen(address) {
         Ok(listener) => {
-            let networks = ClusterNetworks::new(client, options.namespaces.clone());
+            let networks = ClusterNetworks::new(client, options.namespaces());
             servers.spawn(dashboard::serve(listener, networks));
         }
         Err(error) => {

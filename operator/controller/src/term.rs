@@ -30,6 +30,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct Replica {
     /// Its settings.
     pub options: Arc<Options>,
+    /// Its unique name.
+    pub identity: String,
     /// The API server.
     pub client: Client,
     /// Answers the probes.
@@ -42,7 +44,7 @@ impl Replica {
     /// Reconciles networks as the leader until `stop`, and then finishes those that are under way. Dropping the future stops every
     /// write.
     pub(crate) async fn lead(&self, stop: &CancellationToken) {
-        let watches = Watches::new(self.client.clone(), &self.options.namespaces);
+        let watches = Watches::new(self.client.clone(), &self.options.namespaces());
         self.health.set_leading(Arc::clone(&watches.sources), Arc::clone(&watches.queue));
         self.metrics.set_leader(true);
         let shutdown_timeout = async {
@@ -77,7 +79,7 @@ impl Replica {
         let mut running = JoinSet::new();
         loop {
             self.health.heartbeat.beat();
-            let has_room = running.len() < self.options.concurrency;
+            let has_room = running.len() < usize::from(self.options.concurrency);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
@@ -110,7 +112,7 @@ impl Replica {
             diagnostics: Diagnostics::new(client()),
             peers: Peers::new(Arc::clone(&authorities)),
             authorities,
-            reporter: Reporter::new(client(), &self.options.identity),
+            reporter: Reporter::new(client(), &self.identity),
             options: Arc::clone(&self.options),
             assigns_ids,
         })

@@ -98,16 +98,20 @@ impl<'a> Reconcile<'a> {
         validated: &Validated,
         scope: &CaScope,
     ) -> Result<ObservedNetwork, ReconcileError> {
-        let (context, executor) = (self.context, self.executor());
+        let (context, options, executor) = (self.context, &self.context.options, self.executor());
         let is_refused = self.state.refused_generation == self.manifest.object.metadata.generation;
         let mut observed = ObservedNetwork {
             namespace: self.key.namespace.clone(),
             now_unix_ms: Timestamp::now().as_millisecond(),
-            image_default: context.options.peer_image.clone(),
-            enrolment_server: context.options.enrolment_server.clone(),
+            image_default: options.peer_image.clone(),
+            enrolment_server: options
+                .enrolment_address
+                .0
+                .and(options.enrolment_server.clone())
+                .unwrap_or_default(),
             has_pod_monitors: context.sources.has_pod_monitors(),
             assigns_ids: context.assigns_ids,
-            architectures: context.options.peer_architectures.clone(),
+            architectures: options.peer_architectures(),
             pools: network.pools(executor.uid),
             claims: network.claims(),
             authority: self.observe_authority(network, scope).await?,

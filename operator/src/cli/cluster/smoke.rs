@@ -7,6 +7,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
+use sorcha_cli::text::seconds;
 
 use super::{ClusterArgs, Failure, block_on};
 
@@ -39,7 +40,7 @@ pub(in crate::cli) struct SmokeArgs {
     storage_class: Option<String>,
 
     /// Timeout of the whole test, in seconds; then the network is deleted and the exit code is 5.
-    #[arg(long, value_name = "SECONDS", default_value = "240", value_parser = deadline)]
+    #[arg(long, value_name = "SECONDS", default_value = "240", value_parser = |text: &str| seconds(text, 10..=3600))]
     deadline: Duration,
 
     /// Keep a network that failed, for troubleshooting.
@@ -66,8 +67,4 @@ pub(super) fn run(args: &SmokeArgs) -> Result<(), Failure> {
         })
         .await
     })?
-}
-
-fn deadline(text: &str) -> Result<Duration, String> {
-    Ok(Duration::from_secs(super::run::seconds(text, 10..=3600)?.into()))
 }
