@@ -1,11 +1,12 @@
 //! The state of the process for its probes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kube::runtime::watcher;
+use parking_lot::Mutex;
 use sorcha_operator_kube::Kind;
 use sorcha_operator_services::error_chain;
 use sorcha_pki::enrolment::NetworkRef;
@@ -135,30 +136,6 @@ fn describe_error(source: &WatchId, error: &watcher::Error) -> String {
     }
 }
 
-/// Detects a loop that hangs.
-#[derive(Debug)]
-pub(crate) struct Heartbeat {
-    last: Mutex<Instant>,
-    longest: Duration,
-}
-
-impl Heartbeat {
-    /// `longest` is the maximum duration of one loop iteration.
-    pub(crate) fn new(longest: Duration) -> Self {
-        Self { last: Mutex::new(Instant::now()), longest }
-    }
-
-    /// Records a loop iteration.
-    pub(crate) fn beat(&self) {
-        *self.last.lock().expect("no thread panics while holding it") = Instant::now();
-    }
-
-    /// Whether the last iteration was recent enough.
-    pub(crate) fn is_alive(&self) -> bool {
-        self.last.lock().expect("no thread panics while holding it").elapsed() <= self.longest
-    }
-}
-
 /// The role of the process.
 #[derive(Debug, Default)]
 enum Mode {
@@ -180,23 +157,26 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Health {
     mode: Mutex<Mode>,
-    /// Heartbeat of the main loop.
-    pub heartbeat: Heartbeat,
+    /// When the main loop last ran.
+    last_beat: Mutex<Instant>,
+    /// The longest time that one round of the main loop may take.
+    round_max: Duration,
 }
 
 impl Health {
     /// Starts as not ready.
-    pub(crate) fn new(heartbeat: Heartbeat) -> Self {
-        Self { mode: Mutex::default(), heartbeat }
+    pub(crate) fn new(round_max: Duration) -> Self {
+        Self { mode: Mutex::default(), last_beat: Mutex::new(Instant::now()), round_max }
+    }
+
+    /// Records that the main loop has run.
+    pub(crate) fn beat(&self) {
+        *self.last_beat.lock() = Instant::now();
     }
 
     fn set(&self, mode: Mode) {
-        self.heartbeat.beat();
-        *self.lock() = mode;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Mode> {
-        self.mode.lock().expect("no thread panics while holding it")
+        self.beat();
+        *self.mode.lock() = mode;
     }
 
     /// Records that another replica is the leader, or why that is unknown.
@@ -211,7 +191,7 @@ impl Health {
 
     /// Number of networks that wait for a reconcile.
     pub(crate) fn waiting(&self) -> usize {
-        match &*self.lock() {
+        match &*self.mode.lock() {
             Mode::Leading(_, queue) => queue.waiting(),
             _ => 0,
         }
@@ -219,13 +199,13 @@ impl Health {
 
     /// Why the process must be restarted; `None` if it is alive.
     pub(crate) fn hang(&self) -> Option<String> {
-        (!self.heartbeat.is_alive())
-            .then(|| format!("the main loop has not run for {} s", self.heartbeat.longest.as_secs()))
+        (self.last_beat.lock().elapsed() > self.round_max)
+            .then(|| format!("the main loop has not run for {} s", self.round_max.as_secs()))
     }
 
     /// Why it is not ready; none if it is.
     pub(crate) fn not_ready(&self) -> Option<String> {
-        match &*self.lock() {
+        match &*self.mode.lock() {
             Mode::Starting => Some("the API server has not answered yet".to_owned()),
             Mode::Standby(since) if since.elapsed() > SILENCE_MAX => {
                 Some(format!("the API server has not answered for {} s", since.elapsed().as_secs()))
@@ -243,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_leader_is_ready_when_every_list_is_read_and_a_standby_at_once() {
-        let health = Health::new(Heartbeat::new(Duration::from_secs(60)));
+        let health = Health::new(Duration::from_secs(60));
         assert!(health.not_ready().is_some());
         health.set_standby(None);
         assert_eq!(health.not_ready(), None);

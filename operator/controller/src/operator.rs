@@ -16,11 +16,11 @@ use tracing::{info, warn};
 
 use crate::dashboard::ClusterNetworks;
 use crate::enrolment::{ClusterSource, TokenVerifier};
-use crate::health::{Health, Heartbeat};
+use crate::health::Health;
 use crate::lease::{LeaderElector, LeaseSettings};
 use crate::metrics::Metrics;
 use crate::options::Options;
-use crate::serve::{self, Served};
+use crate::serve;
 use crate::term::Replica;
 
 /// If a round of the main loop takes longer, the liveness probe fails. The longest request takes [`sorcha_operator_kube::DEADLINE`].
@@ -65,7 +65,7 @@ pub async fn run(options: Options) -> Result<(), RunError> {
         |requests_per_second| client::client(config.clone(), requests_per_second, Arc::clone(&observer));
     let service_client = client(SERVICE_REQUESTS.min(options.requests_per_second))?;
     let client = client(options.requests_per_second)?;
-    let health = Arc::new(Health::new(Heartbeat::new(ROUND_MAX)));
+    let health = Arc::new(Health::new(ROUND_MAX));
     let listener = listen(options.metrics_address, "--metrics-address")?;
     let identity = unique_identity(options.identity.as_deref().unwrap_or_default());
     // Dropping the set stops the servers.
@@ -79,12 +79,10 @@ pub async fn run(options: Options) -> Result<(), RunError> {
         duration: options.lease_duration,
     };
     info!(version = env!("CARGO_PKG_VERSION"), identity, "started");
-    let served =
-        serve::serve(listener, Served { metrics: Arc::clone(&metrics), health: Arc::clone(&health) });
-    let replica = Replica { options: Arc::new(options), identity, client, health, metrics };
+    let replica = Arc::new(Replica { options: Arc::new(options), identity, client, health, metrics });
     let stop = CancellationToken::new();
     tokio::select! {
-        outcome = served => outcome.map_err(RunError::Serve),
+        outcome = serve::serve(listener, Arc::clone(&replica)) => outcome.map_err(RunError::Serve),
         // A server that panics ends the process.
         Some(Err(panic)) = servers.join_next() => std::panic::resume_unwind(panic.into_panic()),
         () = lead_in_turns(&replica, lease, &stop) => Ok(()),

@@ -9,39 +9,29 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use tokio::net::TcpListener;
 
-use crate::health::Health;
-use crate::metrics::Metrics;
-
-/// The state that the handlers read.
-#[derive(Clone)]
-pub(crate) struct Served {
-    /// Metrics.
-    pub metrics: Arc<Metrics>,
-    /// Probes.
-    pub health: Arc<Health>,
-}
+use crate::term::Replica;
 
 /// Serves until the future is dropped.
-pub(crate) async fn serve(listener: TcpListener, served: Served) -> std::io::Result<()> {
+pub(crate) async fn serve(listener: TcpListener, replica: Arc<Replica>) -> std::io::Result<()> {
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
-        .with_state(served);
+        .with_state(replica);
     axum::serve(listener, router).await
 }
 
-async fn metrics(State(served): State<Served>) -> impl IntoResponse {
-    let text = served.metrics.text(served.health.waiting());
+async fn metrics(State(replica): State<Arc<Replica>>) -> impl IntoResponse {
+    let text = replica.metrics.text(replica.health.waiting());
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
-async fn healthz(State(served): State<Served>) -> (StatusCode, String) {
-    answer(served.health.hang())
+async fn healthz(State(replica): State<Arc<Replica>>) -> (StatusCode, String) {
+    answer(replica.health.hang())
 }
 
-async fn readyz(State(served): State<Served>) -> (StatusCode, String) {
-    answer(served.health.not_ready())
+async fn readyz(State(replica): State<Arc<Replica>>) -> (StatusCode, String) {
+    answer(replica.health.not_ready())
 }
 
 /// 200, or 503 with the reason.

@@ -61,7 +61,7 @@ impl Replica {
     async fn work(&self, watches: &Watches, stop: &CancellationToken) {
         let beat = async {
             loop {
-                self.health.heartbeat.beat();
+                self.health.beat();
                 tokio::time::sleep(Duration::from_secs(5)).await;
             }
         };
@@ -78,7 +78,7 @@ impl Replica {
         let reconciler = Arc::new(self.reconciler(watches, assigns_ids));
         let mut running = JoinSet::new();
         loop {
-            self.health.heartbeat.beat();
+            self.health.beat();
             let has_room = running.len() < usize::from(self.options.concurrency);
             tokio::select! {
                 biased;
