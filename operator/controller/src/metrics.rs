@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 use sorcha_operator_kube::client::SentRequest;
@@ -80,14 +80,8 @@ pub struct Metrics {
 }
 
 impl Default for Metrics {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Metrics {
     /// Creates all metrics at zero, with the current time as the process start time.
-    pub fn new() -> Self {
+    fn default() -> Self {
         let mut make = MetricRegistry::new(PREFIX);
         let build = make.gauges("build_info", "Version of the operator; always 1.", &["version"]);
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
@@ -132,7 +126,9 @@ impl Metrics {
             registry: make,
         }
     }
+}
 
+impl Metrics {
     /// Names, types and help texts.
     pub fn list(&self) -> Vec<MetricInfo> {
         self.registry.list()
@@ -142,7 +138,7 @@ impl Metrics {
     pub(crate) fn set_leader(&self, leads: bool) {
         self.leader.set(leads.into());
         if !leads {
-            self.lock().clear();
+            self.known.lock().clear();
         }
     }
 
@@ -154,7 +150,7 @@ impl Metrics {
         if let Some(error) = &outcome.error {
             self.errors.with_label_values(&[error.stage(), error.class().word()]).inc();
         }
-        let mut all = self.lock();
+        let mut all = self.known.lock();
         if outcome.next.is_none() {
             all.remove(key);
             return;
@@ -178,15 +174,11 @@ impl Metrics {
         self.enrolments.with_label_values(&[result]).inc();
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NetworkRef, Known>> {
-        self.known.lock().expect("no thread panics while holding it")
-    }
-
     /// Renders the Prometheus text format. `waiting` is the length of the queue.
     pub fn text(&self, waiting: usize) -> String {
         self.waiting.set(waiting as i64);
         self.process.update();
-        let known = self.lock();
+        let known = self.known.lock();
         self.networks.set(known.len() as i64);
         for (condition, status) in CONDITIONS.into_iter().flat_map(|it| [(it, true), (it, false)]) {
             let found = known.values().filter_map(|known| known.metrics.as_ref());
@@ -231,7 +223,7 @@ mod tests {
 
     #[test]
     fn figures_of_networks_come_and_go() {
-        let metrics = Metrics::new();
+        let metrics = Metrics::default();
         let key = NetworkRef { namespace: "a".into(), network: "ledger".into() };
         let found = NetworkMetrics {
             wanted: 3,

@@ -55,7 +55,7 @@ pub enum RunError {
 
 /// Runs until a signal.
 pub async fn run(options: Options) -> Result<(), RunError> {
-    let metrics = Arc::new(Metrics::new());
+    let metrics = Arc::new(Metrics::default());
     let config = client::config(options.kubeconfig.as_ref(), options.context.as_deref()).await?;
     let observer: RequestObserver = {
         let metrics = Arc::clone(&metrics);

@@ -1,9 +1,9 @@
 //! Which networks to reconcile, and when: each at most once at a time, and at a limited rate.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -63,20 +63,16 @@ impl<K: Ord + Clone> Default for Queue<K> {
 }
 
 impl<K: Ord + Clone> Queue<K> {
-    fn lock(&self) -> MutexGuard<'_, State<K>> {
-        self.state.lock().expect("no thread panics while holding it")
-    }
-
     /// Adds a key that has changed.
     pub(crate) fn add(&self, key: K) {
-        self.lock().add(key, Instant::now());
+        self.state.lock().add(key, Instant::now());
         self.changed.notify_one();
     }
 
     /// Waits for the next due key. It is not returned again before [`Self::done`].
     pub(crate) async fn next(&self) -> K {
         loop {
-            let taken = self.lock().take(Instant::now());
+            let taken = self.state.lock().take(Instant::now());
             match taken {
                 Ok(key) => return key,
                 // A timeout only means that the next key is due.
@@ -88,14 +84,14 @@ impl<K: Ord + Clone> Queue<K> {
 
     /// Ends the reconcile of a key. `None` removes it until it changes.
     pub(crate) fn done(&self, key: &K, next: Option<Next>) {
-        self.lock().done(key, next, Instant::now());
+        self.state.lock().done(key, next, Instant::now());
         self.changed.notify_one();
     }
 
     /// Number of due keys.
     pub(crate) fn waiting(&self) -> usize {
         let now = Instant::now();
-        self.lock().entries.values().filter(|entry| entry.due.is_some_and(|due| due <= now)).count()
+        self.state.lock().entries.values().filter(|entry| entry.due.is_some_and(|due| due <= now)).count()
     }
 }
 

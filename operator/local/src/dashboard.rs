@@ -2,9 +2,10 @@
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::Signer;
@@ -51,20 +52,16 @@ pub fn local_member(pool: &str, name: &str, uri: &str, port: Option<u16>) -> Net
 }
 
 impl LocalNetwork {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The operator's identity in the running network.
     pub(crate) fn identity(&self) -> Result<Arc<Identity>, String> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let running = state.running.clone().ok_or("the network has not started")?;
         state.identity(&running)
     }
 
     /// Replaces what the dashboard shows.
     pub fn update(&self, running: RunningNetwork) {
-        self.lock().running = Some(running);
+        self.0.lock().running = Some(running);
     }
 }
 
@@ -83,13 +80,13 @@ impl State {
 #[tonic::async_trait]
 impl NetworkSource for LocalNetwork {
     async fn list(&self) -> Result<Vec<NetworkRef>, DashboardError> {
-        let running = self.lock().running.clone();
+        let running = self.0.lock().running.clone();
         let network = running.map(|it| NetworkRef { namespace: NAMESPACE.to_owned(), network: it.network });
         Ok(network.into_iter().collect())
     }
 
     async fn find(&self, network: &NetworkRef) -> Result<NetworkMembers, DashboardError> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let running = state.running.clone();
         let running = running.filter(|it| network.namespace == NAMESPACE && network.network == it.network);
         let running = running.ok_or_else(|| DashboardError::no_network(network))?;

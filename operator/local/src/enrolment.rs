@@ -5,10 +5,11 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use sorcha_operator_plan::Validated;
 use sorcha_operator_services::Signer;
 use sorcha_operator_services::enrolment::{
@@ -41,7 +42,7 @@ impl LocalIdentitySource {
 
     /// Replaces the manifest that decides which peers may join.
     pub(crate) fn update(&self, network: Validated) {
-        *self.network.lock().unwrap_or_else(PoisonError::into_inner) = Some(network);
+        *self.network.lock() = Some(network);
     }
 
     /// Writes the address of the enrolment server, for [`create_token`].
@@ -52,7 +53,7 @@ impl LocalIdentitySource {
     }
 
     fn network_at(&self, place: &NetworkRef) -> Option<Validated> {
-        let network = self.network.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let network = self.network.lock().clone();
         network.filter(|network| place.namespace == NAMESPACE && place.network == network.name)
     }
 

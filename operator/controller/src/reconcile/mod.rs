@@ -8,8 +8,9 @@ mod registers;
 mod run;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use sorcha_operator_kube::{ErrorClass, Objects};
 use sorcha_operator_plan::observed::{ForeignObject, ObservedDrain, RefusedObject};
 use sorcha_pki::enrolment::NetworkRef;
@@ -117,11 +118,10 @@ impl Reconciler {
 
     /// Reconciles a network once.
     pub(crate) async fn reconcile(&self, key: &NetworkRef) -> Outcome {
-        let states = || self.states.lock().expect("no thread panics while holding it");
         let network = self.context.cache.network(key);
         let manifest = network.as_ref().and_then(|network| network.manifest().cloned());
         let (Some(network), Some(manifest)) = (network, manifest) else {
-            states().remove(key);
+            self.states.lock().remove(key);
             self.context.authorities.forget(&key.namespace, &key.network);
             return Outcome { next: None, metrics: None, error: None };
         };
@@ -130,7 +130,7 @@ impl Reconciler {
         if manifest.object.metadata.deletion_timestamp.is_some() {
             return Outcome { next: Some(Next::After(resync)), metrics: None, error: None };
         }
-        let mut state = states().remove(key).unwrap_or_default();
+        let mut state = self.states.lock().remove(key).unwrap_or_default();
         let mut reconcile = Reconcile {
             context: &self.context,
             key,
@@ -158,7 +158,7 @@ impl Reconciler {
                 (state.retry_after(&error), Some(error))
             }
         };
-        states().insert(key.clone(), state);
+        self.states.lock().insert(key.clone(), state);
         Outcome { next: Some(next), metrics, error }
     }
 }

@@ -1,12 +1,13 @@
 //! Polls the peers of a network while a page is open, and combines their reports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sorcha_pki::enrolment::NetworkRef;
 use sorcha_proto::v1::operate_client::OperateClient;
@@ -58,7 +59,7 @@ impl Poll {
 
     /// The response for the page. It has the previous result of a peer that has not answered yet.
     fn to_json(&self, network: &NetworkRef) -> Value {
-        let answers = lock(&self.answers).clone();
+        let answers = self.answers.lock().clone();
         let peers = self.members.peers.iter().map(|NetworkMember { pool, peer, .. }| {
             // Neither `silent` nor a report tells that the first answer is still awaited.
             let mut shown = json!({ "name": peer.pod, "pool": pool, "uri": peer.uri, "silent": "" });
@@ -103,7 +104,7 @@ impl Dashboard {
     /// All open pages share one poll.
     pub(super) async fn network(self: &Arc<Self>, network: &NetworkRef) -> Result<Value, DashboardError> {
         let cached = {
-            let mut cached = lock(&self.cached);
+            let mut cached = self.cached.lock();
             if cached.len() >= NETWORKS_MAX {
                 cached.clear();
             }
@@ -127,7 +128,7 @@ impl Dashboard {
     /// Starts to call all peers. `answers` are those of the previous poll.
     fn poll(self: &Arc<Self>, members: NetworkMembers, answers: Answers) -> Poll {
         let names: BTreeSet<&str> = members.peers.iter().map(|member| &*member.peer.pod).collect();
-        lock(&answers).retain(|name, _| names.contains(&**name));
+        answers.lock().retain(|name, _| names.contains(&**name));
         let (finished, under_way) = watch::channel(());
         let poll = Poll { began: Instant::now(), members: Arc::new(members), answers, under_way };
         let (dashboard, spawned) = (Arc::clone(self), poll.clone());
@@ -135,7 +136,7 @@ impl Dashboard {
             let Poll { members, answers, .. } = &spawned;
             let read = async |member| {
                 let report = dashboard.read_report(members, member, &[]).await;
-                lock(answers).insert(member.peer.pod.clone(), Arc::new(report));
+                answers.lock().insert(member.peer.pod.clone(), Arc::new(report));
             };
             stream::iter(&members.peers).for_each_concurrent(POLLED_MAX, read).await;
             drop(finished);
@@ -199,10 +200,6 @@ impl Dashboard {
         });
         Ok(join_all(arrivals).await)
     }
-}
-
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn summarise_report(report: &PeerReport) -> Value {

@@ -1,10 +1,10 @@
 //! Decides whether a peer gets a certificate, by its proof, the manifest and the revocations, and issues it.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use sorcha_operator_plan::status::Note;
 use sorcha_operator_plan::{Validated, denied, names};
 use sorcha_pki::authority::{BACKDATED, LEAF_VALIDITY};
@@ -102,7 +102,11 @@ impl CertificateIssuer {
         now: Timestamp,
         proven: &mut Proven,
     ) -> Result<IssuedCertificate, Refusal> {
-        self.check_rate(caller.source)?;
+        let allowed = self.limiter.lock().take(caller.source, Instant::now());
+        allowed.map_err(|wait| Refusal::TooOften {
+            source_address: caller.source,
+            seconds: wait.as_secs() + 1,
+        })?;
         let bytes = request_bytes(&request);
         if bytes > REQUEST_BYTES_MAX {
             return Err(Refusal::TooLarge { bytes, most: REQUEST_BYTES_MAX });
@@ -176,13 +180,6 @@ impl CertificateIssuer {
     pub(super) async fn network(&self, place: &NetworkRef) -> Result<Validated, Refusal> {
         let network = self.source.network(place).await?;
         network.ok_or_else(|| Refusal::NoNetwork(place.to_string()))
-    }
-
-    fn check_rate(&self, source: IpAddr) -> Result<(), Refusal> {
-        let mut limiter = self.limiter.lock().unwrap_or_else(PoisonError::into_inner);
-        limiter
-            .take(source, Instant::now())
-            .map_err(|wait| Refusal::TooOften { source_address: source, seconds: wait.as_secs() + 1 })
     }
 }
 

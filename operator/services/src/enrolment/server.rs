@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use sorcha_operator_plan::names;
@@ -130,9 +131,8 @@ impl EndpointCache {
     }
 
     async fn endpoint(&self, place: &NetworkRef) -> Result<NetworkEndpoint, Refusal> {
-        let cached = || self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(endpoint) =
-            cached().get(place).filter(|endpoint| endpoint.created.elapsed() < ENDPOINT_AGE_MAX)
+            self.cached.lock().get(place).filter(|endpoint| endpoint.created.elapsed() < ENDPOINT_AGE_MAX)
         {
             return Ok(endpoint.clone());
         }
@@ -151,7 +151,7 @@ impl EndpointCache {
             (signer.seen.trusted_with(&network.federated_roots()), signer.seen.retired.clone());
         let roots = Arc::new(GetRootsResponse { trust, retired });
         let endpoint = NetworkEndpoint { created: Instant::now(), config: Arc::new(config), roots };
-        let mut cached = cached();
+        let mut cached = self.cached.lock();
         if cached.len() >= ENDPOINTS_MAX {
             cached.clear();
         }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::{CertificateError, Error as RustlsError};
 use rustls_pki_types::ServerName;
 use sorcha_operator_plan::step::PeerAddress;
@@ -45,10 +46,6 @@ pub struct Connections {
 }
 
 impl Connections {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConnectionKey, CachedConnection>> {
-        self.cached.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Calls a peer on this port. If a cached connection has closed, for example because the peer restarted, retries the call on a new one.
     pub async fn call<T>(
         &self,
@@ -69,7 +66,7 @@ impl Connections {
             };
             let call = request.clone()(OperateClient::new(channel));
             let Ok(answer) = tokio::time::timeout(timeout, call).await else {
-                self.lock().remove(&key);
+                self.cached.lock().remove(&key);
                 return Err(PeerError::TimedOut { pod: pod(), within: timeout });
             };
             let status = match answer {
@@ -83,7 +80,7 @@ impl Connections {
             ) {
                 return Err(PeerError::Refused { pod: pod(), why });
             }
-            self.lock().remove(&key);
+            self.cached.lock().remove(&key);
             if !was_cached {
                 let why = if why.is_empty() { format!("{:?}", status.code()) } else { why };
                 return Err(PeerError::Broken { pod: pod(), why });
@@ -92,7 +89,7 @@ impl Connections {
     }
 
     fn cached(&self, key: &ConnectionKey, identity: &Arc<Identity>) -> Option<Channel> {
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         cached.retain(|_, cached| cached.created.elapsed() < AGE_MAX && cached.used.elapsed() < IDLE_MAX);
         let connection = cached.get_mut(key).filter(|cached| Arc::ptr_eq(&cached.identity, identity))?;
         connection.used = Instant::now();
@@ -107,7 +104,7 @@ impl Connections {
     ) -> Result<Channel, PeerError> {
         let channel = connect(peer, key.1, identity).await?;
         let now = Instant::now();
-        let mut cached = self.lock();
+        let mut cached = self.cached.lock();
         if cached.len() >= CONNECTIONS_MAX
             && let Some(oldest) =
                 cached.iter().min_by_key(|(_, cached)| cached.used).map(|(key, _)| key.clone())
@@ -122,7 +119,7 @@ impl Connections {
 
     /// The number of cached connections.
     pub fn count(&self) -> usize {
-        self.lock().len()
+        self.cached.lock().len()
     }
 }
 

@@ -21,7 +21,7 @@ enum Form {
 
 /// Prints the list.
 pub(super) fn run(args: &MetricsArgs) -> Result<(), Failure> {
-    let list = sorcha_operator_controller::metrics::Metrics::new().list();
+    let list = sorcha_operator_controller::metrics::Metrics::default().list();
     let text = match args.output {
         Form::Table => sorcha_metrics::format_columns(&list),
         Form::Json => serde_json::to_string_pretty(&list).map_err(Failure::failed)? + "\n",
