@@ -68,7 +68,7 @@ impl LocalNetwork {
 impl State {
     fn identity(&mut self, running: &RunningNetwork) -> Result<Arc<Identity>, String> {
         let now = Timestamp::now();
-        if let Some(identity) = self.identity.as_ref().filter(|identity| now < identity.renew_at()) {
+        if let Some(identity) = self.identity.as_ref().filter(|identity| now < identity.renew_at) {
             return Ok(Arc::clone(identity));
         }
         let authority = read_authority(&running.authority).map_err(|error| error.to_string())?;

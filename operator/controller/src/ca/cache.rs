@@ -73,7 +73,7 @@ impl SecretCache {
             inner.identities.remove(&network);
             return;
         };
-        if inner.identities.get(&network).is_some_and(|identity| identity.bundle_pem() != authority.bundle) {
+        if inner.identities.get(&network).is_some_and(|identity| identity.bundle_pem != authority.bundle) {
             inner.identities.remove(&network);
         }
         inner.make_room();
@@ -135,7 +135,7 @@ impl SecretCache {
     /// The operator's identity, until it is due for renewal.
     pub(super) fn identity(&self, network: &SecretKey, now: Timestamp) -> Option<Arc<Identity>> {
         let inner = self.0.lock();
-        inner.identities.get(network).filter(|identity| now < identity.renew_at()).cloned()
+        inner.identities.get(network).filter(|identity| now < identity.renew_at).cloned()
     }
 
     pub(super) fn keep_identity(&self, network: SecretKey, identity: Arc<Identity>) {

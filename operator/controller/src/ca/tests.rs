@@ -474,7 +474,7 @@ async fn a_pool_too_large_for_a_secret_is_refused_before_it_is_sent() {
 async fn the_operators_identity_is_made_anew_at_half_its_life_and_after_a_change_of_root() {
     let (server, authorities) = with_peers(&["ledger-peers-0"]).await;
     let first = authorities.identity(&scope(), day(1)).await.unwrap();
-    assert_eq!(first.uri().as_str(), "spiffe://example.org/net/operator");
+    assert_eq!(first.uri.as_str(), "spiffe://example.org/net/operator");
     let again = authorities.identity(&scope(), day(1) + SignedDuration::from_mins(59)).await.unwrap();
     assert!(Arc::ptr_eq(&first, &again));
     let later = authorities.identity(&scope(), day(1) + SignedDuration::from_mins(61)).await.unwrap();
@@ -483,7 +483,7 @@ async fn the_operators_identity_is_made_anew_at_half_its_life_and_after_a_change
     put_authority(&server, &Authority::generate("example.org", day(0), ROOT_VALIDITY).unwrap());
     authorities.observe(&scope(), &watched(&server), day(1)).await.unwrap();
     let other = authorities.identity(&scope(), day(1)).await.unwrap();
-    assert_ne!(other.bundle_pem(), later.bundle_pem());
+    assert_ne!(other.bundle_pem, later.bundle_pem);
 
     authorities.forget("default", "ledger");
     requests(&server);

@@ -152,7 +152,7 @@ async fn handshake(
     };
     let tcp = TcpStream::connect(address).await.map_err(failed)?;
     tcp.set_nodelay(true).map_err(failed)?;
-    let connector = TlsConnector::from(identity.client());
+    let connector = TlsConnector::from(Arc::clone(&identity.client));
     let name = ServerName::IpAddress(address.ip().into());
     let tls = connector.connect(name, tcp).await.map_err(|error| tls_failed(pod(), address, &error))?;
     let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);

@@ -23,12 +23,16 @@ pub enum IdentityError {
 
 /// `spiffe://<trust domain>/<network id>/operator` with its key, held in memory only.
 pub struct Identity {
-    uri: SpiffeId,
-    issued: IssuedCertificate,
-    bundle_pem: String,
-    retired_pem: String,
-    renew_at: Timestamp,
-    client: Arc<ClientConfig>,
+    /// The URI in the certificate.
+    pub uri: SpiffeId,
+    pub(crate) issued: IssuedCertificate,
+    /// The roots (PEM) that issued the peers' certificates.
+    pub bundle_pem: String,
+    /// The retired roots (PEM), under which the operator may have signed declarations.
+    pub(crate) retired_pem: String,
+    /// When it has to be replaced.
+    pub renew_at: Timestamp,
+    pub(super) client: Arc<ClientConfig>,
 }
 
 impl std::fmt::Debug for Identity {
@@ -59,33 +63,5 @@ impl Identity {
             renew_at,
             client: Arc::new(client),
         })
-    }
-
-    /// Its URI.
-    pub fn uri(&self) -> &SpiffeId {
-        &self.uri
-    }
-
-    /// The roots (PEM) that issued the peers' certificates.
-    pub fn bundle_pem(&self) -> &str {
-        &self.bundle_pem
-    }
-
-    /// When it has to be replaced.
-    pub fn renew_at(&self) -> Timestamp {
-        self.renew_at
-    }
-
-    /// The retired roots (PEM), under which the operator may have signed declarations.
-    pub(crate) fn retired_pem(&self) -> &str {
-        &self.retired_pem
-    }
-
-    pub(crate) fn issued(&self) -> &IssuedCertificate {
-        &self.issued
-    }
-
-    pub(super) fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.client)
     }
 }

@@ -28,14 +28,13 @@ impl DeclarationKey {
         identity: &Identity,
         now: Timestamp,
     ) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let issued = identity.issued();
+        let issued = &identity.issued;
         let certificate =
             certificates_from_pem(issued.cert_pem.as_bytes())?.into_iter().next().unwrap_or_default();
-        let roots =
-            TrustBundle::from_pem([identity.bundle_pem(), identity.retired_pem()].concat().as_bytes())?;
+        let roots = TrustBundle::from_pem((identity.bundle_pem.clone() + &identity.retired_pem).as_bytes())?;
         let signing_root = roots.check_chain(&certificate, NO_INTERMEDIATES, now)?.root_sha256;
         let key = SigningKey::from_pem(issued.key_pem.as_bytes())?;
-        Ok(Self { uri: identity.uri().as_str().to_owned(), key, certificate, roots, signing_root })
+        Ok(Self { uri: identity.uri.to_string(), key, certificate, roots, signing_root })
     }
 
     pub(super) fn sign(&self, unsigned: &Declaration) -> Result<v1::SignedDeclaration, sorcha_pki::KeyError> {

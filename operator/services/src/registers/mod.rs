@@ -171,7 +171,7 @@ impl Pass<'_> {
 
     fn add_register(&self, report: &mut PeerRegisters, register: v1::ReportedRegister) {
         let name = printable(&register.name);
-        if register.founder != self.identity.uri().as_str() {
+        if register.founder != self.identity.uri.as_str() {
             report.founded_by_peers.insert(name, printable(&register.founder));
             return;
         }
