@@ -237,7 +237,7 @@ impl Authority {
         ))
     }
 
-    /// Issues a leaf (PEM) for a key, such as that of a [`crate::SigningRequest`]. Everything else in the certificate comes from `request`.
+    /// Issues a leaf (PEM) for a key, such as that of a signing request. Everything else in the certificate comes from `request`.
     pub fn issue_for_request(
         &self,
         request: &IssueRequest,

@@ -276,7 +276,8 @@ fn sync(directory: &Path) -> std::io::Result<()> {
     fs::File::open(directory)?.sync_all()
 }
 
-fn make_directory(directory: &Path) -> Result<(), FileError> {
+/// Creates a directory and its parents with mode 0700.
+pub fn make_directory(directory: &Path) -> Result<(), FileError> {
     use std::os::unix::fs::DirBuilderExt;
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
     made.map_err(FileError::io(directory, "written"))

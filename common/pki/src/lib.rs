@@ -24,7 +24,7 @@ pub use authority::{Authority, AuthorityError, IssueRequest, IssuedCertificate, 
 pub use denied::{Denied, DeniedError, Revoked};
 pub use describe::{CertificateInfo, describe};
 pub use pem::{PemError, certificates_from_pem};
-pub use request::{KeyWithRequest, RequestError, SigningRequest};
+pub use request::{KeyWithRequest, RequestError};
 pub use sign::{KeyError, PublicKey, SigningKey, private_key_from_pem};
 pub use spiffe::{SpiffeError, SpiffeId};
 pub use trust::{CheckError, TrustBundle, TrustError, VerifiedChain};

@@ -1,6 +1,6 @@
 //! Signing requests (PKCS #10, RFC 2986). An authority takes only the key from them.
 
-use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::oid_registry::OID_SIG_ECDSA_WITH_SHA256;
 use x509_parser::prelude::FromDer;
@@ -8,6 +8,7 @@ use zeroize::Zeroizing;
 
 use crate::authority::AuthorityError;
 use crate::certificate::p256_point;
+use crate::sign::PublicKey;
 
 /// The longest accepted request in bytes; those of peers have about 200.
 pub const REQUEST_BYTES_MAX: usize = 4 * 1024;
@@ -28,18 +29,11 @@ pub enum RequestError {
     BadSignature,
 }
 
-/// A request with a valid signature, which proves that its sender has the key.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SigningRequest {
-    /// The public key as an uncompressed point (SEC 1 § 2.3.3).
-    point: Vec<u8>,
-}
-
 /// A new key with its signing request.
 pub struct KeyWithRequest {
     /// PKCS #8; wiped from memory when dropped.
     pub key_pem: Zeroizing<String>,
-    /// For [`SigningRequest::from_der`].
+    /// For [`PublicKey::of_request`].
     pub request: Vec<u8>,
 }
 
@@ -55,26 +49,16 @@ impl KeyWithRequest {
     }
 }
 
-impl SigningRequest {
-    /// Parses a request and checks that it is signed by its own key.
-    pub fn from_der(der: &[u8]) -> Result<Self, RequestError> {
+impl PublicKey {
+    /// The key of a signing request (DER). Its signature must prove that the sender has the key.
+    pub fn of_request(der: &[u8]) -> Result<Self, RequestError> {
         let short = Some(der).filter(|der| der.len() <= REQUEST_BYTES_MAX);
         let read = short.and_then(|der| X509CertificationRequest::from_der(der).ok());
         let Some(([], request)) = read else { return Err(RequestError::Unreadable) };
         let point = p256_point(&request.certification_request_info.subject_pki);
         let point = point.filter(|_| request.signature_algorithm.algorithm == OID_SIG_ECDSA_WITH_SHA256);
-        let point = point.ok_or(RequestError::KeyType)?.to_vec();
+        let point = point.ok_or(RequestError::KeyType)?;
         request.verify_signature().map_err(|_| RequestError::BadSignature)?;
-        Ok(Self { point })
-    }
-}
-
-impl PublicKeyData for SigningRequest {
-    fn der_bytes(&self) -> &[u8] {
-        &self.point
-    }
-
-    fn algorithm(&self) -> &'static rcgen::SignatureAlgorithm {
-        &PKCS_ECDSA_P256_SHA256
+        Self::from_point(point).ok_or(RequestError::KeyType)
     }
 }

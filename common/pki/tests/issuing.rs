@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use jiff::{SignedDuration, Timestamp};
 use sorcha_pki::authority::{BACKDATED, LEAF_VALIDITY, NAMES_MAX, ROOT_VALIDITY, certificate_to_pem};
 use sorcha_pki::{
-    Authority, AuthorityError, IssueRequest, KeyWithRequest, PublicKey, RequestError, SigningKey,
-    SigningRequest, SpiffeId, TrustBundle, certificates_from_pem, describe, files,
+    Authority, AuthorityError, IssueRequest, KeyWithRequest, PublicKey, RequestError, SigningKey, SpiffeId,
+    TrustBundle, certificates_from_pem, describe, files,
 };
 
 fn now() -> Timestamp {
@@ -130,7 +130,7 @@ fn a_signing_request_gives_its_key_and_nothing_else() {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let wish = rcgen::CertificateParams::new(vec!["wish.example".to_owned()]).unwrap();
     let csr = wish.serialize_request(&key).unwrap().der().to_vec();
-    let asked = SigningRequest::from_der(&csr).unwrap();
+    let asked = PublicKey::of_request(&csr).unwrap();
     let pem = authority().issue_for_request(&IssueRequest::new(peer("frank"), now()), &asked).unwrap();
     let leaf = certificates_from_pem(pem.as_bytes()).unwrap();
     let says = describe(&leaf[0]).unwrap();
@@ -141,7 +141,7 @@ fn a_signing_request_gives_its_key_and_nothing_else() {
     assert!(SigningKey::from_pem(key.serialize_pem().as_bytes()).unwrap().is_of(&leaf[0]).unwrap());
 
     let made = KeyWithRequest::generate().unwrap();
-    SigningRequest::from_der(&made.request).unwrap();
+    PublicKey::of_request(&made.request).unwrap();
     SigningKey::from_pem(made.key_pem.as_bytes()).unwrap();
 }
 
@@ -151,14 +151,14 @@ fn a_signing_request_that_proves_nothing_is_refused_for_its_reason() {
     let mut forged = csr.clone();
     // The last byte of the signature.
     *forged.last_mut().unwrap() ^= 1;
-    assert_eq!(SigningRequest::from_der(&forged), Err(RequestError::BadSignature));
+    assert_eq!(PublicKey::of_request(&forged), Err(RequestError::BadSignature));
     for kind in [&rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519] {
         let other = rcgen::KeyPair::generate_for(kind).unwrap();
         let other = rcgen::CertificateParams::default().serialize_request(&other).unwrap();
-        assert_eq!(SigningRequest::from_der(other.der()), Err(RequestError::KeyType));
+        assert_eq!(PublicKey::of_request(other.der()), Err(RequestError::KeyType));
     }
     for unreadable in [&[][..], &csr[..csr.len() - 1], &[csr.clone(), vec![0]].concat(), &[0x30; 8192]] {
-        assert_eq!(SigningRequest::from_der(unreadable), Err(RequestError::Unreadable));
+        assert_eq!(PublicKey::of_request(unreadable), Err(RequestError::Unreadable));
     }
 }
 

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use jiff::Timestamp;
 use sorcha_pki::{
-    Authority, Denied, IssueRequest, PublicKey, SigningKey, SigningRequest, SpiffeId, TrustBundle,
-    certificates_from_pem, describe, trust,
+    Authority, Denied, IssueRequest, PublicKey, SigningKey, SpiffeId, TrustBundle, certificates_from_pem,
+    describe, trust,
 };
 
 use crate::script::Script;
@@ -58,7 +58,7 @@ pub(crate) fn pem(input: &[u8]) {
 
 /// A signing request. Whatever it asks for, the issued certificate must carry the identity that the issuer chose.
 pub(crate) fn requests(input: &[u8]) {
-    let Ok(asked) = SigningRequest::from_der(input) else { return };
+    let Ok(asked) = PublicKey::of_request(input) else { return };
     let Fixture { authority, trusted, at } = &*FIXTURE;
     let uri: SpiffeId = "spiffe://acme.example/payments/newcomer".parse().expect("a URI");
     if let Ok(issued) = authority.issue_for_request(&IssueRequest::new(uri.clone(), *at), &asked) {

@@ -13,7 +13,7 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 use sorcha_pki::enrolment::{JoinToken, NetworkRef};
 use sorcha_pki::files::{read_identity, write_identity};
-use sorcha_pki::{Authority, IssueRequest, SigningRequest};
+use sorcha_pki::{Authority, IssueRequest, PublicKey};
 use sorcha_proto::v1::enrol_request::Proof;
 use sorcha_proto::v1::enrolment_server::{Enrolment as Service, EnrolmentServer};
 use sorcha_proto::v1::{EnrolRequest, EnrolResponse, GetRootsRequest, GetRootsResponse};
@@ -54,7 +54,7 @@ impl Service for Operator {
         if !is_good {
             return Err(Status::unauthenticated("the token is refused"));
         }
-        let asked = SigningRequest::from_der(&signing_request).unwrap();
+        let asked = PublicKey::of_request(&signing_request).unwrap();
         let issue = IssueRequest::new(uri.parse().unwrap(), Timestamp::now());
         let certificate = self.signer.issue_for_request(&issue, &asked).unwrap();
         let trust = self.signer.certificate_pem().to_owned();

@@ -9,8 +9,9 @@ use jiff::{SignedDuration, Timestamp};
 use sorcha_config::Config;
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::files::{
-    AUTHORITY_KEY_FILE, CERTIFICATE_FILE, FileError, KEY_FILE, RETIRED_FILE, ROSTER_FILE, TRUST_FILE, read,
-    read_authority, read_identity, read_optional, swap_identity, write, write_authority,
+    AUTHORITY_KEY_FILE, CERTIFICATE_FILE, FileError, KEY_FILE, RETIRED_FILE, ROSTER_FILE, TRUST_FILE,
+    make_directory, read, read_authority, read_identity, read_optional, swap_identity, write,
+    write_authority,
 };
 use sorcha_pki::{Authority, KeyError, KeyWithRequest, PublicKey, SigningKey, SpiffeId};
 use sorcha_proto::v1;
@@ -241,12 +242,6 @@ impl MemberFiles {
         ];
         Ok(swap_identity(&self.tls, &files)?)
     }
-}
-
-fn make_directory(directory: &Path) -> Result<(), MembersError> {
-    use std::os::unix::fs::DirBuilderExt as _;
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    made.map_err(|source| FileError::Io { path: directory.to_owned(), verb: "written", source }.into())
 }
 
 #[cfg(test)]

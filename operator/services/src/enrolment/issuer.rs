@@ -9,7 +9,7 @@ use sorcha_operator_plan::status::Note;
 use sorcha_operator_plan::{Validated, denied, names};
 use sorcha_pki::authority::{BACKDATED, LEAF_VALIDITY};
 use sorcha_pki::enrolment::{JoinToken, NetworkRef, OPERATOR, RENEWAL_GRACE};
-use sorcha_pki::{CheckError, Denied, IssueRequest, SigningRequest, SpiffeId, TrustBundle, describe};
+use sorcha_pki::{CheckError, Denied, IssueRequest, PublicKey, SpiffeId, TrustBundle, describe};
 use sorcha_proto::v1::enrol_request::Proof;
 use sorcha_proto::v1::{EnrolRequest, EnrolResponse};
 use tokio::time::Instant;
@@ -111,7 +111,7 @@ impl CertificateIssuer {
         if bytes > REQUEST_BYTES_MAX {
             return Err(Refusal::TooLarge { bytes, most: REQUEST_BYTES_MAX });
         }
-        let asked = SigningRequest::from_der(&request.signing_request)?;
+        let asked = PublicKey::of_request(&request.signing_request)?;
         let uri: SpiffeId = request.uri.parse()?;
         let network = self.network(&caller.place).await?;
         let (mut join_token, mut is_kept) = (None, false);
