@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use sorcha_cli::Failure;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -21,7 +20,7 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
     for warning in &warnings {
         tracing::warn!("{warning}");
     }
-    let stop = CancellationToken::new();
+
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let signalled = async {
         tokio::select! {
@@ -40,7 +39,7 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
             }
         }
         tracing::info!(http = %config.listen_http, grpc = %config.listen_grpc, "serving");
-        serve(&config, &bridge, &stop).await
+        serve(&config, &bridge).await
     };
     // Every write is complete or made good at the next start, so nothing is waited for.
     tokio::select! {

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use sorcha_web::listen::listen;
-use tokio_util::sync::CancellationToken;
 
 use crate::bridge::Bridge;
 use crate::config::Config;
@@ -24,8 +23,8 @@ pub(crate) use own::REGISTERS_PATH;
 /// Sorcha's services take 30 MB.
 const BODY_BYTES_MAX: usize = 30_000_000;
 
-/// Serves both protocols at both ports until `stop`.
-pub(crate) async fn serve(config: &Config, bridge: &Arc<Bridge>, stop: &CancellationToken) -> io::Result<()> {
+/// Serves both protocols at both ports until the future is dropped.
+pub(crate) async fn serve(config: &Config, bridge: &Arc<Bridge>) -> io::Result<()> {
     let app = Router::new()
         .merge(peer_service::routes())
         .merge(submit::routes())
@@ -33,9 +32,6 @@ pub(crate) async fn serve(config: &Config, bridge: &Arc<Bridge>, stop: &Cancella
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(Arc::clone(bridge))
         .merge(grpc::routes(bridge));
-    let serve = |address| {
-        let (app, stop) = (app.clone(), stop.clone());
-        async move { axum::serve(listen(address)?, app).with_graceful_shutdown(stop.cancelled_owned()).await }
-    };
+    let serve = async |address| axum::serve(listen(address)?, app.clone()).await;
     tokio::try_join!(serve(config.listen_http), serve(config.listen_grpc)).map(drop)
 }
