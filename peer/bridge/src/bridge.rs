@@ -27,18 +27,12 @@ pub(crate) struct Bridge {
     pub(crate) registers: Vec<Arc<SharedRegister>>,
     /// The other peers of the network.
     pub(crate) peers: RwLock<Vec<PeerInfo>>,
-    pub(crate) sorcha_requests: SorchaRequests,
-    pub(crate) metrics: Metrics,
-    pub(crate) started: Instant,
-}
-
-/// What Sorcha's services and people have asked for. None of it decides what is replicated: the configuration does.
-#[derive(Debug, Default)]
-pub(crate) struct SorchaRequests {
-    /// Registers that the Register Service advertises.
+    /// Registers that the Register Service advertises. Only the configuration decides what is replicated.
     pub(crate) advertised: Mutex<BTreeSet<String>>,
     /// Registers without a configured home that a person has subscribed.
     pub(crate) wanted: Mutex<BTreeSet<String>>,
+    pub(crate) metrics: Metrics,
+    pub(crate) started: Instant,
 }
 
 impl Bridge {
@@ -66,7 +60,8 @@ impl Bridge {
             services,
             registers,
             peers: RwLock::default(),
-            sorcha_requests: SorchaRequests::default(),
+            advertised: Mutex::default(),
+            wanted: Mutex::default(),
             metrics: Metrics::default(),
             started: Instant::now(),
         })

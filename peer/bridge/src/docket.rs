@@ -164,16 +164,7 @@ impl Docket {
 impl Payload {
     /// Whether the data has this hash, as base64 or as text: a Register Service keeps text that is no base64 as it is.
     fn matches(&self) -> bool {
-        let plain: String = self
-            .data
-            .trim_end_matches('=')
-            .chars()
-            .map(|letter| match letter {
-                '+' => '-',
-                '/' => '_',
-                letter => letter,
-            })
-            .collect();
+        let plain = self.data.trim_end_matches('=').replace('+', "-").replace('/', "_");
         let decoded =
             URL_SAFE_NO_PAD.decode(&plain).is_ok_and(|bytes| hex_sha256(&bytes) == self.hash_as_hex());
         decoded || sha256(&self.data) == self.hash_as_hex()
@@ -210,18 +201,14 @@ fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for unit in text.encode_utf16() {
-        let short = match unit {
-            0x08 => Some("\\b"),
-            0x09 => Some("\\t"),
-            0x0a => Some("\\n"),
-            0x0c => Some("\\f"),
-            0x0d => Some("\\r"),
-            0x5c => Some("\\\\"),
-            _ => None,
-        };
-        match (short, u8::try_from(unit)) {
-            (Some(short), _) => quoted.push_str(short),
-            (None, Ok(byte @ 0x20..=0x7e)) if !b"\"&'+<>`".contains(&byte) => quoted.push(char::from(byte)),
+        match u8::try_from(unit) {
+            Ok(0x08) => quoted.push_str("\\b"),
+            Ok(b'\t') => quoted.push_str("\\t"),
+            Ok(b'\n') => quoted.push_str("\\n"),
+            Ok(0x0c) => quoted.push_str("\\f"),
+            Ok(b'\r') => quoted.push_str("\\r"),
+            Ok(b'\\') => quoted.push_str("\\\\"),
+            Ok(byte @ 0x20..=0x7e) if !b"\"&'+<>`".contains(&byte) => quoted.push(char::from(byte)),
             // Writing to a string does not fail.
             _ => drop(write!(quoted, "\\u{unit:04X}")),
         }

@@ -112,11 +112,7 @@ fn chunked(bytes: Bytes) -> UnsyncBoxBody<Bytes, Infallible> {
 
 /// The cause that the operating system names.
 fn innermost(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
+    error.source().map_or_else(|| error.to_string(), innermost)
 }
 
 #[cfg(test)]

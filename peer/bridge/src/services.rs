@@ -206,15 +206,7 @@ impl SorchaServices {
     /// Sends a request to the Register Service.
     async fn ask(&self, method: Method, path: &str, body: Option<Bytes>) -> Result<Answer, ServiceError> {
         let answer = self.send(method.clone(), &format!("{}{path}", self.config.register), body).await?;
-        if answer.status.is_success() {
-            return Ok(answer);
-        }
-        Err(ServiceError::Refused {
-            service: "the Register Service",
-            request: format!("{method} {path}"),
-            status: answer.status,
-            answer: answer.excerpt(),
-        })
+        successful(answer, "the Register Service", format!("{method} {path}"))
     }
 
     /// Sends a request with a token, once more with a new one if the old one is refused.
@@ -254,14 +246,7 @@ impl SorchaServices {
         if answer.status == StatusCode::UNAUTHORIZED {
             return Err(ServiceError::Credentials(client_id.clone()));
         }
-        if !answer.status.is_success() {
-            return Err(ServiceError::Refused {
-                service: "the Tenant Service",
-                request: format!("POST {path}"),
-                status: answer.status,
-                answer: answer.excerpt(),
-            });
-        }
+        let answer = successful(answer, "the Tenant Service", format!("POST {path}"))?;
         let issued: Issued = read(&answer, path)?;
         let unreadable = |error: http::header::InvalidHeaderValue| ServiceError::Unreadable {
             service: "the Tenant Service",
@@ -275,6 +260,13 @@ impl SorchaServices {
         *token = Some((header.clone(), Instant::now() + lifetime));
         Ok(header)
     }
+}
+
+fn successful(answer: Answer, service: &'static str, request: String) -> Result<Answer, ServiceError> {
+    if answer.status.is_success() {
+        return Ok(answer);
+    }
+    Err(ServiceError::Refused { service, request, status: answer.status, answer: answer.excerpt() })
 }
 
 fn read<T: DeserializeOwned>(answer: &Answer, path: &str) -> Result<T, ServiceError> {

@@ -55,11 +55,9 @@ impl SubmissionState {
 struct Submission {
     /// In the order of submission.
     number: u64,
-    submitted_unix_ms: u64,
-    state: SubmissionState,
+    status: SubmissionStatus,
     /// When the state changed.
     since_unix_ms: u64,
-    reason: String,
 }
 
 /// The submissions of one register that are not sealed.
@@ -74,20 +72,19 @@ pub(crate) struct Submissions {
 impl Submissions {
     /// Adds a submission; one that was refused begins again. Returns false for a repeated request.
     pub(crate) fn add(&mut self, id: &str, now: u64) -> bool {
-        if self.by_id.get(id).is_some_and(|known| known.shown(now).0 != SubmissionState::Refused) {
+        if self.by_id.get(id).is_some_and(|known| known.shown(now).state != SubmissionState::Refused) {
             return false;
         }
         self.remove(id);
         let number = self.next_number;
         self.next_number += 1;
-        let submission = Submission {
-            number,
+        let status = SubmissionStatus {
+            transaction_id: id.to_owned(),
             submitted_unix_ms: now,
             state: SubmissionState::Sent,
-            since_unix_ms: now,
             reason: String::new(),
         };
-        self.by_id.insert(id.to_owned(), submission);
+        self.by_id.insert(id.to_owned(), Submission { number, status, since_unix_ms: now });
         self.order.insert(number, id.to_owned());
         if self.order.len() > REMEMBERED_MAX
             && let Some((_, oldest)) = self.order.pop_first()
@@ -99,19 +96,19 @@ impl Submissions {
 
     /// When an earlier attempt with this id was submitted, if that was refused.
     pub(crate) fn refused_attempt(&self, id: &str, now: u64) -> Option<u64> {
-        let known = self.by_id.get(id).filter(|known| known.shown(now).0 == SubmissionState::Refused)?;
-        Some(known.submitted_unix_ms)
+        let known = self.by_id.get(id).filter(|known| known.shown(now).state == SubmissionState::Refused)?;
+        Some(known.status.submitted_unix_ms)
     }
 
     /// Applies what the home says. Only submissions of this installation are known here.
     pub(crate) fn update(&mut self, outcome: Outcome, now: u64) {
         let Some(submission) = self.by_id.get_mut(&outcome.transaction_id) else { return };
-        submission.state = match outcome.stage {
+        submission.status.state = match outcome.stage {
             Stage::Arrived => SubmissionState::Arrived,
             Stage::Accepted => SubmissionState::Accepted,
             Stage::Refused => SubmissionState::Refused,
         };
-        (submission.since_unix_ms, submission.reason) = (now, outcome.reason);
+        (submission.since_unix_ms, submission.status.reason) = (now, outcome.reason);
     }
 
     /// Forgets a transaction: it is in a docket, or was not sent.
@@ -131,28 +128,17 @@ impl Submissions {
 
     /// The oldest first.
     pub(crate) fn list(&self, now: u64) -> Vec<SubmissionStatus> {
-        let listed = self.order.values().filter_map(|id| Some((id, self.by_id.get(id)?)));
-        listed
-            .map(|(id, submission)| {
-                let (state, reason) = submission.shown(now);
-                SubmissionStatus {
-                    transaction_id: id.clone(),
-                    submitted_unix_ms: submission.submitted_unix_ms,
-                    state,
-                    reason,
-                }
-            })
-            .collect()
+        self.order.values().filter_map(|id| Some(self.by_id.get(id)?.shown(now))).collect()
     }
 }
 
 impl Submission {
     /// A validator that has accepted a transaction may still refuse it, and tells only its log.
-    fn shown(&self, now: u64) -> (SubmissionState, String) {
-        if self.state != SubmissionState::Accepted || now < self.since_unix_ms + SEALED_WITHIN_MS {
-            return (self.state, self.reason.clone());
+    fn shown(&self, now: u64) -> SubmissionStatus {
+        if self.status.state != SubmissionState::Accepted || now < self.since_unix_ms + SEALED_WITHIN_MS {
+            return self.status.clone();
         }
-        let age = self.since_unix_ms.saturating_sub(self.submitted_unix_ms);
+        let age = self.since_unix_ms.saturating_sub(self.status.submitted_unix_ms);
         let reason = if age > AGE_MAX_MS {
             format!(
                 "it reached the home after {} minutes, and validators refuse what is older than an hour: submit it again",
@@ -162,7 +148,7 @@ impl Submission {
             "the home's validator accepted it, but did not seal it: its log says why. Submit it again when that is fixed"
                 .to_owned()
         };
-        (SubmissionState::Refused, reason)
+        SubmissionStatus { state: SubmissionState::Refused, reason, ..self.status.clone() }
     }
 }
 

@@ -224,7 +224,7 @@ async fn advertise_all(State(bridge): Shared, body: Bytes) -> Json<Value> {
     let items = fields.get("advertisements").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let ids = items.iter().filter_map(|item| item["registerId"].as_str().or(item["RegisterId"].as_str()));
     let named: BTreeSet<String> = ids.take(REMEMBERED_MAX).map(str::to_owned).collect();
-    let mut advertised = bridge.sorcha_requests.advertised.lock();
+    let mut advertised = bridge.advertised.lock();
     let added = named.difference(&advertised).count();
     let is_whole = fields.get("fullsync").and_then(Value::as_bool).unwrap_or(false);
     let removed = if is_whole { advertised.difference(&named).count() } else { 0 };
@@ -240,7 +240,7 @@ async fn advertise_all(State(bridge): Shared, body: Bytes) -> Json<Value> {
 
 async fn advertise(State(bridge): Shared, Path(id): Path<String>, body: Bytes) -> Json<Value> {
     let is_public = fields_of(&body).get("ispublic").and_then(Value::as_bool).unwrap_or(false);
-    let mut advertised = bridge.sorcha_requests.advertised.lock();
+    let mut advertised = bridge.advertised.lock();
     if !is_public {
         advertised.remove(&id);
     } else if advertised.len() < REMEMBERED_MAX {
@@ -316,7 +316,7 @@ fn describe_wanted(id: &str) -> Value {
 async fn subscriptions(State(bridge): Shared) -> Json<Vec<Value>> {
     let subscribed = bridge.registers.iter().filter(|register| *register.is_subscribed.borrow());
     let mut list: Vec<Value> = subscribed.map(|register| describe_subscription(&register.status())).collect();
-    list.extend(bridge.sorcha_requests.wanted.lock().iter().map(|id| describe_wanted(id)));
+    list.extend(bridge.wanted.lock().iter().map(|id| describe_wanted(id)));
     Json(list)
 }
 
@@ -327,7 +327,7 @@ async fn subscribe(State(bridge): Shared, Path(id): Path<String>, body: Bytes) -
     }
     let already = || problem(StatusCode::CONFLICT, "the register is subscribed already");
     let Some(register) = bridge.register(&id) else {
-        let mut wanted = bridge.sorcha_requests.wanted.lock();
+        let mut wanted = bridge.wanted.lock();
         if wanted.len() >= REMEMBERED_MAX || !wanted.insert(id.clone()) {
             return already();
         }
@@ -344,7 +344,7 @@ async fn unsubscribe(State(bridge): Shared, Path(id): Path<String>) -> Response 
         // The home of a register serves its replicas in any case.
         Some(register) if register.role == Role::Home => false,
         Some(register) => register.is_subscribed.send_replace(false),
-        None => bridge.sorcha_requests.wanted.lock().remove(&id),
+        None => bridge.wanted.lock().remove(&id),
     };
     if !was_subscribed {
         return problem(StatusCode::NOT_FOUND, "the register is not subscribed");
