@@ -11,6 +11,7 @@ pub mod limits;
 pub mod manual;
 pub mod progress;
 pub mod reference;
+pub mod runtime;
 pub mod text;
 
 pub use console::{Cell, Console, Failure, Format, Tone};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use kube::Client;
 use rand::Rng as _;
+use sorcha_cli::runtime::stop_signal;
 use sorcha_operator_kube::client::{self, ClientError, RequestObserver};
 use sorcha_operator_services::{dashboard, enrolment};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -170,13 +170,8 @@ async fn handle_signals(stop: &CancellationToken) {
 
 /// Waits for SIGINT or SIGTERM.
 pub async fn wait_for_signal() {
-    let (Ok(mut interrupt), Ok(mut terminate)) =
-        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-    else {
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
+    match stop_signal() {
+        Ok(signal) => signal.await,
+        Err(_) => std::future::pending().await,
     }
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use sorcha_cli::completions::{self, Shell};
+use sorcha_cli::runtime::block_on;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::bundle::BundleArgs;
@@ -226,14 +227,6 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
             unreachable!("it needs no cluster")
         }
     }
-}
-
-fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(work);
-    // A pending read of standard input must not keep the process alive.
-    runtime.shutdown_background();
-    result
 }
 
 #[cfg(test)]

@@ -49,12 +49,6 @@ impl ClusterArgs {
     }
 }
 
-/// Runs the future on this thread. The error is that of the runtime.
-fn block_on<F: Future>(work: F) -> Result<F::Output, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(runtime.map_err(Failure::failed)?.block_on(work))
-}
-
 pub(super) fn run(verb: Verb) -> Result<(), Failure> {
     match verb {
         Verb::Run(args) => run::run(&args),

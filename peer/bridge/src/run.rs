@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sorcha_cli::Failure;
-use tokio::signal::unix::{SignalKind, signal};
+use sorcha_cli::runtime::stop_signal;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -20,14 +20,7 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
     for warning in &warnings {
         tracing::warn!("{warning}");
     }
-
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let signalled = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    };
+    let signalled = stop_signal()?;
     let serving = async {
         let bridge = Bridge::connect(&config).await;
         tokio::spawn(Arc::clone(&bridge).watch_peers());

@@ -29,6 +29,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use sorcha_cli::completions::{self, Shell};
+use sorcha_cli::runtime::block_on;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::cursors::{self, CursorsVerb};
 use sorcha_client::drain::{self, DrainArgs};
@@ -230,9 +231,9 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
     let options = cli.options.or_environment();
     let format = options.output;
     match cli.command {
-        Command::Init(args) => start(block_on_value(membership::init(&args, console))?),
+        Command::Init(args) => start(block_on(membership::init(&args, console))?),
         Command::Invite(args) => block_on(membership::invite(&args, console)),
-        Command::Join(args) => start(block_on_value(membership::join(&args, console))?),
+        Command::Join(args) => start(block_on(membership::join(&args, console))?),
         Command::Members => block_on(members::members(&options, console)),
         Command::Remove(args) => membership::remove(&args, console),
         Command::Promote(args) => membership::promote(&args, console),
@@ -313,16 +314,4 @@ fn start(config: Option<PathBuf>) -> Result<(), Failure> {
     let Some(config) = config else { return Ok(()) };
     let (loaded, sha256) = config_file::load_with_digest(&config, None, sorcha_config::Mode::Run)?;
     crate::run::run(&config, loaded, sha256)
-}
-
-fn block_on(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    block_on_value(work)
-}
-
-fn block_on_value<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(work);
-    // A read of standard input that is still waiting must not keep the process.
-    runtime.shutdown_background();
-    result
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use futures::future::OptionFuture;
 use serde::Serialize;
+use sorcha_cli::runtime::stop_signal;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -70,7 +70,7 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
         OptionFuture::from(args.map.map(map))
     );
     // Before the port is printed: a signal that follows at once must release it too.
-    let hold = args.hold.map(|time| (time, handle_signals()));
+    let hold = args.hold.and_then(|time| Some((time, stop_signal().ok()?)));
     let external = mapped.as_ref().and_then(|mapped| mapped.mapping.external);
     let report = Report {
         interfaces: local,
@@ -104,18 +104,6 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
         ));
     }
     Ok(())
-}
-
-/// Handles SIGTERM and SIGINT from now on. The future ends at the first of them.
-fn handle_signals() -> impl Future<Output = ()> {
-    let signals = (signal(SignalKind::terminate()), signal(SignalKind::interrupt()));
-    async {
-        let (Ok(mut terminate), Ok(mut interrupt)) = signals else { return };
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    }
 }
 
 /// Maps a port, and waits for the result.

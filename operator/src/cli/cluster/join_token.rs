@@ -7,11 +7,12 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 use serde_json::json;
+use sorcha_cli::runtime::block_on;
 use sorcha_operator_kube::join_token;
 use sorcha_operator_services::enrolment::{enrol_hint, expiry, parse_validity};
 use sorcha_pki::enrolment::{JoinToken, NetworkRef};
 
-use super::{ClusterArgs, Failure, block_on};
+use super::{ClusterArgs, Failure};
 
 /// Create a token with which a peer outside the cluster gets its certificate, once.
 #[derive(Debug, Args)]
@@ -81,7 +82,7 @@ pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
         let network = args.network.as_deref().unwrap_or_default();
         let place = NetworkRef::new(&namespace, network).map_err(Failure::usage)?;
         join_token::create(&client, &place, &args.peer, args.valid_for, now).await.map_err(Failure::from)
-    })??;
+    })?;
     printed(token, None)
 }
 

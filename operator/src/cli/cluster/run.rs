@@ -1,11 +1,12 @@
 //! `sorcha-operator run`: checks its arguments, starts the log, and runs the controller.
 
 use clap::Args;
+use sorcha_cli::runtime::block_on;
 use sorcha_operator_controller::{Options, RunError};
 use sorcha_operator_services::error_chain;
 
+use super::Failure;
 use super::log::{self, LogFormat};
-use super::{Failure, block_on};
 
 /// Run the networks of a Kubernetes cluster: the operator's main program.
 #[derive(Debug, Args)]
@@ -58,7 +59,7 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
             address.port()
         )));
     }
-    let outcome = block_on(sorcha_operator_controller::run(options.clone()))?;
+    let outcome = block_on(async { Ok(sorcha_operator_controller::run(options.clone()).await) })?;
     outcome.map_err(|error| match error {
         RunError::Client(_) => Failure::Usage(error_chain(&error)),
         RunError::Listen { .. } | RunError::Serve(_) => Failure::Failed(error_chain(&error)),

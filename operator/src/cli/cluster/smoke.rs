@@ -7,9 +7,10 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
+use sorcha_cli::runtime::block_on;
 use sorcha_cli::text::seconds;
 
-use super::{ClusterArgs, Failure, block_on};
+use super::{ClusterArgs, Failure};
 
 /// Test the operator of a cluster: create a network, send a transaction through it, and delete it.
 #[derive(Debug, Args)]
@@ -66,5 +67,5 @@ pub(super) fn run(args: &SmokeArgs) -> Result<(), Failure> {
             let _ = writeln!(std::io::stdout().lock(), "{seconds:>6.1} s  {line}");
         })
         .await
-    })?
+    })
 }
