@@ -53,6 +53,13 @@ pub struct Pool {
     pub hold: Option<Vec<String>>,
 }
 
+impl Pool {
+    /// The number of peers that it asks for. A negative number, which validation refuses, counts as 0.
+    pub fn peers(&self) -> u32 {
+        self.replicas.try_into().unwrap_or_default()
+    }
+}
+
 impl Default for Pool {
     fn default() -> Self {
         Self {

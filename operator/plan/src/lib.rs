@@ -23,7 +23,7 @@ use sha2::{Digest as _, Sha256};
 
 pub use check::Inconsistency;
 pub use model::finding::{Finding, FindingKind};
-pub use model::network::{Invalid, Pool, Validated};
+pub use model::network::{Invalid, Validated};
 pub use model::observed::ObservedNetwork;
 pub use model::{delivery, observed, step};
 pub use plan::{NetworkPlan, plan};

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 use sorcha_config::ConfigFile;
-use sorcha_crds::{Proxy, Size};
+use sorcha_crds::{Pool, Proxy, Size};
 use sorcha_settings::{NONE, SETTINGS, ValueKind};
 
-use crate::model::network::{Pool, Validated};
+use crate::model::network::Validated;
 use crate::names;
 
 /// The first peers of a pool, which other peers contact first. Three, so that one may be down and one may be slow (a guess);

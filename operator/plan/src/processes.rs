@@ -120,7 +120,7 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
     let wanted: Vec<(&str, u32)> = network
         .pools
         .iter()
-        .flat_map(|pool| (0..pool.replicas).map(|ordinal| (pool.name.as_str(), ordinal)))
+        .flat_map(|pool| (0..pool.peers()).map(|ordinal| (pool.name.as_str(), ordinal)))
         .collect();
     let stays: BTreeSet<(&str, u32)> = wanted.iter().copied().collect();
     let leaving = machine.leaving.iter().filter_map(|name| member(&network.name, name));

@@ -52,7 +52,7 @@ impl BugInjection {
         let Some(pool) = object["metadata"]["labels"]["sorcha.org/pool"].as_str() else { return };
         let is_missing = observed.pools.get(pool).is_none_or(|there| there.uid.is_none());
         if let Some(pool) = network.pool(pool).filter(|_| is_missing) {
-            object["spec"]["replicas"] = pool.replicas.into();
+            object["spec"]["replicas"] = pool.peers().into();
         }
     }
 }

@@ -128,7 +128,7 @@ impl<'a> Check<'a> {
             (set_name.len() <= STATEFUL_SET_NAME_MAX, "its name is too long for its pods' labels."),
             (set_name == format!("{}-{}", plan.network, pool.name), "bears another pool's name."),
             (is_dns_label(&last), "the name of its last pod is no DNS label."),
-            (replicas >= u64::from(pool.replicas), "has fewer pods than the manifest wants."),
+            (replicas >= u64::from(pool.peers()), "has fewer pods than the manifest wants."),
             (selects_own, "does not select its own pods alone."),
             (is_replaced_by_operator, "lets its controller replace pods."),
             (is_governed, "has no headless Service that names pods before they are ready."),

@@ -16,7 +16,7 @@ pub fn check_processes(
     let wanted: Vec<(&str, u32)> = network
         .pools
         .iter()
-        .flat_map(|pool| (0..pool.replicas).map(|ordinal| (pool.name.as_str(), ordinal)))
+        .flat_map(|pool| (0..pool.peers()).map(|ordinal| (pool.name.as_str(), ordinal)))
         .collect();
     if plan.peers.len() != wanted.len() {
         let message = format!("{} peers are planned and {} wanted.", plan.peers.len(), wanted.len());

@@ -32,13 +32,13 @@ pub(crate) fn find_oversized_pools(network: &Validated, observed: &ObservedNetwo
         return problems;
     }
     for (index, pool) in network.pools.iter().enumerate() {
-        let uri = network.peer_uri(&names::peer(&network.name, &pool.name, pool.replicas));
+        let uri = network.peer_uri(&names::peer(&network.name, &pool.name, pool.peers()));
         let most = SECRET_BYTES_MAX / (CERTIFICATE_BYTES + 2 * uri.len());
-        if pool.replicas as usize > most {
+        if pool.peers() as usize > most {
             let message = format!(
                 "{} is too many for one pool in a cluster, whose Secret holds the certificates of {most} peers: use several \
                  pools.",
-                pool.replicas
+                pool.peers()
             );
             problems.push(Problem::new(format!("{}.replicas", pool_path(index)), message));
         }

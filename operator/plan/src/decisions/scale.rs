@@ -29,10 +29,10 @@ pub(crate) fn decide(
     let mut replicas = BTreeMap::new();
     for pool in &network.pools {
         let current = members.set_size(&pool.name);
-        let size = if current <= pool.replicas || no_peer_stays {
-            pool.replicas
+        let size = if current <= pool.peers() || no_peer_stays {
+            pool.peers()
         } else {
-            replicas_still_needed(members, &pool.name).clamp(pool.replicas, current)
+            replicas_still_needed(members, &pool.name).clamp(pool.peers(), current)
         };
         replicas.insert(pool.name.clone(), size);
     }

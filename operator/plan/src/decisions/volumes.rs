@@ -1,13 +1,13 @@
 //! Volumes to expand, and StatefulSets to recreate because an immutable field changes.
 
 use serde_json::Value;
-use sorcha_crds::Size;
+use sorcha_crds::{Pool, Size};
 
 use crate::decisions::Decision;
 use crate::kubernetes::stateful_set;
 use crate::model::finding::FindingKind;
 use crate::model::members::Members;
-use crate::model::network::{Pool, Validated};
+use crate::model::network::Validated;
 use crate::model::observed::{ObservedClaim, ObservedNetwork, ObservedPool};
 use crate::model::step::Step;
 use crate::names;
@@ -19,7 +19,7 @@ pub(crate) fn decide(network: &Validated, observed: &ObservedNetwork, members: &
         let current = observed.pools.get(&pool.name);
         decision.steps.extend(current.and_then(|current| recreate(network, pool, current)));
         // A file system grows only while it is mounted, so volumes of removed peers are not expanded.
-        let peers = pool.replicas.max(members.set_size(&pool.name));
+        let peers = pool.peers().max(members.set_size(&pool.name));
         let is_mounted = |it: &&ObservedClaim| it.ordinal < peers && !it.is_terminating;
         let claims = observed.claims.iter().filter(|it| it.pool == pool.name).filter(is_mounted);
         grow(&mut decision, pool, claims);

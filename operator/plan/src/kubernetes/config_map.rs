@@ -3,12 +3,12 @@
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
-use sorcha_crds::Delivery;
+use sorcha_crds::{Delivery, Pool};
 
 use super::pod_template::{OWN_TLS_DIRECTORY, PROXY_DIRECTORY, STATE_DIRECTORY, TLS_DIRECTORY};
 use super::pool_metadata;
 use crate::model::delivery;
-use crate::model::network::{Pool, Validated};
+use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::names::{self, PORT_ADMIN, PORT_API, PORT_PEER};
 use crate::{denied, peer_config};

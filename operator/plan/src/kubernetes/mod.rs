@@ -12,8 +12,9 @@ mod trust_bundle;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use sorcha_crds::Pool;
 
-use crate::model::network::{Pool, Validated};
+use crate::model::network::Validated;
 use crate::model::observed::{ObjectName, ObservedNetwork};
 use crate::names;
 

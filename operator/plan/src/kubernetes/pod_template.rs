@@ -1,11 +1,11 @@
 //! The template of a pool's pods. It meets the `restricted` Pod Security standard.
 
 use serde_json::{Value, json};
-use sorcha_crds::{Delivery, Quantities, Size, Spread, SpreadRule};
+use sorcha_crds::{Delivery, Pool, Quantities, Size, Spread, SpreadRule};
 
 use super::{merge, trust_bundle, without_empty};
 use crate::model::delivery;
-use crate::model::network::{Pool, Validated, grace_seconds};
+use crate::model::network::{Validated, grace_seconds};
 use crate::model::observed::ObservedNetwork;
 use crate::names::{self, ANNOTATION_CONFIG, CONTAINER, ORDINAL_VARIABLE, PORT_ADMIN, PORT_PEER};
 

@@ -2,11 +2,11 @@
 //! so that a new version of the operator replaces no pod.
 
 use serde_json::{Value, json};
-use sorcha_crds::SorchaPeerNetworkSpec;
+use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
 
 use super::{config_map, pod_template};
 use crate::model::delivery;
-use crate::model::network::{Pool, Validated, pools};
+use crate::model::network::{Validated, pools};
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::sha256;
 

@@ -1,10 +1,10 @@
 //! The Services: a headless one for each pool, one for the whole network, and one for each exposed peer.
 
 use serde_json::{Value, json};
-use sorcha_crds::ServiceType;
+use sorcha_crds::{Pool, ServiceType};
 
 use super::{metadata, pool_metadata, without_empty};
-use crate::model::network::{Pool, Validated};
+use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::names::{self, PORT_PEER};
 
@@ -64,7 +64,7 @@ pub(super) fn for_each_peer(network: &Validated, observed: &ObservedNetwork, poo
         });
         Some(service(&metadata, &spec))
     };
-    (0..pool.replicas.max(current)).filter_map(of_peer).collect()
+    (0..pool.peers().max(current)).filter_map(of_peer).collect()
 }
 
 fn service(metadata: &Value, spec: &Value) -> Value {

@@ -2,9 +2,10 @@
 //! network.
 
 use serde_json::{Value, json};
+use sorcha_crds::Pool;
 
 use super::{Sizes, pool_metadata};
-use crate::model::network::{Pool, Validated};
+use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::names::{self, ANNOTATION_RENDERED, ANNOTATION_STOPPED};
 
@@ -27,7 +28,7 @@ pub(super) fn build(
     // Otherwise volumes of stopped pods would be deleted with them.
     let keep_scaled = retain.on_scale_down || stopped.is_some() || network.peers() == 0;
     let mut spec = immutable(network, pool);
-    spec["replicas"] = sizes.replicas.get(&pool.name).copied().unwrap_or(pool.replicas).into();
+    spec["replicas"] = sizes.replicas.get(&pool.name).copied().unwrap_or(pool.peers()).into();
     spec["updateStrategy"] = json!({"type": "OnDelete"});
     spec["persistentVolumeClaimRetentionPolicy"] =
         json!({"whenDeleted": retention(retain.on_delete), "whenScaled": retention(keep_scaled)});

@@ -1,6 +1,6 @@
 //! A valid manifest.
 
-use sorcha_crds::{Expose, Placement, PodTemplate, Problem, Resources, SorchaPeerNetworkSpec, Storage};
+use sorcha_crds::{Pool, Problem, SorchaPeerNetworkSpec};
 
 use crate::names;
 
@@ -39,30 +39,9 @@ pub struct Validated {
     pub spec: SorchaPeerNetworkSpec,
 }
 
-/// A group of peers with the same settings.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Pool {
-    /// Its name; `peers` for the default pool.
-    pub name: String,
-    /// Peers wanted.
-    pub replicas: u32,
-    /// CPU and memory of each peer.
-    pub resources: Option<Resources>,
-    /// The volume of each peer.
-    pub storage: Storage,
-    /// The nodes on which they run.
-    pub placement: Placement,
-    /// Additions to their pods.
-    pub pod_template: Option<PodTemplate>,
-    /// How they are reached from outside the cluster.
-    pub expose: Option<Expose>,
-    /// The labels of the open registers that they hold; `None`: all.
-    pub hold: Option<Vec<String>>,
-}
-
-/// The default pool, then those of `spec.pools` in their order. A negative number of replicas counts as 0.
+/// The default pool, then those of `spec.pools` in their order. A pool that holds all open registers has no `hold`.
 pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
-    let default = sorcha_crds::Pool {
+    let default = Pool {
         name: names::POOL.to_owned(),
         replicas: spec.replicas,
         resources: spec.resources.clone(),
@@ -73,17 +52,7 @@ pub(crate) fn pools(spec: &SorchaPeerNetworkSpec) -> Vec<Pool> {
         hold: spec.hold.clone(),
     };
     let pools = std::iter::once(default).chain(spec.pools.iter().cloned());
-    let checked = pools.map(|pool| Pool {
-        name: pool.name,
-        replicas: pool.replicas.try_into().unwrap_or_default(),
-        resources: pool.resources,
-        storage: pool.storage,
-        placement: pool.placement,
-        pod_template: pool.pod_template,
-        expose: pool.expose,
-        hold: pool.hold.filter(|labels| *labels != ["*"]),
-    });
-    checked.collect()
+    pools.map(|pool| Pool { hold: pool.hold.filter(|labels| *labels != ["*"]), ..pool }).collect()
 }
 
 /// Path of the fields of a pool, by its index in [`pools`].
@@ -114,7 +83,7 @@ impl Validated {
 
     /// Number of wanted peers, in all pools.
     pub fn peers(&self) -> u32 {
-        self.pools.iter().map(|pool| pool.replicas).sum()
+        self.pools.iter().map(Pool::peers).sum()
     }
 }
 

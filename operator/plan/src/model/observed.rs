@@ -75,7 +75,7 @@ impl ObservedNetwork {
         network: &'a Validated,
     ) -> impl Iterator<Item = (&'a str, u32)> {
         let removed = self.pools.keys().filter(|name| network.pool(name).is_none());
-        let known = network.pools.iter().map(|pool| (pool.name.as_str(), pool.replicas));
+        let known = network.pools.iter().map(|pool| (pool.name.as_str(), pool.peers()));
         known.chain(removed.map(|name| (name.as_str(), 0)))
     }
 

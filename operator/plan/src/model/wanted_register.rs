@@ -74,7 +74,7 @@ pub(crate) fn problems(network: &Validated) -> Vec<Problem> {
     let (domain, own_name) = (&network.spec.tls.trust_domain, &network.name);
     let mut planned = Vec::new();
     for pool in &network.pools {
-        let peers = (0..pool.replicas).map(|ordinal| names::peer(own_name, &pool.name, ordinal));
+        let peers = (0..pool.peers()).map(|ordinal| names::peer(own_name, &pool.name, ordinal));
         planned.extend(peers.map(|peer| network.peer_uri(&peer)));
     }
     let mut seen = BTreeSet::new();

@@ -6,13 +6,13 @@ mod conditions;
 mod events;
 mod problems;
 
-use sorcha_crds::{Delivery, PoolStatus, SorchaPeerNetworkStatus};
+use sorcha_crds::{Delivery, Pool, PoolStatus, SorchaPeerNetworkStatus};
 
 use self::conditions::{Verdict, no, unknown, yes};
 use crate::model::delivery;
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members};
-use crate::model::network::{Invalid, Pool, Validated};
+use crate::model::network::{Invalid, Validated};
 use crate::model::observed::{ObservedNetwork, RootSecret};
 use crate::names;
 use crate::plan::NetworkPlan;

@@ -1,9 +1,11 @@
 //! Rules about more than one field: those that the API server applies as CEL, and others.
 
-use sorcha_crds::{Problem, ServiceType, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator};
+use sorcha_crds::{
+    Pool, Problem, ServiceType, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator,
+};
 
 use super::pod_template;
-use crate::model::network::{Pool, grace_seconds, pool_path, pools};
+use crate::model::network::{grace_seconds, pool_path, pools};
 use crate::{denied, names};
 
 /// Maximum number of peers in a network, across all pools.
@@ -17,7 +19,7 @@ const NODE_PORTS_MAX: u32 = 10;
 pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut problems: Vec<Problem> = forgetting(spec).into_iter().collect();
     let pools = pools(spec);
-    let wanted: u64 = pools.iter().map(|pool| u64::from(pool.replicas)).sum();
+    let wanted: u64 = pools.iter().map(|pool| u64::from(pool.peers())).sum();
     if wanted > PEERS_MAX && pools.len() > 1 {
         let message =
             format!("with those of spec.pools makes {wanted} peers; a network has {PEERS_MAX} at most.");
@@ -85,7 +87,7 @@ fn exposure(path: &str, pool: &Pool) -> Vec<Problem> {
     }
     match &expose.address {
         Some(address) => {
-            if let Some(message) = address_problem(address, expose.service_type, pool.replicas) {
+            if let Some(message) = address_problem(address, expose.service_type, pool.peers()) {
                 wrong(".address", &message);
             }
         }

@@ -206,7 +206,7 @@ fn revocations(network: &Validated, beside: &SpiffeId) -> Denied {
 
 /// Refuses the operator's own name, and ordinals beyond the pool's replicas.
 fn check_planned(network: &Validated, peer: &str) -> Result<(), Refusal> {
-    let wanted = pool_of(network, peer).is_none_or(|(pool, ordinal)| ordinal < pool.replicas);
+    let wanted = pool_of(network, peer).is_none_or(|(pool, ordinal)| ordinal < pool.peers());
     if peer == OPERATOR || !wanted { Err(Refusal::NotWanted(peer.to_owned())) } else { Ok(()) }
 }
 

@@ -6,7 +6,8 @@ use jiff::{SignedDuration, Timestamp};
 use rand::Rng as _;
 use sha2::{Digest as _, Sha256};
 use sorcha_cli::Failure;
-use sorcha_operator_plan::{Pool, Validated, names};
+use sorcha_crds::Pool;
+use sorcha_operator_plan::{Validated, names};
 use sorcha_pki::enrolment::{JoinToken, NetworkRef, OPERATOR};
 use sorcha_pki::{SpiffeError, SpiffeId};
 

@@ -1,6 +1,6 @@
 //! The properties that must hold at every step, or after the last disturbance.
 
-use sorcha_crds::Delivery;
+use sorcha_crds::{Delivery, Pool};
 use sorcha_operator_plan::names;
 
 use super::World;
@@ -126,11 +126,10 @@ impl World {
     pub(crate) fn is_complete(&self) -> bool {
         let Some(manifest) = &self.cluster.manifest else { return false };
         let pools = &manifest.validated.pools;
-        let wanted: u32 = pools.iter().map(|pool| pool.replicas).sum();
+        let wanted: u32 = pools.iter().map(Pool::peers).sum();
         let is_right = |pod: &Pod| {
             let set = self.cluster.set_of(&pod.pool);
-            let is_wanted =
-                manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.replicas);
+            let is_wanted = manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.peers());
             is_wanted
                 && pod.status.is_ready
                 && pod.ends_ms.is_none()
@@ -138,7 +137,7 @@ impl World {
         };
         let has_sets = pools
             .iter()
-            .all(|pool| self.cluster.set_of(&pool.name).map_or(0, |it| it.replicas) == pool.replicas);
+            .all(|pool| self.cluster.set_of(&pool.name).map_or(0, |it| it.replicas) == pool.peers());
         has_sets && self.cluster.pods.len() == wanted as usize && self.cluster.pods.values().all(is_right)
     }
 

@@ -134,7 +134,7 @@ impl World {
             .set_of(&pod.pool)
             .filter(|set| Some(set.uid) == pod.owner && set.owner == manifest.uid);
         let Some(set) = set else { return false };
-        let is_asked_for = manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.replicas);
+        let is_asked_for = manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.peers());
         let is_kept = pod.ordinal < set.replicas && !self.injected.refuse_leaving();
         is_asked_for || is_kept
     }
