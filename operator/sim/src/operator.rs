@@ -162,22 +162,15 @@ fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String>
     let is_current =
         world.cluster.authority.as_ref().is_some_and(|authority| authority.root == process.issuer);
     Ok(ObservedPeer {
-        incarnation: process.incarnation,
-        software: "sorcha-peer".to_owned(),
         state: if process.drain.is_some() { "draining" } else { "online" }.to_owned(),
         peers_known: linked,
         peers_linked: linked,
         outbox: volume.map_or(0, |volume| world.cluster.held_alone(&world.ledger, volume).count()),
-        quarantined_origins: Vec::new(),
         is_caught_up: world.has_caught_up(uid),
-        store_fault: None,
-        config_digest: String::new(),
         bundle_digest: hex::encode(Sha256::digest(&process.bundle)),
-        denied_digest: String::new(),
         certificate_not_after_unix_ms: certificate.filter(|_| is_current).unwrap_or(i64::MAX),
         issuer: process.issuer.clone(),
         link_roots: vec![process.issuer.clone()],
-        reload_fault: None,
-        has_operator_registers: false,
+        ..ObservedPeer::default()
     })
 }

@@ -37,8 +37,6 @@ pub(crate) struct World {
     pub(crate) ledger: Ledger,
     /// By uid of their pods.
     pub(crate) peers: BTreeMap<Uid, Process>,
-    /// Number of container starts so far.
-    pub(crate) starts: u64,
     /// The certificate delivery of the pod template that was applied last.
     pub(crate) delivery: Option<Delivery>,
     pub(crate) random: RandomSource,
@@ -59,7 +57,6 @@ impl World {
             cluster,
             ledger: Ledger::default(),
             peers: BTreeMap::new(),
-            starts: 0,
             delivery: None,
             random,
             faults: Faults { is_busy: true, ..Faults::default() },

@@ -166,7 +166,6 @@ fn observed(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPeer, Pee
     }
     let some = |text: &str| (!text.is_empty()).then(|| printable(text));
     Ok(ObservedPeer {
-        incarnation: report.incarnation,
         software: printable(&report.software),
         state: printable(&report.state),
         peers_known: report.peers_known,

@@ -178,10 +178,8 @@ pub struct FailureReason {
 }
 
 /// The fields of a peer's report (`Operate.GetReport`) that decisions need.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ObservedPeer {
-    /// Counts its starts.
-    pub incarnation: u64,
     /// Program and version.
     pub software: String,
     /// `online`, `degraded`, `offline`, `draining`.

@@ -444,7 +444,6 @@ impl Cluster {
             }
             pod.peer = pod.is_ready.then(|| {
                 Ok(ObservedPeer {
-                    incarnation: 1,
                     has_operator_registers: false,
                     software: "sorcha-peer".to_owned(),
                     state: if pod.drain.is_some() { "draining" } else { "online" }.to_owned(),

@@ -17,7 +17,6 @@ const JUST_BEGUN_MS: i64 = 5_000;
 /// The process in a pod.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Process {
-    pub(crate) incarnation: u64,
     started_ms: i64,
     /// Since when applications can use it: once it has a certificate, or after a timeout without one.
     pub(crate) serving_since_ms: Option<i64>,
@@ -37,9 +36,7 @@ impl World {
     pub(crate) fn keep_running(&mut self, pod: &Pod) -> bool {
         let is_new = !self.peers.contains_key(&pod.uid);
         if is_new {
-            self.starts += 1;
-            let (incarnation, started_ms) = (self.starts, self.cluster.now_ms);
-            self.peers.insert(pod.uid, Process { incarnation, started_ms, ..Process::default() });
+            self.peers.insert(pod.uid, Process { started_ms: self.cluster.now_ms, ..Process::default() });
         }
         is_new
     }
