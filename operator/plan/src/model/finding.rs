@@ -1,14 +1,12 @@
 //! What decisions report, for the conditions of a network's status.
 
-use std::borrow::Cow;
-
 /// A reason and message for a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The condition.
     pub kind: FindingKind,
     /// In CamelCase.
-    pub reason: Cow<'static, str>,
+    pub reason: String,
     /// As a sentence; if something is wrong, it says what to do.
     pub message: String,
 }
@@ -25,11 +23,7 @@ pub enum FindingKind {
 }
 
 impl Finding {
-    pub(crate) fn new(
-        kind: FindingKind,
-        reason: impl Into<Cow<'static, str>>,
-        message: impl Into<String>,
-    ) -> Self {
-        Self { kind, reason: reason.into(), message: message.into() }
+    pub(crate) fn new(kind: FindingKind, reason: &str, message: impl Into<String>) -> Self {
+        Self { kind, reason: reason.to_owned(), message: message.into() }
     }
 }

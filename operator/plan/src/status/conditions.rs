@@ -32,8 +32,8 @@ pub(super) fn find<'a>(status: Option<&'a SorchaPeerNetworkStatus>, type_: &str)
 }
 
 /// Builds a condition from each type and verdict. A condition whose status is the same in `before` keeps its transition time.
-pub(super) fn build<const N: usize>(
-    verdicts: [(&str, Verdict); N],
+pub(super) fn build(
+    verdicts: Vec<(&str, Verdict)>,
     before: Option<&SorchaPeerNetworkStatus>,
     generation: Option<i64>,
     now_unix_ms: i64,

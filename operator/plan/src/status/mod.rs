@@ -31,23 +31,17 @@ pub fn status(
     let mut findings = plan.findings.clone();
     findings.extend(problems::find(network, observed, &members));
     let report = Report { network, observed, members: &members, findings: &findings };
-    let verdicts = [
+    let mut verdicts = vec![
         ("Ready", report.ready()),
         ("Progressing", report.progressing()),
         ("Degraded", report.degraded()),
         ("CertificatesReady", report.certificates()),
         ("Linked", report.linked()),
     ];
-    let mut conditions = conditions::build(verdicts, before, network.generation, observed.now_unix_ms);
     if let Some(state) = &observed.registers {
         let (reason, message) = (state.reason(), state.message());
         let verdict = if state.is_declared() { yes(reason, message) } else { no(reason, message) };
-        conditions.extend(conditions::build(
-            [("RegistersDeclared", verdict)],
-            before,
-            network.generation,
-            observed.now_unix_ms,
-        ));
+        verdicts.push(("RegistersDeclared", verdict));
     }
     let pools = report.pools(plan);
     let default = pools.iter().find(|pool| pool.name == names::POOL).cloned().unwrap_or_default();
@@ -60,7 +54,7 @@ pub fn status(
         selector: Some(names::selector_text(&network.name)),
         pools,
         registers: observed.registers.as_ref().map(|state| state.registers.clone()).unwrap_or_default(),
-        conditions,
+        conditions: conditions::build(verdicts, before, network.generation, observed.now_unix_ms),
     }
 }
 
@@ -76,7 +70,7 @@ pub fn status_invalid(
         "The manifest is not valid, and the network is not changed. {}.",
         without_full_stop(&invalid)
     );
-    let verdicts = [
+    let verdicts = vec![
         ("Ready", no("InvalidManifest", &message)),
         ("Progressing", no("InvalidManifest", "Correct the manifest first.")),
         ("Degraded", yes("InvalidManifest", &message)),
@@ -103,7 +97,7 @@ impl Report<'_> {
     fn findings_of(&self, kinds: &[FindingKind]) -> Option<(&str, String)> {
         let findings: Vec<_> = self.findings.iter().filter(|finding| kinds.contains(&finding.kind)).collect();
         let messages: Vec<&str> = findings.iter().map(|finding| finding.message.as_str()).collect();
-        Some((&*findings.first()?.reason, messages.join(" ")))
+        Some((findings.first()?.reason.as_str(), messages.join(" ")))
     }
 
     /// Numbers of wanted peers, and of those whose pods are ready and not being deleted.

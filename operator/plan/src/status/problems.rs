@@ -45,7 +45,7 @@ pub(super) fn find(network: &Validated, observed: &ObservedNetwork, members: &Me
 }
 
 fn trouble(reason: &str, message: String) -> Finding {
-    Finding::new(FindingKind::Degraded, reason.to_owned(), message)
+    Finding::new(FindingKind::Degraded, reason, message)
 }
 
 fn refused(refused: &RefusedObject) -> Finding {
