@@ -219,30 +219,24 @@ pub(crate) fn parse_url(text: &str) -> Result<(String, Credentials), String> {
 
 /// Reads `http://host:port` of a collector of traces; the port is that of OTLP over HTTP where none is written.
 pub(crate) fn parse_collector(text: &str) -> Result<String, String> {
-    let (text, shown) = (text.trim(), excerpt(text));
-    let host = without_http(text);
-    if host == text {
-        return Err(format!(
-            "'{shown}' is not a collector address: write http://host:port; for a collector that needs TLS, run an agent beside the peer"
-        ));
-    }
-    let address = parse_host_port(host, Some(4318));
-    address
-        .map(|address| address.to_string())
-        .map_err(|error| format!("'{shown}' is not a collector address: {}", error.advice()))
+    let tls_advice = "; for a collector that needs TLS, run an agent beside the peer";
+    parse_http_address(text, "collector", 4318, tls_advice)
 }
 
 /// Reads `http://host:port` of a service beside the program, without a slash at its end.
 pub(crate) fn parse_service(text: &str) -> Result<String, String> {
-    let (text, shown) = (text.trim(), excerpt(text));
+    Ok(format!("http://{}", parse_http_address(text, "service", 80, "")?))
+}
+
+/// The `host:port` behind `http://`. `tls_advice` ends the error for a text with another scheme or with none.
+fn parse_http_address(text: &str, kind: &str, port: u16, tls_advice: &str) -> Result<String, String> {
+    let text = text.trim();
+    let refused = |advice: &str| format!("'{}' is not a {kind} address: {advice}", excerpt(text));
     let host = without_http(text);
     if host == text {
-        return Err(format!("'{shown}' is not a service address: write http://host:port"));
+        return Err(refused(&format!("write http://host:port{tls_advice}")));
     }
-    let address = parse_host_port(host, Some(80));
-    address
-        .map(|address| format!("http://{address}"))
-        .map_err(|error| format!("'{shown}' is not a service address: {}", error.advice()))
+    Ok(parse_host_port(host, Some(port)).map_err(|error| refused(error.advice()))?.to_string())
 }
 
 /// Scheme, `name:password` and host with port.

@@ -4,7 +4,7 @@ use crate::value::{Range, ValueKind};
 use crate::{ENVIRONMENT, HOST_NAME, NONE, REQUIRED, SettingDefinition};
 
 /// A setting that only configuration files and variables have, or that the manifest describes for itself.
-const fn of_file(
+pub(crate) const fn of_file(
     key: &'static str,
     kind: ValueKind,
     default: &'static str,

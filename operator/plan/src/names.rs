@@ -85,11 +85,6 @@ pub fn peer_uri(trust_domain: &str, network_id: &str, peer: &str) -> String {
     format!("spiffe://{trust_domain}/{network_id}/{peer}")
 }
 
-/// The operator's identity towards the peers: `spiffe://<trust domain>/<network id>/operator`.
-pub fn operator_uri(trust_domain: &str, network_id: &str) -> String {
-    format!("spiffe://{trust_domain}/{network_id}/operator")
-}
-
 fn text_map<const N: usize>(pairs: [(&str, &str); N]) -> BTreeMap<String, String> {
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }

@@ -2,8 +2,9 @@
 
 use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest as _, Sha256};
-use sorcha_operator_plan::{names, observed};
+use sorcha_operator_plan::observed;
 use sorcha_pki::{Authority, IssueRequest, SpiffeId};
+use sorcha_registers::operator_uri;
 
 use crate::peers::{Identity, IdentityError};
 
@@ -42,7 +43,7 @@ impl Signer {
         network_id: &str,
         now: Timestamp,
     ) -> Result<Identity, IdentityError> {
-        let uri: SpiffeId = names::operator_uri(trust_domain, network_id).parse()?;
+        let uri: SpiffeId = operator_uri(trust_domain, network_id).parse()?;
         let request =
             IssueRequest { not_after: now + OPERATOR_VALIDITY, ..IssueRequest::new(uri.clone(), now) };
         let issued = self.authority.issue(&request)?;

@@ -12,11 +12,11 @@ use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
-use sorcha_operator_plan::names;
 use sorcha_pki::IssueRequest;
 use sorcha_pki::enrolment::NetworkRef;
 use sorcha_proto::v1::enrolment_server::{Enrolment, EnrolmentServer};
 use sorcha_proto::v1::{EnrolRequest, EnrolResponse, GetRootsRequest, GetRootsResponse};
+use sorcha_registers::operator_uri;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -139,7 +139,7 @@ impl EndpointCache {
         let network = self.issuer.network(place).await?;
         let now = Timestamp::now();
         let signer = self.issuer.source.signer(place, &network, now).await?;
-        let uri = names::operator_uri(&network.spec.tls.trust_domain, &network.network_id).parse()?;
+        let uri = operator_uri(&network.spec.tls.trust_domain, &network.network_id).parse()?;
         let request = IssueRequest { not_after: now + ENDPOINT_VALIDITY, ..IssueRequest::new(uri, now) };
         let issued = signer.authority.issue(&request)?;
         // Includes the root, for clients that know only its digest.
