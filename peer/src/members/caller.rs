@@ -60,12 +60,11 @@ async fn call<T>(
 
 /// Why a peer has not exchanged rosters. Nothing proves that it is a peer of the network.
 #[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(super) enum UpdateError {
     /// It says that this peer is no member.
-    #[error("{0}")]
     Refused(String),
     /// It does not answer.
-    #[error("{0}")]
     Failed(String),
 }
 

@@ -47,24 +47,19 @@ pub enum RegisterChange {
 
 /// Why a register was not changed. Each text is a whole sentence.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub enum RegisterError {
     /// The change is wrong.
-    #[error("{0}")]
     Invalid(String),
     /// This peer knows no register of that name.
-    #[error("{0}")]
     NotFound(String),
     /// It knows one already.
-    #[error("{0}")]
     Exists(String),
     /// This peer may not make the change.
-    #[error("{0}")]
     NotAllowed(String),
     /// It cannot make the change yet.
-    #[error("{0}")]
     NotReady(String),
     /// The declaration could not be signed or stored.
-    #[error("{0}")]
     Failed(String),
     /// The peer is shutting down.
     #[error("the peer is shutting down")]

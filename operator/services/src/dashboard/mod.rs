@@ -25,15 +25,13 @@ use view::Dashboard;
 
 /// Why a request to the dashboard failed.
 #[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub enum DashboardError {
     /// 403.
-    #[error("{0}")]
     Refused(String),
     /// 404.
-    #[error("{0}")]
     Missing(String),
     /// 503.
-    #[error("{0}")]
     Unavailable(String),
 }
 

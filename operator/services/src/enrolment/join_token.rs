@@ -18,15 +18,13 @@ pub const VALIDITY_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// Why no join token was created.
 #[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub enum JoinError {
     /// The API server did not answer.
-    #[error("{0}")]
     Unreachable(String),
     /// The API server refused, or the network has no authority yet.
-    #[error("{0}")]
     Refused(String),
     /// There is no such network, or it does not run on this machine.
-    #[error("{0}")]
     NoNetwork(String),
     /// The peer's name does not fit a SPIFFE URI.
     #[error(transparent)]
