@@ -40,6 +40,12 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
+/// Refers to a blob (OCI image-spec 1.0, descriptor.md). `kind` ends its media type.
+fn descriptor(kind: &str, blob: &[u8]) -> Value {
+    let media_type = format!("application/vnd.oci.image.{kind}");
+    json!({"mediaType": media_type, "digest": format!("sha256:{}", digest(blob)), "size": blob.len()})
+}
+
 /// The archive of an image and its id, the digest that `docker images` and `crictl images` show.
 ///
 /// `config` is that of the image's configuration: user, entrypoint, labels (OCI image-spec 1.0, config.md).
@@ -65,43 +71,27 @@ pub(super) fn image(
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": {
-            "mediaType": "application/vnd.oci.image.config.v1+json",
-            "digest": format!("sha256:{id}"),
-            "size": config.len(),
-        },
-        "layers": [{
-            "mediaType": "application/vnd.oci.image.layer.v1.tar",
-            "digest": format!("sha256:{layer_digest}"),
-            "size": layer.len(),
-        }],
+        "config": descriptor("config.v1+json", config.as_bytes()),
+        "layers": [descriptor("layer.v1.tar", &layer)],
     })
     .to_string();
     let manifest_digest = digest(manifest.as_bytes());
     // containerd takes only whole names.
     let registry = if name.contains('/') { "" } else { "docker.io/library/" };
-    let index = json!({
-        "schemaVersion": 2,
-        "mediaType": "application/vnd.oci.image.index.v1+json",
-        "manifests": [{
-            "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "digest": format!("sha256:{manifest_digest}"),
-            "size": manifest.len(),
-            "platform": {"architecture": platform.architecture(), "os": "linux"},
-            "annotations": {
-                "org.opencontainers.image.ref.name": tag,
-                "io.containerd.image.name": format!("{registry}{name}:{tag}"),
-            },
-        }],
-    })
-    .to_string();
+    let mut listed = descriptor("manifest.v1+json", manifest.as_bytes());
+    listed["platform"] = json!({"architecture": platform.architecture(), "os": "linux"});
+    listed["annotations"] = json!({
+        "org.opencontainers.image.ref.name": tag,
+        "io.containerd.image.name": format!("{registry}{name}:{tag}"),
+    });
+    let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [listed]});
     let [manifest_blob, config_blob, layer_blob] =
         [&manifest_digest, &id, &layer_digest].map(|digest| format!("blobs/sha256/{digest}"));
     let docker_index =
         json!([{"Config": config_blob, "RepoTags": [format!("{name}:{tag}")], "Layers": [layer_blob]}]);
     let archive = write_tar(&[
         ("oci-layout", 0o644, ROOT, br#"{"imageLayoutVersion":"1.0.0"}"#),
-        ("index.json", 0o644, ROOT, index.as_bytes()),
+        ("index.json", 0o644, ROOT, index.to_string().as_bytes()),
         ("manifest.json", 0o644, ROOT, docker_index.to_string().as_bytes()),
         ("blobs/", 0o755, ROOT, &[]),
         ("blobs/sha256/", 0o755, ROOT, &[]),
