@@ -221,7 +221,7 @@ impl Fleet {
                     if member.is_linked(size)
                         && let Some(ended) = member.ended.take()
                     {
-                        events.push(Event::Returned { peer, pid, ms: millis(ended.elapsed()) });
+                        events.push(Event::Returned { peer, pid, ms: ended.elapsed().as_millis() as u64 });
                     }
                 }
             }
@@ -231,7 +231,8 @@ impl Fleet {
                     member.status = PeerStatus::default();
                     member.ended.get_or_insert_with(Instant::now);
                 }
-                events.push(Event::Exited { peer: peer.clone(), how, restart_in_ms: millis(restart_in) });
+                let restart_in_ms = restart_in.as_millis() as u64;
+                events.push(Event::Exited { peer: peer.clone(), how, restart_in_ms });
                 if let Some(failures) = crash_loop {
                     let log = PeerFolder(&member.process.directory).log();
                     let lines = log::last_lines(&log, LOG_LINES);
@@ -455,8 +456,4 @@ fn handover_suffix(handover: &Handover) -> String {
     let Handover { remaining, reason, .. } = handover;
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     format!(" and hands over {remaining} transactions{reason}")
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

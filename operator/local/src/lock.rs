@@ -11,14 +11,9 @@ use sorcha_cli::Failure;
 
 use super::state::file_failure;
 
-/// Held until dropped.
-#[derive(Debug)]
-pub(super) struct Lock {
-    _file: File,
-}
-
 /// Acquires the lock and writes process id and manifest into the file, for the error of a second supervisor.
-pub(super) fn acquire(path: &Path, network: &str, manifest: &Path) -> Result<Lock, Failure> {
+/// The lock is held until the file is dropped.
+pub(super) fn acquire(path: &Path, network: &str, manifest: &Path) -> Result<File, Failure> {
     let failed = |error: std::io::Error| file_failure("locking", path, error);
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path).map_err(failed)?;
@@ -32,7 +27,7 @@ pub(super) fn acquire(path: &Path, network: &str, manifest: &Path) -> Result<Loc
         .and_then(|()| file.rewind())
         .and_then(|()| file.write_all(holder.as_bytes()))
         .map_err(failed)?;
-    Ok(Lock { _file: file })
+    Ok(file)
 }
 
 fn already_locked(path: &Path, network: &str) -> Failure {

@@ -83,7 +83,6 @@ pub async fn run(options: Options) -> Result<(), Failure> {
         trust_domain: String::new(),
         is_rejected: false,
         registers,
-        name: manifest.name().to_owned(),
         manifest,
         options,
         binary,
@@ -122,7 +121,6 @@ async fn listen(ports: [u16; 4]) -> Option<(TcpListener, SocketAddr)> {
 
 struct Supervisor {
     options: Options,
-    name: String,
     /// The last valid manifest.
     manifest: LocalManifest,
     binary: PathBuf,
@@ -174,7 +172,7 @@ impl Supervisor {
                 "other peers cannot join: the ports {ENROLMENT_PORTS:?} of 127.0.0.1 are in use"
             ));
         };
-        if let Err(error) = self.enrolment.write_address(&self.name, &address.to_string()) {
+        if let Err(error) = self.enrolment.write_address(self.manifest.name(), &address.to_string()) {
             return self.warn(format!("other peers cannot join: {error}"));
         }
         servers.spawn(enrolment::serve(listener, self.enrolment.clone()));
@@ -184,7 +182,7 @@ impl Supervisor {
     fn start(&mut self) -> Result<(), Failure> {
         let plan = self.plan(&self.manifest.clone(), None)?;
         self.reporter.report(&Event::Planned {
-            network: self.name.clone(),
+            network: self.manifest.name().to_owned(),
             peers: plan.peers.len(),
             directory: self.state.root().to_owned(),
             binary: self.binary.clone(),
@@ -243,12 +241,12 @@ impl Supervisor {
         let path = &self.options.manifest;
         let text = text.map_err(|error| unreadable(path, error))?;
         let manifest = LocalManifest::parse(&text).map_err(|why| invalid(path, &why))?;
-        if manifest.name() != self.name {
+        if manifest.name() != self.manifest.name() {
             let why = format!(
                 "metadata.name is now {}, but this network is {}; write the old name, or start another \
                  `sorcha-operator local` for the new one",
                 manifest.name(),
-                self.name
+                self.manifest.name()
             );
             return Err(invalid(path, &why));
         }
@@ -376,13 +374,13 @@ impl Supervisor {
 
     fn report_ready(&mut self, seconds: f64) {
         self.reporter.report(&Event::Ready {
-            network: self.name.clone(),
+            network: self.manifest.name().to_owned(),
             seconds,
             endpoints: self.state.endpoints(),
             binary: self.binary.clone(),
             manifest: self.options.manifest.clone(),
             dashboard: self.dashboard_address.map(|address| address.to_string()),
-            peers: self.fleet.endpoints(&self.name).peers,
+            peers: self.fleet.endpoints(self.manifest.name()).peers,
         });
     }
 
@@ -397,7 +395,7 @@ impl Supervisor {
         let message = format!(
             "the network {} was not linked after {seconds} s; allow it more time with --join-deadline, or see the \
              logs in {}",
-            self.name,
+            self.manifest.name(),
             self.state.root().display()
         );
         self.reporter.report(&Event::Stopping { reason: "the join deadline has passed".to_owned() });
@@ -417,13 +415,13 @@ impl Supervisor {
     }
 
     fn write_endpoints(&mut self) {
-        let endpoints = self.fleet.endpoints(&self.name);
+        let endpoints = self.fleet.endpoints(self.manifest.name());
         let peers = self.fleet.planned().iter().zip(&endpoints.peers).map(|(peer, endpoint)| {
             let port = endpoint.pid.map(|_| peer.ports.peer);
             local_member(&peer.pool, &peer.name, &peer.uri, port)
         });
         self.dashboard_source.update(RunningNetwork {
-            network: self.name.clone(),
+            network: self.manifest.name().to_owned(),
             trust_domain: self.trust_domain.clone(),
             network_id: self.manifest.network.network_id.clone(),
             authority: self.state.ca(),
