@@ -52,12 +52,6 @@ pub struct IssuedInvitation {
     used_by: Option<PublicKey>,
 }
 
-impl fmt::Debug for IssuedInvitation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("IssuedInvitation").field("uri", &self.uri).finish_non_exhaustive()
-    }
-}
-
 /// A text is no invitation. The message does not repeat it, since it may contain a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(

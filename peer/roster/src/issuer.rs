@@ -48,12 +48,6 @@ impl From<PemError> for IssueError {
     }
 }
 
-impl std::fmt::Debug for Issuer {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Issuer").field("authority", &self.authority).finish_non_exhaustive()
-    }
-}
-
 impl Issuer {
     /// With the root that the network key has admitted or will admit.
     pub fn new(authority: Authority) -> Result<Self, IssueError> {

@@ -44,12 +44,6 @@ impl fmt::Debug for RecoveryCode {
     }
 }
 
-impl fmt::Debug for NetworkKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkKey").finish_non_exhaustive()
-    }
-}
-
 impl RecoveryCode {
     /// A new one. `None` if the system has no entropy.
     pub fn generate() -> Option<Self> {

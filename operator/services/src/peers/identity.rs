@@ -35,15 +35,6 @@ pub struct Identity {
     pub(super) client: Arc<ClientConfig>,
 }
 
-impl std::fmt::Debug for Identity {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Identity")
-            .field("uri", &self.uri)
-            .field("renew_at", &self.renew_at)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Identity {
     /// `root`: has the roots of the peers. `renew_at`: when the identity has to be replaced.
     pub fn new(
