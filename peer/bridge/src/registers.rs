@@ -11,20 +11,22 @@ use tokio::sync::{Notify, watch};
 use crate::submissions::{SubmissionStatus, Submissions};
 
 /// The part of this installation in a register.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Role {
     /// Its validator seals the register.
     Home,
     /// It holds a copy.
+    #[default]
     Replica,
 }
 
 /// How a register is doing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum State {
     /// Nothing is known yet: no docket has come, or no service has answered.
+    #[default]
     Waiting,
     /// Dockets are missing here, or not published yet.
     Behind,
@@ -35,7 +37,7 @@ pub(crate) enum State {
 }
 
 /// A register as REST and the command line show it.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RegisterStatus {
     pub(crate) id: String,
@@ -85,18 +87,12 @@ pub(crate) struct SharedRegister {
 /// What changes while dockets pass.
 #[derive(Debug, Default)]
 struct Progress {
-    name: String,
-    /// Number of the next docket here.
-    next: u64,
+    /// The name and the counters. [`SharedRegister::status`] fills in the other fields.
+    status: RegisterStatus,
     /// Number of the next docket at the home, at least; none: unknown.
     head: Option<u64>,
-    transactions: u64,
-    partly_verified: u64,
     /// By the part of the bridge that failed.
     errors: BTreeMap<&'static str, String>,
-    refused: String,
-    failures: u32,
-    updated_unix_ms: u64,
 }
 
 impl SharedRegister {
@@ -118,12 +114,12 @@ impl SharedRegister {
     }
 
     pub(crate) fn set_name(&self, name: &str) {
-        name.clone_into(&mut self.progress.lock().name);
+        name.clone_into(&mut self.progress.lock().status.name);
     }
 
     /// The next docket here, as its Register Service says.
     pub(crate) fn set_next(&self, next: u64) {
-        self.progress.lock().next = next;
+        self.progress.lock().status.dockets = next;
     }
 
     /// The home has dockets up to this number, without it.
@@ -135,23 +131,23 @@ impl SharedRegister {
     /// A docket has been written or published.
     pub(crate) fn add_docket(&self, number: u64, transactions: usize, is_partly_verified: bool) {
         let mut progress = self.progress.lock();
-        progress.next = number + 1;
+        progress.status.dockets = number + 1;
         progress.head = progress.head.max(Some(number + 1));
-        progress.transactions += transactions as u64;
-        progress.partly_verified += u64::from(is_partly_verified);
-        progress.updated_unix_ms = sorcha_cli::text::now_unix_ms();
+        progress.status.transactions += transactions as u64;
+        progress.status.partly_verified += u64::from(is_partly_verified);
+        progress.status.updated_unix_ms = sorcha_cli::text::now_unix_ms();
     }
 
     /// Remembers the error of a part of the bridge until [`Self::clear_error`].
     pub(crate) fn set_error(&self, part: &'static str, error: String) {
         let mut progress = self.progress.lock();
-        progress.failures = progress.failures.saturating_add(1);
+        progress.status.failures = progress.status.failures.saturating_add(1);
         progress.errors.insert(part, error);
     }
 
     /// A peer that is not the home has published a docket.
     pub(crate) fn set_refused(&self, origin: &str, number: u64) {
-        self.progress.lock().refused =
+        self.progress.lock().status.refused =
             format!("docket {number} of {origin}, which is not the register's home");
     }
 
@@ -160,14 +156,14 @@ impl SharedRegister {
         let mut progress = self.progress.lock();
         progress.errors.remove(part);
         if progress.errors.is_empty() {
-            progress.failures = 0;
+            progress.status.failures = 0;
         }
     }
 
     pub(crate) fn status(&self) -> RegisterStatus {
         let submissions = self.submissions.lock().list(sorcha_cli::text::now_unix_ms());
         let progress = self.progress.lock();
-        let behind = progress.head.unwrap_or_default().saturating_sub(progress.next);
+        let behind = progress.head.unwrap_or_default().saturating_sub(progress.status.dockets);
         let error = progress.errors.values().next();
         let state = match (error, progress.head) {
             (Some(_), _) => State::Failed,
@@ -175,21 +171,16 @@ impl SharedRegister {
             (None, Some(_)) if behind > 0 => State::Behind,
             (None, Some(_)) => State::Current,
         };
+        let (id, home, error) = (self.id.clone(), self.home.clone(), error.cloned().unwrap_or_default());
         RegisterStatus {
-            id: self.id.clone(),
-            name: progress.name.clone(),
+            id,
             role: self.role,
-            home: self.home.clone(),
+            home,
             state,
-            dockets: progress.next,
             behind,
-            transactions: progress.transactions,
-            partly_verified: progress.partly_verified,
-            error: error.cloned().unwrap_or_default(),
-            refused: progress.refused.clone(),
-            failures: progress.failures,
-            updated_unix_ms: progress.updated_unix_ms,
+            error,
             submissions,
+            ..progress.status.clone()
         }
     }
 }

@@ -297,20 +297,8 @@ fn describe_subscription(status: &RegisterStatus) -> Value {
 
 /// A register that a person wants, but whose home is not configured.
 fn describe_wanted(id: &str) -> Value {
-    json!({
-        "registerId": id,
-        "mode": "FullReplica",
-        "syncState": "Subscribing",
-        "lastSyncedDocketVersion": 0,
-        "lastSyncedTransactionVersion": 0,
-        "totalDocketsInChain": 0,
-        "syncProgressPercent": 0.0,
-        "canParticipateInValidation": false,
-        "isReceiving": false,
-        "lastSyncAt": null,
-        "consecutiveFailures": 0,
-        "errorMessage": "add the register with its home to the bridge's setting `registers`",
-    })
+    let error = "add the register with its home to the bridge's setting `registers`".to_owned();
+    describe_subscription(&RegisterStatus { id: id.to_owned(), error, ..RegisterStatus::default() })
 }
 
 async fn subscriptions(State(bridge): Shared) -> Json<Vec<Value>> {
