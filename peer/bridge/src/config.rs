@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use sorcha_cli::Failure;
-use sorcha_config::{Mode, Problem, RegisterHome, Surroundings, Values, load_values};
+use sorcha_config::{Mode, Problem, RegisterHome, Surroundings, load_values};
 use sorcha_settings::BRIDGE;
 use sorcha_text::api_address::ApiAddress;
 
@@ -40,30 +40,25 @@ pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<(Config, Vec<Probl
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
         .collect();
     let surroundings = Surroundings { environment, host_name: None };
-    let (values, warnings) = load_values(&BRIDGE, &yaml, &surroundings, mode).map_err(|problems| {
+    let (mut values, warnings) = load_values(&BRIDGE, &yaml, &surroundings, mode).map_err(|problems| {
         let place = file.map_or_else(|| "the environment".to_owned(), |file| file.display().to_string());
         Failure::Usage(format!("{place}: {problems}"))
     })?;
-    Ok((Config::from(values), warnings))
-}
-
-impl From<Values> for Config {
-    fn from(mut values: Values) -> Self {
-        Self {
-            registers: values.take("registers"),
-            peer_api: values.take("peer.api"),
-            peer_token_file: values.take_optional("peer.tokenFile"),
-            listen_http: values.take("listen.http"),
-            listen_grpc: values.take("listen.grpc"),
-            services: Services {
-                register: values.take("services.register"),
-                tenant: values.take("services.tenant"),
-                validator: values.take("services.validator"),
-                client_id: values.take("services.clientId"),
-                client_secret: values.take("services.clientSecret"),
-            },
-            log_level: values.take("log.level"),
-            logs_json: values.take::<String>("log.format") == "json",
-        }
-    }
+    let config = Config {
+        registers: values.take("registers"),
+        peer_api: values.take("peer.api"),
+        peer_token_file: values.take_optional("peer.tokenFile"),
+        listen_http: values.take("listen.http"),
+        listen_grpc: values.take("listen.grpc"),
+        services: Services {
+            register: values.take("services.register"),
+            tenant: values.take("services.tenant"),
+            validator: values.take("services.validator"),
+            client_id: values.take("services.clientId"),
+            client_secret: values.take("services.clientSecret"),
+        },
+        log_level: values.take("log.level"),
+        logs_json: values.take::<String>("log.format") == "json",
+    };
+    Ok((config, warnings))
 }

@@ -127,7 +127,7 @@ impl Docket {
         for id in &self.transaction_ids {
             let Some(transaction) = transactions.get(id) else { return Ok(None) };
             let Some(payload) = transaction.payloads.iter().flatten().next() else { return Ok(None) };
-            level.push(sha256(&format!(
+            level.push(sha256(format!(
                 r#"{{"TransactionId":{},"PayloadHash":{},"Timestamp":{}}}"#,
                 quote(id),
                 quote(&payload.hash),
@@ -140,13 +140,13 @@ impl Docket {
         while level.len() > 1 {
             // An odd last one is paired with itself.
             level =
-                level.chunks(2).map(|pair| sha256(&format!("{}{}", pair[0], pair[pair.len() - 1]))).collect();
+                level.chunks(2).map(|pair| sha256(format!("{}{}", pair[0], pair[pair.len() - 1]))).collect();
         }
         Ok(level.pop())
     }
 
     fn hash_with(&self, register: &str, root: &str) -> Result<String, DocketError> {
-        Ok(sha256(&format!(
+        Ok(sha256(format!(
             r#"{{"RegisterId":{},"DocketNumber":{},"PreviousHash":{},"MerkleRoot":{},"Timestamp":{}}}"#,
             quote(register),
             self.number,
@@ -165,8 +165,7 @@ impl Payload {
     /// Whether the data has this hash, as base64 or as text: a Register Service keeps text that is no base64 as it is.
     fn matches(&self) -> bool {
         let plain = self.data.trim_end_matches('=').replace('+', "-").replace('/', "_");
-        let decoded =
-            URL_SAFE_NO_PAD.decode(&plain).is_ok_and(|bytes| hex_sha256(&bytes) == self.hash_as_hex());
+        let decoded = URL_SAFE_NO_PAD.decode(&plain).is_ok_and(|bytes| sha256(bytes) == self.hash_as_hex());
         decoded || sha256(&self.data) == self.hash_as_hex()
     }
 
@@ -188,11 +187,7 @@ pub(crate) fn unix_milliseconds(time: &str) -> Option<i64> {
     Some(time.as_millisecond())
 }
 
-fn sha256(text: &str) -> String {
-    hex_sha256(text.as_bytes())
-}
-
-fn hex_sha256(bytes: &[u8]) -> String {
+fn sha256(bytes: impl AsRef<[u8]>) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
