@@ -69,27 +69,26 @@ pub async fn detect(
             );
         }
     };
-    let answering = async {
-        if detector.settings.nat.answer_stun {
-            answer_stun(detector.settings.listen, stop.clone()).await;
-        }
-    };
     let detecting = stop.run_until_cancelled(async {
         tokio::join!(
             detector.receive_dialled_addresses(),
             detector.request_dial_backs(),
             detector.watch_interfaces(),
             detector.detect_nat(),
+            answer_stun(&detector.settings),
             detector.watch_mapping(mappings, false),
             detector.watch_mapping(firewall, true),
         )
     });
-    tokio::join!(detecting, mapping, answering);
+    tokio::join!(detecting, mapping);
 }
 
 /// Answers STUN requests by UDP at the number of the peer port. Each address has its own socket, so that answers come from the address
 /// that was asked.
-async fn answer_stun(listen: SocketAddr, stop: CancellationToken) {
+async fn answer_stun(Settings { listen, nat, .. }: &Settings) {
+    if !nat.answer_stun {
+        return;
+    }
     loop {
         let local = interfaces::local_addresses().unwrap_or_default();
         let addresses = match listen.ip() {
@@ -99,19 +98,18 @@ async fn answer_stun(listen: SocketAddr, stop: CancellationToken) {
             any if any.is_unspecified() => ip_addresses(&local),
             address => vec![address],
         };
-        let at = |address| answer_stun_at(SocketAddr::new(address, listen.port()), stop.clone());
+        let at = |address| answer_stun_at(SocketAddr::new(address, listen.port()));
         let answering = join_all(addresses.into_iter().take(STUN_ADDRESSES_MAX).map(at));
         tokio::select! {
-            () = stop.cancelled() => return,
             _ = futures::future::join(answering, pending::<()>()) => {}
             _ = interfaces::wait_for_change(&local) => {}
         }
     }
 }
 
-async fn answer_stun_at(address: SocketAddr, stop: CancellationToken) {
+async fn answer_stun_at(address: SocketAddr) {
     match UdpSocket::bind(address).await {
-        Ok(socket) => stun::server::serve(socket, stop).await,
+        Ok(socket) => stun::server::serve(socket).await,
         Err(error) => {
             tracing::warn!(
                 "cannot answer STUN requests at UDP {address}: {error}; nat.answerStun: false turns them off"

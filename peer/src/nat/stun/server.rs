@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
 
 use super::message::{self, MESSAGE_BYTES_MAX};
 use crate::transport::RateLimit;
@@ -27,12 +26,12 @@ const SOURCES: usize = 4_096;
 /// After an error of the socket, so that a lasting one takes no processor time.
 const ERROR_PAUSE: Duration = Duration::from_millis(20);
 
-/// Answers on this socket until it is told to stop.
-pub async fn serve(socket: UdpSocket, stop: CancellationToken) {
+/// Answers on this socket until the future is dropped.
+pub async fn serve(socket: UdpSocket) {
     let mut limits = RateLimits::new();
     let mut buffer = [0; MESSAGE_BYTES_MAX];
-    while let Some(received) = stop.run_until_cancelled(socket.recv_from(&mut buffer)).await {
-        let Ok((length, source)) = received else {
+    loop {
+        let Ok((length, source)) = socket.recv_from(&mut buffer).await else {
             sleep(ERROR_PAUSE).await;
             continue;
         };

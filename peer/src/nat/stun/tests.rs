@@ -15,7 +15,7 @@ async fn serving(at: IpAddr) -> (SocketAddr, DropGuard) {
     let socket = UdpSocket::bind((at, 0)).await.unwrap();
     let address = socket.local_addr().unwrap();
     let stop = CancellationToken::new();
-    tokio::spawn(server::serve(socket, stop.clone()));
+    tokio::spawn(stop.clone().run_until_cancelled_owned(server::serve(socket)));
     (address, stop.drop_guard())
 }
 
