@@ -1,7 +1,6 @@
 //! `dashboard`: the address of a peer's dashboard.
 
 use clap::Args;
-use serde::Serialize;
 use sorcha_cli::{Console, Failure, Format, browser};
 
 use super::admin;
@@ -18,11 +17,6 @@ pub(super) struct DashboardArgs {
     open: bool,
 }
 
-#[derive(Serialize)]
-struct DashboardJson {
-    page: String,
-}
-
 pub(super) async fn dashboard(
     options: &GlobalOptions,
     args: &DashboardArgs,
@@ -34,7 +28,7 @@ pub(super) async fn dashboard(
     let page = format!("http://{address}/dashboard/");
     match options.output {
         Format::Table => writeln!(console.out, "{page}")?,
-        format => console.value(format, &DashboardJson { page: page.clone() })?,
+        format => console.value(format, &serde_json::json!({ "page": page }))?,
     }
     if args.open { browser::open(&page, console) } else { Ok(()) }
 }

@@ -37,7 +37,7 @@ const INVITATION_KEPT: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// Where the files are, and whose they are.
 #[derive(Debug, Clone)]
 pub struct MemberFiles {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     tls: PathBuf,
     /// The member.
     pub uri: SpiffeId,
@@ -87,11 +87,6 @@ impl MemberFiles {
     pub fn has_roster(&self) -> Result<bool, MembersError> {
         let path = self.directory.join(ROSTER_FILE);
         path.try_exists().map_err(|source| FileError::Io { path, verb: "read", source }.into())
-    }
-
-    /// The directory.
-    pub fn directory(&self) -> &Path {
-        &self.directory
     }
 
     /// Changes whenever the roster does.

@@ -30,7 +30,7 @@ pub(super) struct LastSeen {
 
 impl LastSeen {
     pub(super) fn load(files: &MemberFiles) -> Self {
-        let text = read_optional(&files.directory().join(LAST_SEEN_FILE)).unwrap_or_default();
+        let text = read_optional(&files.directory.join(LAST_SEEN_FILE)).unwrap_or_default();
         let by_name: BTreeMap<String, u64> = serde_json::from_slice(&text).unwrap_or_default();
         Self { saved: by_name.clone(), by_name, ..Self::default() }
     }
@@ -39,7 +39,7 @@ impl LastSeen {
     pub(super) fn save(&mut self, files: &MemberFiles) -> Result<(), MembersError> {
         if self.saved != self.by_name {
             let text = serde_json::to_vec(&self.by_name).expect("names and numbers are JSON");
-            write(&files.directory().join(LAST_SEEN_FILE), &text, 0o600)?;
+            write(&files.directory.join(LAST_SEEN_FILE), &text, 0o600)?;
             self.saved.clone_from(&self.by_name);
         }
         Ok(())

@@ -48,7 +48,7 @@ pub(super) struct Editor<'a> {
     name: &'a str,
     credentials: Arc<Credentials>,
     /// `None`: this peer knows no register of that name.
-    view: Option<RegisterView>,
+    pub(super) view: Option<RegisterView>,
     guard: NameGuard,
 }
 
@@ -62,11 +62,6 @@ impl<'a> Editor<'a> {
         let guard = node.register_locks().lock(name).await;
         let view = node.register(name.to_owned()).await?;
         Ok(Self { node, name, credentials: tls.current(), view, guard })
-    }
-
-    /// The register as it is.
-    pub(super) fn view(&self) -> Option<&RegisterView> {
-        self.view.as_ref()
     }
 
     async fn apply(self, change: &RegisterChange) -> Result<(), RegisterError> {

@@ -73,7 +73,7 @@ async fn update_all(node: &NodeHandle, credentials: Arc<Credentials>) -> Vec<Reg
 async fn update(node: NodeHandle, name: String, rules: Arc<Rules>) -> Result<(), RegisterError> {
     let editor = Editor::open(&node, &name).await?;
     // Another owner may have done it meanwhile.
-    let Some(view) = editor.view() else { return Ok(()) };
+    let Some(view) = &editor.view else { return Ok(()) };
     let Some(edit) = rules.next_edit(view) else { return Ok(()) };
     let now = Arc::clone(&view.declaration);
     let removed: Vec<&str> =
