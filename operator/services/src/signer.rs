@@ -1,5 +1,7 @@
 //! A network's certificate authority, ready to sign.
 
+use std::sync::Arc;
+
 use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest as _, Sha256};
 use sorcha_operator_plan::observed;
@@ -7,6 +9,7 @@ use sorcha_pki::{Authority, IssueRequest, SpiffeId};
 use sorcha_registers::operator_uri;
 
 use crate::peers::{Identity, IdentityError};
+use crate::tls;
 
 /// Validity of the operator's own certificate, which is renewed after half of it. A guess: short enough to limit the use of a
 /// stolen one, and the authority is read from the API server only once an hour.
@@ -47,6 +50,9 @@ impl Signer {
         let request =
             IssueRequest { not_after: now + OPERATOR_VALIDITY, ..IssueRequest::new(uri.clone(), now) };
         let issued = self.authority.issue(&request)?;
-        Identity::new(uri, &issued, &self.seen, now + OPERATOR_VALIDITY / 2)
+        let (bundle_pem, retired_pem) = (self.seen.bundle.clone(), self.seen.retired.clone());
+        let client = tls::client_config(&issued, &bundle_pem);
+        let client = Arc::new(client.map_err(|error| IdentityError::Tls(error.to_string()))?);
+        Ok(Identity { uri, issued, bundle_pem, retired_pem, renew_at: now + OPERATOR_VALIDITY / 2, client })
     }
 }

@@ -10,7 +10,8 @@ use sorcha_tls::{CertificateVerifier, HTTP2, Identity};
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// For calls to peers whose certificates these roots have issued. The caller compares the peer's identity afterwards.
-pub(crate) fn client_config(issued: &IssuedCertificate, roots: TrustBundle) -> Result<ClientConfig, Failure> {
+pub(crate) fn client_config(issued: &IssuedCertificate, roots_pem: &str) -> Result<ClientConfig, Failure> {
+    let roots = TrustBundle::from_pem(roots_pem.as_bytes())?;
     let verifier = CertificateVerifier::new(Arc::new(move |leaf, intermediates, now| {
         roots.check_leaf(leaf, intermediates, now).map(drop).map_err(|error| error.to_string())
     }));

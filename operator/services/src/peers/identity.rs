@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use rustls::ClientConfig;
-use sorcha_operator_plan::observed::SigningRoot;
-use sorcha_pki::{AuthorityError, IssuedCertificate, SpiffeError, SpiffeId, TrustBundle};
-
-use crate::tls;
+use sorcha_pki::{AuthorityError, IssuedCertificate, SpiffeError, SpiffeId};
 
 /// Why the operator has no certificate of its own.
 #[derive(Debug, thiserror::Error)]
@@ -32,27 +29,5 @@ pub struct Identity {
     pub(crate) retired_pem: String,
     /// When it has to be replaced.
     pub renew_at: Timestamp,
-    pub(super) client: Arc<ClientConfig>,
-}
-
-impl Identity {
-    /// `root`: has the roots of the peers. `renew_at`: when the identity has to be replaced.
-    pub fn new(
-        uri: SpiffeId,
-        issued: &IssuedCertificate,
-        root: &SigningRoot,
-        renew_at: Timestamp,
-    ) -> Result<Self, IdentityError> {
-        let failed = |error: &dyn std::fmt::Display| IdentityError::Tls(error.to_string());
-        let roots = TrustBundle::from_pem(root.bundle.as_bytes()).map_err(|error| failed(&error))?;
-        let client = tls::client_config(issued, roots).map_err(|error| failed(&error))?;
-        Ok(Self {
-            uri,
-            issued: issued.clone(),
-            bundle_pem: root.bundle.clone(),
-            retired_pem: root.retired.clone(),
-            renew_at,
-            client: Arc::new(client),
-        })
-    }
+    pub(crate) client: Arc<ClientConfig>,
 }
