@@ -105,11 +105,6 @@ pub fn client(
     Ok(builder.with_layer(&RateLimitLayer { limiter, observer, retry_time_max: RETRY_TIME_MAX }).build())
 }
 
-/// No response began in time.
-#[derive(Debug, thiserror::Error)]
-#[error("no answer from the API server within {} s", DEADLINE.as_secs())]
-struct NoAnswer;
-
 #[derive(Clone)]
 struct RateLimitLayer {
     limiter: Arc<Mutex<AdaptiveRateLimiter>>,
@@ -157,7 +152,8 @@ where
         }
         let sent = Instant::now();
         let answer = inner.lock().await.ready().await?.call(Request::from_parts(parts.clone(), body));
-        let answer = tokio::time::timeout(DEADLINE, answer).await.unwrap_or_else(|_| Err(NoAnswer.into()));
+        let late = |_| Err(format!("no answer from the API server within {} s", DEADLINE.as_secs()).into());
+        let answer = tokio::time::timeout(DEADLINE, answer).await.unwrap_or_else(late);
         let code = answer.as_ref().map(|answer| answer.status().as_u16()).ok();
         observer(SentRequest { verb, resource, code, took: sent.elapsed() });
         let Some(pause) = answer.as_ref().ok().and_then(retry_delay) else { return answer };

@@ -141,18 +141,13 @@ impl Cluster {
 
     /// The peer that `--peer` names, else the first that is ready.
     pub(super) async fn selected_peer(&self) -> Result<PeerConnection, Failure> {
-        Ok(self.peer_connection(&self.selected_peer_name().await?))
-    }
-
-    /// The name of [`Self::selected_peer`].
-    pub(super) async fn selected_peer_name(&self) -> Result<String, Failure> {
         let network = self.network().await?.name_any();
         let peers = self.peers(&network).await?;
         let chosen = match &self.global.peer {
             Some(name) => pick(&peers, name)?,
             None => peers.iter().find(|peer| peer.is_ready).or(peers.first()),
         };
-        chosen.map(|peer| peer.name.clone()).ok_or_else(|| {
+        chosen.map(|peer| self.peer_connection(&peer.name)).ok_or_else(|| {
             let known = peers.iter().map(|peer| peer.name.as_str()).collect::<Vec<_>>().join(", ");
             match &self.global.peer {
                 Some(name) if !known.is_empty() => {

@@ -72,10 +72,10 @@ pub(super) async fn dashboard(
 }
 
 async fn peer_dashboard(cluster: &Cluster) -> Result<DashboardTarget, Failure> {
-    let pod = cluster.selected_peer_name().await?;
+    let connection = cluster.selected_peer().await?;
     // Fails early if the peer cannot be reached.
-    drop(cluster.peer_connection(&pod).admin().await?);
-    let page = "dashboard/".to_owned();
+    drop(connection.admin().await?);
+    let (pod, page) = (connection.peer, "dashboard/".to_owned());
     Ok(DashboardTarget { what: pod.clone(), page, pods: cluster.pods(), pod, port: PORT_ADMIN })
 }
 

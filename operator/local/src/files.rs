@@ -19,7 +19,8 @@ pub(super) fn write_plan(
     for process in plan.peers.iter().chain(&plan.leaving) {
         let folder = PeerFolder(&process.directory);
         create_directory(&folder.state())?;
-        write_if_changed(&folder.config(), config_text(process).as_bytes(), 0o644)?;
+        let config = format!("{HEADING}{}", process.config.to_yaml());
+        write_if_changed(&folder.config(), config.as_bytes(), 0o644)?;
         write_if_changed(&folder.denied(), process.denied.as_bytes(), 0o644)?;
     }
     renew_certificates(state, &plan.trust_domain, plan.peers.iter().chain(&plan.leaving), now)
@@ -43,9 +44,4 @@ pub(super) fn renew_certificates<'a>(
         }
     }
     Ok(renewed)
-}
-
-fn config_text(process: &PeerProcess) -> String {
-    let text = serde_saphyr::to_string(&process.config).expect("strings and numbers always have a YAML form");
-    format!("{HEADING}{text}")
 }

@@ -62,19 +62,16 @@ struct Header {
 /// The claims of a token (RFC 7519 § 4) that are used.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct Claims {
-    #[serde(default)]
-    aud: Audiences,
+    aud: Option<Audiences>,
     exp: Option<i64>,
     nbf: Option<i64>,
     #[serde(rename = "kubernetes.io")]
     pub(super) kubernetes: Option<Bound>,
 }
 
-#[derive(Debug, Clone, Default, Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 #[serde(untagged)]
 enum Audiences {
-    #[default]
-    None,
     One(String),
     Several(Vec<String>),
 }
@@ -102,9 +99,9 @@ impl Claims {
 
     pub(super) fn is_for(&self, audience: &str) -> bool {
         match &self.aud {
-            Audiences::None => false,
-            Audiences::One(one) => one == audience,
-            Audiences::Several(several) => several.iter().any(|one| one == audience),
+            None => false,
+            Some(Audiences::One(one)) => one == audience,
+            Some(Audiences::Several(several)) => several.iter().any(|one| one == audience),
         }
     }
 }

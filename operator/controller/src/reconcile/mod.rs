@@ -101,11 +101,9 @@ impl NetworkMetrics {
     /// Takes certificate times that this reconcile could not read from the previous metrics.
     #[must_use]
     pub(crate) fn or_previous(mut self, previous: Option<&Self>) -> Self {
-        let end = |of: fn(&Self) -> Option<i64>| previous.and_then(of);
-        self.certificate_end_unix_ms =
-            self.certificate_end_unix_ms.or_else(|| end(|it| it.certificate_end_unix_ms));
-        self.authority_end_unix_ms =
-            self.authority_end_unix_ms.or_else(|| end(|it| it.authority_end_unix_ms));
+        let Some(previous) = previous else { return self };
+        self.certificate_end_unix_ms = self.certificate_end_unix_ms.or(previous.certificate_end_unix_ms);
+        self.authority_end_unix_ms = self.authority_end_unix_ms.or(previous.authority_end_unix_ms);
         self
     }
 }

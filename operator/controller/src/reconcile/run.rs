@@ -312,21 +312,17 @@ fn metrics(
         certificate_end_unix_ms: issued.chain(reported).min(),
         authority_end_unix_ms: root.map(|it| it.not_after_unix_ms),
         is_authority_changing: root.is_some_and(|it| it.change != RootChange::None),
-        conditions: conditions(status),
+        ..metrics_of_status(status)
     }
 }
 
-/// For an invalid manifest, of which only the last status is known.
+/// What a status tells. For an invalid manifest nothing more is known.
 fn metrics_of_status(status: &SorchaPeerNetworkStatus) -> NetworkMetrics {
     let count = |count: i32| u32::try_from(count).unwrap_or_default();
     NetworkMetrics {
         wanted: status.pools.iter().map(|pool| count(pool.wanted)).sum(),
         ready: count(status.peers_ready),
-        conditions: conditions(status),
+        conditions: status.conditions.iter().map(|it| (it.type_.clone(), it.status == "True")).collect(),
         ..NetworkMetrics::default()
     }
-}
-
-fn conditions(status: &SorchaPeerNetworkStatus) -> Vec<(String, bool)> {
-    status.conditions.iter().map(|it| (it.type_.clone(), it.status == "True")).collect()
 }
