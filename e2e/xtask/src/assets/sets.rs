@@ -90,14 +90,12 @@ pub(super) const HELM_3: Set = Set {
     ..COMMON
 };
 pub(super) const HELM_4: Set = Set {
-    what: "Helm",
     version: "4.2.0",
     directory: "helm4",
     module: "helm.sh/helm/v4",
     version_in: &["helm.sh/helm/v4/internal/version.version"],
     programs: &[("helm.sh/helm/v4/cmd/helm", "helm")],
-    conda_packages: &["kubernetes-helm"],
-    ..COMMON
+    ..HELM_3
 };
 
 /// Speaks gRPC without a client of its own, as docs/guides/applications.md shows it.

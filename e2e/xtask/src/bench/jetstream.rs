@@ -1,12 +1,13 @@
 //! Sorcha beside NATS JetStream under the same load. The Go program `e2e/jetstream` measures.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Args, Output, build_release};
+use super::{ANY_MORE, Args, Output, build_release};
 use crate::assets;
 use crate::shell::{Usage, Workspace, output, say};
 
@@ -136,28 +137,20 @@ struct Target {
     what: String,
     /// Or why there is none.
     value: Result<f64, String>,
-    bound: Bound,
-}
-
-#[derive(Clone, Copy)]
-enum Bound {
-    AtLeast(f64),
-    AtMost(f64),
+    /// Up to a limit, or from a limit on.
+    allowed: RangeInclusive<f64>,
 }
 
 impl Target {
     fn is_met(&self) -> bool {
-        self.value.as_ref().is_ok_and(|value| match self.bound {
-            Bound::AtLeast(limit) => *value >= limit,
-            Bound::AtMost(limit) => *value <= limit,
-        })
+        self.value.as_ref().is_ok_and(|value| self.allowed.contains(value))
     }
 
     /// One line, which says by how much the target is missed.
     fn describe(&self) -> String {
-        let (relation, limit) = match self.bound {
-            Bound::AtLeast(limit) => ("at least", limit),
-            Bound::AtMost(limit) => ("at most", limit),
+        let (relation, limit) = match self.allowed.clone().into_inner() {
+            (least, ANY_MORE) => ("at least", least),
+            (_, most) => ("at most", most),
         };
         let verdict = match &self.value {
             Ok(value) if self.is_met() => format!("{value:.0}, met"),
@@ -178,7 +171,7 @@ fn list_targets(report: &Value, seconds: u32) -> Vec<Target> {
     let rate = largest("sorcha", "offered");
     let share = rate.clone().and_then(|rate| Ok(100.0 * rate / largest("jetstream", "offered")?));
     let at_least =
-        |what: &str, value, limit| Target { what: what.to_owned(), value, bound: Bound::AtLeast(limit) };
+        |what: &str, value, limit| Target { what: what.to_owned(), value, allowed: limit..=ANY_MORE };
     let mut targets = vec![
         at_least("largest rate, a second", rate, RATE_MIN),
         at_least("largest rate, % of JetStream's", share, 100.0 * SHARE_MIN),
@@ -196,7 +189,7 @@ fn list_targets(report: &Value, seconds: u32) -> Vec<Target> {
             Some(row) => row["cpuUs"].as_f64().ok_or_else(|| "the report lacks cpuUs".to_owned()),
         };
         let what = format!("processor time per message at {rate} a second, us");
-        targets.push(Target { what, value, bound: Bound::AtMost(limit) });
+        targets.push(Target { what, value, allowed: 0.0..=limit });
     }
     targets
 }

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::Result;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::layout::{
     API_PORT, BRIDGE, CGROUP, DNS_SERVICE, Layout, NODE, NODE_ADDRESS, PAUSE_IMAGE, PODS, SERVICES,
@@ -79,9 +79,9 @@ pub(super) fn write_files(layout: &Layout) -> Result<()> {
     std::fs::create_dir_all(layout.path("cni"))?;
     let files = [
         ("containerd.toml", containerd(layout)),
-        ("cni/pods.conflist", network(layout)),
-        ("kubelet.json", kubelet(layout)),
-        ("kube-proxy.json", kube_proxy(layout)),
+        ("cni/pods.conflist", network(layout).to_string()),
+        ("kubelet.json", kubelet(layout).to_string()),
+        ("kube-proxy.json", kube_proxy(layout).to_string()),
         ("Corefile", corefile(layout)),
     ];
     for (name, text) in files {
@@ -115,7 +115,7 @@ disabled_plugins = ["io.containerd.snapshotter.v1.btrfs", "io.containerd.snapsho
     )
 }
 
-fn network(layout: &Layout) -> String {
+fn network(layout: &Layout) -> Value {
     json!({
         "cniVersion": "0.4.0",
         "name": "pods",
@@ -132,10 +132,9 @@ fn network(layout: &Layout) -> String {
             },
         }],
     })
-    .to_string()
 }
 
-fn kubelet(layout: &Layout) -> String {
+fn kubelet(layout: &Layout) -> Value {
     json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
@@ -167,10 +166,9 @@ fn kubelet(layout: &Layout) -> String {
         // Files of ConfigMaps and Secrets follow within this, as in every cluster.
         "syncFrequency": "60s",
     })
-    .to_string()
 }
 
-fn kube_proxy(layout: &Layout) -> String {
+fn kube_proxy(layout: &Layout) -> Value {
     json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
@@ -182,7 +180,6 @@ fn kube_proxy(layout: &Layout) -> String {
         // A network of its own has none to set.
         "conntrack": {"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
     })
-    .to_string()
 }
 
 /// Names of the cluster; every other name does not exist, since there is no way out.
