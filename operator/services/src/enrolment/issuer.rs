@@ -51,14 +51,6 @@ struct IssuedCertificate {
     expires: Timestamp,
 }
 
-/// What a request has proven so far, for the Event about a refusal.
-#[derive(Default)]
-struct Proven {
-    peer: Option<SpiffeId>,
-    /// `metadata.uid` of the manifest.
-    manifest: Option<String>,
-}
-
 impl CertificateIssuer {
     /// `source` has the manifests and authorities.
     pub(super) fn new(source: impl IdentitySource) -> Self {
@@ -74,7 +66,7 @@ impl CertificateIssuer {
     ) -> Result<EnrolResponse, Status> {
         let (proof, source, network) = (proof_kind(&request), caller.source, caller.place.to_string());
         let asked: String = request.uri.chars().take(300).collect();
-        let mut proven = Proven::default();
+        let mut proven = None;
         match self.decide(caller, request, now, &mut proven).await {
             Ok(IssuedCertificate { response, uri, expires }) => {
                 self.source.count("issued");
@@ -85,7 +77,7 @@ impl CertificateIssuer {
                 let (reason, sentence) = (refusal.reason(), refusal.sentence());
                 self.source.count(reason);
                 warn!(%source, network, ?asked, proof, reason, "no certificate was issued: {sentence}");
-                if let Proven { peer: Some(peer), manifest: Some(manifest) } = proven {
+                if let Some((peer, manifest)) = proven {
                     let note = format!("{} gets no certificate: {sentence}.", peer.peer());
                     let note = Note { is_warning: true, reason: "EnrolmentRefused".to_owned(), note };
                     self.source.record_event(&caller.place, &manifest, &note).await;
@@ -95,12 +87,14 @@ impl CertificateIssuer {
         }
     }
 
+    /// Issues or refuses. Once the caller has proven its identity, `proven` gets it with `metadata.uid` of the manifest, for the
+    /// Event about a refusal.
     async fn decide(
         &self,
         caller: &Caller,
         request: EnrolRequest,
         now: Timestamp,
-        proven: &mut Proven,
+        proven: &mut Option<(SpiffeId, String)>,
     ) -> Result<IssuedCertificate, Refusal> {
         let allowed = self.limiter.lock().take(caller.source, Instant::now());
         allowed.map_err(|wait| Refusal::TooOften {
@@ -139,7 +133,7 @@ impl CertificateIssuer {
             }
         };
         if join_token.is_none() {
-            *proven = Proven { peer: Some(peer.clone()), manifest: network.uid.clone() };
+            *proven = network.uid.clone().map(|manifest| (peer.clone(), manifest));
         }
         if peer != uri {
             return Err(Refusal::OtherIdentity { proven: peer.to_string(), asked: uri });
