@@ -68,7 +68,7 @@ impl World {
             };
             self.cluster.certificates.insert(peer.clone(), certificate);
         }
-        self.cluster.others.insert(secret, Other { owner: Some(manifest.uid), applied: 0 });
+        self.cluster.others.insert(secret, Other { owner: manifest.uid, applied: 0 });
     }
 
     fn rotate(&mut self, step: &RotationStep) {

@@ -91,10 +91,10 @@ fn fail_unless(holds: bool) -> Result<(), Interruption> {
 /// Whether an object with a planned name has another owner, such as a manifest that was just deleted.
 pub(crate) fn is_foreign(world: &World, manifest: Uid, object: &ObjectName) -> bool {
     let owner = match object.kind.as_str() {
-        "StatefulSet" => world.cluster.sets.get(&object.name).map(|set| Some(set.owner)),
+        "StatefulSet" => world.cluster.sets.get(&object.name).map(|set| set.owner),
         _ => world.cluster.others.get(object).map(|other| other.owner),
     };
-    owner.flatten().is_some_and(|owner| owner != manifest)
+    owner.is_some_and(|owner| owner != manifest)
 }
 
 /// Executes the plan of one reconcile.
@@ -193,7 +193,7 @@ impl Executor<'_> {
                 if is_set {
                     world.apply_set(self.manifest, &object, digest);
                 } else {
-                    let made = Other { owner: Some(self.manifest.uid), applied: digest };
+                    let made = Other { owner: self.manifest.uid, applied: digest };
                     world.cluster.others.insert(name.clone(), made);
                     if name.kind == "ConfigMap" {
                         world.cluster.configured.insert((self.manifest.uid, name.name.clone()));
@@ -331,7 +331,7 @@ impl World {
     fn prune(&mut self, manifest: &Manifest, object: &ObjectName) {
         self.note(&format!("{} {} is not asked for any more", object.kind, object.name));
         if object.kind != "StatefulSet" {
-            self.cluster.others.retain(|name, other| name != object || other.owner != Some(manifest.uid));
+            self.cluster.others.retain(|name, other| name != object || other.owner != manifest.uid);
             if let Some(pool) = object.name.strip_suffix("-tls") {
                 let prefix = format!("{pool}-");
                 self.cluster.certificates.retain(|peer, _| !peer.starts_with(&prefix));

@@ -129,6 +129,6 @@ impl Claim {
 /// An object of which only the existence matters: ConfigMap, Secret, Service, ...
 #[derive(Debug, Clone)]
 pub(crate) struct Other {
-    pub(crate) owner: Option<Uid>,
+    pub(crate) owner: Uid,
     pub(crate) applied: u64,
 }

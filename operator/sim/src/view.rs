@@ -83,7 +83,7 @@ impl View {
             .clone()
             .map_or(RootSecret::Absent, |authority| RootSecret::Usable(Box::new(authority)));
         observed.authority = ObservedAuthority { root, certificates: cluster.certificates.clone() };
-        let of_network = self.others.iter().filter(|(_, other)| other.owner == Some(manifest.uid));
+        let of_network = self.others.iter().filter(|(_, other)| other.owner == manifest.uid);
         observed.owned = of_network.map(|(name, _)| name.clone()).collect();
         let sets = self.sets.values().filter(|set| set.owner == manifest.uid);
         let sets = sets.map(|set| ObjectName { kind: "StatefulSet".to_owned(), name: set.name.clone() });
@@ -102,8 +102,7 @@ impl View {
                 update_revision: set.update_revision.clone(),
                 rendered: set.rendered.as_deref().cloned(),
                 immutable: (*set.immutable).clone(),
-                trouble: None,
-                pods: BTreeMap::new(),
+                ..ObservedPool::default()
             };
             pools.insert(set.pool.clone(), pool);
         }
@@ -144,8 +143,7 @@ fn observed_pod(pod: &Pod, now_ms: i64) -> ObservedPod {
         image: Some(pod.image.clone()),
         address: pod.node.map(|_| [10, 0, 0, 1].into()),
         trouble: status.trouble.as_ref().filter(is_told).cloned(),
-        peer: None,
-        drain: None,
+        ..ObservedPod::default()
     }
 }
 

@@ -166,7 +166,7 @@ impl World {
     /// Deletes objects whose owners are all gone. With orphan propagation, the dependents first lose their owner reference.
     fn collect_garbage(&mut self) {
         let manifest = self.cluster.manifest.as_ref().map(|manifest| manifest.uid);
-        self.cluster.others.retain(|_, other| other.owner.is_none() || other.owner == manifest);
+        self.cluster.others.retain(|_, other| Some(other.owner) == manifest);
         let abandoned = self.cluster.sets.values_mut().filter(|set| Some(set.owner) != manifest);
         abandoned.for_each(|set| _ = set.deletion.get_or_insert(Propagation::Background));
         let deleted: Vec<StatefulSet> =
