@@ -75,12 +75,6 @@ pub(super) struct Difference {
     pub(super) restarted: Vec<String>,
 }
 
-impl Difference {
-    pub(super) fn is_empty(&self) -> bool {
-        self.added.is_empty() && self.removed.is_empty() && self.restarted.is_empty()
-    }
-}
-
 impl Fleet {
     /// `network` sends to the receiver in the context.
     pub(super) fn new(context: PeerContext, network: watch::Sender<NetworkTarget>) -> Self {
@@ -111,7 +105,7 @@ impl Fleet {
         let names: BTreeSet<&str> = planned.iter().map(|process| process.name.as_str()).collect();
         let gone = self.planned.iter().filter(|process| !names.contains(process.name.as_str()));
         difference.removed = gone.map(|process| process.name.clone()).collect();
-        if !difference.is_empty() {
+        if difference != Difference::default() {
             let first = self.members.is_empty() || self.transition.as_ref().is_some_and(|it| it.first);
             let now = Instant::now();
             self.transition = Some(Transition { first, since: now, last_start: now, overdue: false });

@@ -282,7 +282,7 @@ impl Supervisor {
             PeerFolder(&peer.directory).set_leaving(true)?;
         }
         let difference = self.fleet.set_plan(plan, self.manifest.shutdown_deadline());
-        let has_changed = !difference.is_empty();
+        let has_changed = difference != Difference::default();
         if has_changed {
             let Difference { added, removed, restarted } = difference;
             self.reporter.report(&Event::Changing { from, to, added, removed, restarted });
