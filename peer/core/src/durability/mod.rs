@@ -182,9 +182,8 @@ impl Durability {
     pub(crate) fn hear_holds(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
         self.confirmed(peer, ids, links, ctx);
         self.outbox.denied(peer, ids);
-        if !ids.is_empty() && is_keeper(peer, links) {
-            // There may be more to ask about. If the peer held none, the usual delay applies instead.
-            self.outbox.answered();
+        if !ids.is_empty() {
+            // There may be more to ask about.
             self.wake_for_outbox(ctx);
         }
         if self.drain.is_some() {

@@ -342,10 +342,16 @@ impl Outbox {
         (self.asked, self.questions) = (Some(now), questions);
     }
 
-    /// Counts a denial for each id that `peer` was asked about and did not report in `held`.
+    /// Counts a denial for each id that `peer` was asked about and did not report in `held`. If it holds at least half of them, the next
+    /// query need not wait. Otherwise it is probably still fetching them, and queries would only slow that down.
     pub(crate) fn denied(&mut self, peer: &PeerId, held: &[TxId]) {
-        let Some(ids) = self.questions.remove(peer) else { return };
-        for id in ids.iter().filter(|id| !held.contains(id)) {
+        let Some(mut ids) = self.questions.remove(peer) else { return };
+        let (asked, held): (usize, BTreeSet<&TxId>) = (ids.len(), held.iter().collect());
+        ids.retain(|id| !held.contains(id));
+        if 2 * ids.len() <= asked {
+            self.asked = None;
+        }
+        for id in &ids {
             if let Some(followed) = self.followed.get_mut(id) {
                 followed.denied = followed.denied.saturating_add(1);
             }
@@ -425,11 +431,6 @@ impl Outbox {
             }
         };
         self.by_age.iter().take(limit).map(view).collect()
-    }
-
-    /// Records an answer, so that the next query need not wait.
-    pub(crate) fn answered(&mut self) {
-        self.asked = None;
     }
 
     /// When a peer is to be asked next.

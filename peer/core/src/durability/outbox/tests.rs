@@ -55,8 +55,20 @@ fn what_is_confirmed_or_covered_goes_and_the_rest_is_asked_about() {
     outbox.asked(BTreeMap::new(), at(1_300));
     assert_eq!(due(&outbox, at(3_299)), []);
     assert_eq!(due(&outbox, at(3_300)).len(), 3);
-    outbox.answered();
-    assert_eq!(due(&outbox, at(1_400)).len(), 3);
+}
+
+#[test]
+fn only_an_answer_that_confirms_half_of_a_query_is_followed_by_the_next_at_once() {
+    let (mut outbox, peer) = (outbox(4), PeerId::of_uri("spiffe://test/test/other"));
+    let all: Vec<TxId> = (0..4).map(id).collect();
+    outbox.asked([(peer, all.clone())].into(), at(5_000));
+    outbox.denied(&peer, &all[..1]);
+    assert_eq!(due(&outbox, at(5_100)), [], "the peer is still fetching");
+    outbox.denied(&peer, &all[1..]);
+    assert_eq!(due(&outbox, at(5_100)), [], "a later confirmation is no answer");
+    outbox.asked([(peer, all.clone())].into(), at(8_000));
+    outbox.denied(&peer, &all[..2]);
+    assert_ne!(due(&outbox, at(8_100)), []);
 }
 
 #[test]
