@@ -99,8 +99,9 @@ spec:
                   heartbeatInterval:
                     default: 5s
                     description: >-
-                      A linked peer that sends nothing for this long is pinged. 100ms to 10m; default
-                      5s.
+                      A linked peer that sends nothing for this long is pinged; on most idle links
+                      only after nine times as long, up to 45s. A dead peer is noticed within three
+                      intervals. 100ms to 10m; default 5s.
                     maxLength: 40
                     minLength: 1
                     pattern: >-
