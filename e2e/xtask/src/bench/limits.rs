@@ -82,8 +82,8 @@ mod tests {
 
     #[test]
     fn a_value_beyond_its_limit_or_missing_is_no_success() {
-        assert!(missed_by("outbox", &json!({ "perSecond": 10_001 })).unwrap().is_empty());
-        assert_eq!(missed_by("outbox", &json!({ "perSecond": 9_999 })).unwrap(), ["transactions a second"]);
+        assert!(missed_by("outbox", &json!({ "perSecond": 40_001 })).unwrap().is_empty());
+        assert_eq!(missed_by("outbox", &json!({ "perSecond": 39_999 })).unwrap(), ["transactions a second"]);
         assert_eq!(missed_by("outbox", &json!({ "perSecond": null })).unwrap().len(), 1);
         assert!(missed_by("outbox", &json!({})).is_err());
         let never = json!({ "memoryMiB": { "peak": null } });
