@@ -148,10 +148,10 @@ impl<'txn> IdIndex<'txn> {
         self.buffer?.0.lock().positions.get(id).copied()
     }
 
-    /// Adds an id. `is_last`: no higher position was assigned.
-    pub(super) fn insert(&mut self, id: TxId, position: u64, is_last: bool) -> Result<(), StorageError> {
+    /// Adds an id. `is_new`: its position was just assigned.
+    pub(super) fn insert(&mut self, id: TxId, position: u64, is_new: bool) -> Result<(), StorageError> {
         // The sweep relies on rising positions.
-        self.is_buffering &= is_last;
+        self.is_buffering &= is_new;
         match self.buffer.filter(|_| self.is_buffering) {
             Some(buffer) => {
                 buffer.0.lock().positions.insert(id, position);

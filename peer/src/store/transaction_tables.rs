@@ -28,6 +28,8 @@ use super::set_aside::{SetAsideRow, SetAsideTables};
 pub(super) struct TransactionTables<'txn> {
     /// As it is in `meta` after [`Self::write_state`].
     pub(super) state: LogState,
+    /// The last assigned position when the tables were opened.
+    head_before: u64,
     meta: Table<'txn, &'static str, u64>,
     pub(super) certificates: CertificateArchive<'txn>,
     /// Transactions that clients submitted here and that no other peer is known to hold.
@@ -58,8 +60,10 @@ impl<'txn> TransactionTables<'txn> {
         ids: Option<&'txn IdBuffer>,
     ) -> Result<Self, DbError> {
         let meta = txn.open_table(META)?;
+        let state = LogState::read(&meta)?;
         Ok(Self {
-            state: LogState::read(&meta)?,
+            state,
+            head_before: state.head,
             meta,
             certificates: CertificateArchive::open(txn)?,
             outbox: txn.open_table(OUTBOX)?,
@@ -168,7 +172,7 @@ impl<'txn> TransactionTables<'txn> {
         let body = is_inline.then(|| body.bytes().clone());
         let row = LogEntry::encode_row(position, envelope, received.as_unix_ms(), body);
         self.log.insert(position, row.as_slice())?;
-        self.ids.insert(envelope.id(), position, position == self.state.head)?;
+        self.ids.insert(envelope.id(), position, position > self.head_before)?;
         self.state.count_bytes(bytes + row.len() as u64, 0, envelope.header().private.is_some());
         self.add_to_orders(envelope)
     }
