@@ -221,8 +221,21 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         let began = Instant::now();
         let used = in_use(space, &pods, |_| {
             space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
+            // Each step has its own timeout: on a busy machine one takes 40 s. Only `Ready` ends the last.
+            let is_ready = |held: &Value| crate::space::told(held, "Ready", "True", None).is_some();
+            for updated in 1..=4 {
+                let has_reached = |held: &Value| {
+                    let pool = &held["status"]["pools"][0];
+                    is_ready(held)
+                        || pool["image"] == "sorcha-peer:2"
+                            && pool["updatedReplicas"].as_u64() >= Some(updated)
+                };
+                let held = space.await_held("sorchapeernetworks", "a", has_reached);
+                if is_ready(&held.with_context(|| operator.last_words())?) {
+                    break;
+                }
+            }
             // `Ready`, which `kubectl wait` uses, must mean that the rollout is complete.
-            space.await_ready("a").with_context(|| operator.last_words())?;
             anyhow::ensure!(
                 all_run(space, &pods, "sorcha-peer:2"),
                 "ready before all pods run the new image"

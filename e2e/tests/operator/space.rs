@@ -389,7 +389,7 @@ pub(crate) fn condition<'a>(held: &'a Value, kind: &str) -> Option<&'a Value> {
 }
 
 /// The message of a condition, if it has this status and (if given) this reason, and the status is of the current generation.
-fn told<'a>(held: &'a Value, kind: &str, status: &str, reason: Option<&str>) -> Option<&'a str> {
+pub(crate) fn told<'a>(held: &'a Value, kind: &str, status: &str, reason: Option<&str>) -> Option<&'a str> {
     let found = condition(held, kind)?;
     let is_now = held["status"]["observedGeneration"] == held["metadata"]["generation"];
     (is_now && found["status"] == status && reason.is_none_or(|reason| found["reason"] == reason))
