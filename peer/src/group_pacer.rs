@@ -42,7 +42,10 @@ impl GroupPacer {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.last_start? + self.interval_max.mul_f64((self.rate / FULL_RATE).min(1.0)))
+        let interval = self.interval_max.mul_f64((self.rate / FULL_RATE).min(1.0));
+        // If a full group has not arrived in its usual time, the other callers are probably waiting for a later step of these requests.
+        let time_to_fill = Duration::from_secs_f64(self.size_enough as f64 / self.rate.max(1.0));
+        Some(self.last_start? + interval.min(time_to_fill))
     }
 
     /// Notes that a group of this size starts.
@@ -135,6 +138,15 @@ mod tests {
         model.run_second(0);
         let sizes = model.run_second(0);
         assert!((25..=32).contains(&sizes.len()), "1,000 requests a second in groups of {sizes:?}");
+    }
+
+    #[test]
+    fn at_a_high_rate_the_last_requests_wait_no_longer_than_a_group_takes_to_fill() {
+        let mut model = Model::new(0..10_000);
+        model.run_second(0);
+        let last_start = model.pacer.last_start.expect("groups have started");
+        let until = model.pacer.wait_until(1, last_start).expect("it waits for more");
+        assert!(until - last_start < Duration::from_millis(8), "64 of 10,000 a second arrive in 6.4 ms");
     }
 
     #[test]

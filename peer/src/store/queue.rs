@@ -17,8 +17,9 @@ const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Longest time between the starts of two groups. Above that between two batches of the signer, so that under load the transactions of other
 /// peers are committed with this peer's own.
 const INTERVAL_MAX: Duration = Duration::from_millis(50);
-/// With this many awaited operations there is no more waiting (guess: a larger group costs hardly less for each).
-const GROUP_ENOUGH: usize = 256;
+/// With this many awaited operations there is no more waiting (measured: with 256, as many clients that wait for a holder got 15 %
+/// fewer answers).
+const GROUP_ENOUGH: usize = 128;
 
 /// An operation with the reply to its caller, if that waits for one.
 pub(super) type Request = (Operation, Option<Reply<Outcome>>);
