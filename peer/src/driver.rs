@@ -1,7 +1,7 @@
 //! The main loop of a peer. It waits for an input, hands it to the core, and carries out the outputs.
 //!
-//! Nothing here blocks. Effects run elsewhere and send their results back as inputs, which wakes the loop. It works in turns: a turn
-//! handles all inputs that wait, and only then starts their effects, so that those share signatures, commits and writes to sockets.
+//! Nothing here blocks. Effects run on other threads, except the signing of headers, and their results come back as inputs. The loop works
+//! in turns: a turn handles the inputs that wait before it starts a signature or a commit, so that many transactions share one.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -35,7 +35,6 @@ const GOODBYE_TIME: Duration = Duration::from_secs(1);
 pub struct InputChannels {
     /// Frames and changes of links. The channel is bounded, so that sockets slow down when the core is busy.
     pub network: mpsc::Receiver<Input>,
-
     /// Requests of the local APIs.
     pub commands: mpsc::Receiver<Command>,
     /// Resolves when the process is to stop.

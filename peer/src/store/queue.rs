@@ -14,11 +14,11 @@ use crate::group_pacer::GroupPacer;
 /// How long an operation without a waiting caller may stay in the queue (guess).
 const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Longest time between the starts of two groups. Above that between two batches of the signer, so that under load the transactions of other
-/// peers are committed with this peer's own.
+/// Longest time between the starts of two groups. It is longer than the signer's interval, so that under load the transactions of other peers
+/// are committed together with this peer's own.
 const INTERVAL_MAX: Duration = Duration::from_millis(50);
-/// With this many awaited operations there is no more waiting (measured: with 256, as many clients that wait for a holder got 15 %
-/// fewer answers).
+/// A group with this many awaited operations starts at once (measured with 256 clients at `ack=1`: a limit of 256 gives 15 % fewer answers a
+/// second).
 const GROUP_ENOUGH: usize = 128;
 
 /// An operation with the reply to its caller, if that waits for one.
@@ -38,7 +38,7 @@ struct State {
     requests: VecDeque<Request>,
     bytes: usize,
     awaited: usize,
-    /// Those of clients, which do not wait for others: their headers have waited for a common signature already.
+    /// Operations of local clients. They start a group at once: their headers have waited for a common signature already.
     by_clients: usize,
     /// Awaited operations of the group that the writer has taken last, until it is answered.
     committing: usize,
@@ -100,7 +100,7 @@ impl WriteQueue {
         }
     }
 
-    /// Notes that the answers to the last group follow, and sends them by calling `reply`.
+    /// Ends the last group: `reply` sends its answers, and the listener `after_replies` is called afterwards.
     pub(super) fn answer_group(&self, reply: impl FnOnce()) {
         self.state.lock().committing = 0;
         reply();

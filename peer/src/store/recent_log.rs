@@ -8,9 +8,9 @@ use super::operation::Operation;
 use super::schema::INLINE_BYTES_MAX;
 use super::types::{LogItem, StoredTransaction};
 
-/// Transactions in memory, 4 MiB with bodies of 1 KiB (guess: what arrives while a busy machine does not run a subscriber).
+/// Transactions in memory, 4 MiB with bodies of 1 KiB (guess: as far as a subscriber falls behind on a busy machine).
 const TRANSACTIONS_MAX: usize = 2048;
-/// How long before the last one they may have arrived, ms, so that there are few at low rates (guess).
+/// Transactions that arrived this many ms before the newest one are dropped, so that few stay in memory at low rates (guess).
 const AGE_MS_MAX: u64 = 1000;
 
 /// The last transactions, at consecutive positions.

@@ -58,7 +58,7 @@ struct Entry {
     ask_at: Time,
     /// How often they were asked since the first wait began.
     asked: u32,
-    /// They were asked for the submitter before its wait began.
+    /// Other peers were asked before the submitter's wait began, so that wait does not ask again at once.
     is_asked_ahead: bool,
 }
 
