@@ -2,6 +2,8 @@
 //!
 //! docs/internals/benchmarks.md says how to run them as a measurement.
 
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -86,7 +88,7 @@ impl Drop for Worker {
 /// Events in the database, and how many of them are different.
 fn report(database: &str) -> anyhow::Result<(u32, u32)> {
     let said = programs::run(&mut command(&python_worker(), &["report", "-", "-", database]))?;
-    // No consumer has made the table yet.
+    // No consumer has made the table yet, or the files were copied during a commit.
     let text = if said.code == Some(0) { said.text() } else { "0 0".to_owned() };
     let mut numbers = text.split_whitespace().map(str::parse);
     Ok((numbers.next().context("a number")??, numbers.next().context("a number")??))
@@ -142,11 +144,16 @@ fn each_event_is_handled_once(name: &str, program: &[String], consumers: usize) 
         report(&database).ok().filter(|(_, different)| *different == all)
     })
     .with_context(|| format!("{:?} of {all}: {}", report(&database).ok(), failed()))?;
+    drop(consumers);
     let (counted, different) = report(&database)?;
-    ensure!(counted == different, "{counted} were handled, and {different} of them are different");
+    ensure!(
+        counted == different && different > 0,
+        "{counted} were handled, and {different} of them are different"
+    );
     figure(name, &format!("{all} events, {kills} kills, {:.0} s", begin.elapsed().as_secs_f64()))?;
-    drop((consumers, network));
+    drop(network);
     private_transactions_are_marked(program)?;
+    answers_that_end_early_are_requested_again(program)?;
     measure_reading(name, program)
 }
 
@@ -159,6 +166,35 @@ fn private_transactions_are_marked(program: &[String]) -> anyhow::Result<()> {
     }
     let listed = programs::run(&mut command(program, &["list", &peer.api(), "listing", "2"]))?.ok()?.text();
     ensure!(listed == "news false\nsolo.test/orders true\n", "{listed}");
+    Ok(())
+}
+
+/// Starts a proxy in front of `api` whose first answer ends after one byte of its body. Returns the proxy's address.
+fn cut_first_answer(api: String) -> anyhow::Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?.to_string();
+    std::thread::spawn(move || -> std::io::Result<()> {
+        let (mut first, _) = listener.accept()?;
+        let _request = first.read(&mut [0; 4096])?;
+        first.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n{")?;
+        first.shutdown(Shutdown::Write)?;
+        loop {
+            let (client, peer) = (listener.accept()?.0, TcpStream::connect(&api)?);
+            for (mut from, mut to) in [(client.try_clone()?, peer.try_clone()?), (peer, client)] {
+                std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    Ok(address)
+}
+
+fn answers_that_end_early_are_requested_again(program: &[String]) -> anyhow::Result<()> {
+    let (peer, directory) = (Solo::prepare("cut")?, tempfile::tempdir()?);
+    let (_running, state) = (peer.start()?, directory.path().join("publisher").display().to_string());
+    programs::run(&mut command(program, &["publish", &cut_first_answer(peer.api())?, &state, "1"]))?.ok()?;
+    let mut list = command(program, &["list", &cut_first_answer(peer.api())?, "listing", "1"]);
+    let listed = programs::run(&mut list)?.ok()?.text();
+    ensure!(listed == "events false\n", "{listed}");
     Ok(())
 }
 

@@ -63,6 +63,17 @@ export class Connection {
     }
     throw new Refused(answer.status, reason);
   }
+
+  /** Like `send`, and parses the answer. One that ends early counts as no answer. */
+  async json<T>(path: string, request: RequestInit & { duplex?: "half" }, waitMs: number): Promise<T> {
+    const answer = await this.send(path, request, waitMs);
+    try {
+      return (await answer.json()) as T;
+    } catch (error) {
+      request.signal?.throwIfAborted();
+      throw new Unavailable(`the peer's answer cannot be read: ${causeOf(error)}`, 0);
+    }
+  }
 }
 
 function causeOf(error: unknown): string {

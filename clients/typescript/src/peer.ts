@@ -86,8 +86,7 @@ export class Peer {
     const backoff = new Backoff();
     for (;;) {
       try {
-        const answer = await this.#connection.send(path, request, patienceMs);
-        return ((await answer.json()) as { id: string }).id;
+        return (await this.#connection.json<{ id: string }>(path, request, patienceMs)).id;
       } catch (error) {
         if (!(error instanceof Unavailable) || isStream || Date.now() > until) {
           throw error;
@@ -153,7 +152,7 @@ export class Peer {
         try {
           const request = { method: "POST", ...(signal ? { signal } : {}) };
           const next = `${path}&max=${size}&wait=${WAIT_MS}${done(delivery)}`;
-          answer = (await (await this.#connection.send(next, request, WAIT_MS)).json()) as Answer;
+          answer = await this.#connection.json<Answer>(next, request, WAIT_MS);
         } catch (error) {
           if (signal?.aborted) {
             return;
