@@ -13,6 +13,8 @@ async function open(file) {
     // Of a process that was killed.
     rmSync(`${file}.lock`, { recursive: true, force: true });
     const database = new sqlite.Database(file);
+    // This library never rolls back the journal of a killed process, but it does recover a write-ahead log.
+    database.exec("PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL");
     const prepare = (sql) => ({ run: (...parameters) => database.run(sql, parameters) });
     return { exec: (sql) => database.exec(sql), prepare };
   }

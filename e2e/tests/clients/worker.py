@@ -7,10 +7,13 @@
     worker.py report - - DATABASE        # how many were written, and how many different ones
 """
 
+import contextlib
 import itertools
 import pathlib
+import shutil
 import sqlite3
 import sys
+import tempfile
 import time
 
 from sorcha import Peer
@@ -45,6 +48,17 @@ def read(peer: Peer, cursor: str, count: int) -> None:
     print(time.monotonic() - began)
 
 
+def report(path: pathlib.Path) -> None:
+    # The SQLite of worker.mjs has locks of its own. A reader of the original files would take a running commit for a crashed one, and
+    # roll it back.
+    with tempfile.TemporaryDirectory() as directory:
+        for suffix in ("", "-journal", "-wal"):
+            with contextlib.suppress(FileNotFoundError):
+                shutil.copy(f"{path}{suffix}", directory)
+        copy = sqlite3.connect(pathlib.Path(directory, path.name))
+        print(*copy.execute("SELECT count(*), count(DISTINCT event) FROM handled").fetchone())
+
+
 if __name__ == "__main__":
     job, address, first, second = sys.argv[1:]
     if job == "publish":
@@ -57,4 +71,4 @@ if __name__ == "__main__":
         for event in itertools.islice(Peer(address).subscribe(first), int(second)):
             print(event.register, str(event.private).lower())
     else:
-        print(*sqlite3.connect(second).execute("SELECT count(*), count(DISTINCT event) FROM handled").fetchone())
+        report(pathlib.Path(second))
