@@ -8,6 +8,9 @@ use std::time::Duration;
 use super::programs::Run;
 use crate::shell::human;
 
+/// Lines of a failed test that the summary repeats. Guess: an error with its causes.
+const FAILURE_LINES_MAX: usize = 12;
+
 /// Results of one test program.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Count {
@@ -21,8 +24,8 @@ struct Count {
 pub(super) struct Summary {
     /// Name, results and duration, in the order in which they ended.
     programs: Vec<(String, Count, Duration)>,
-    /// `program: test`.
-    failures: Vec<String>,
+    /// `program: test`, each with the end of what the test printed.
+    failures: Vec<(String, Vec<String>)>,
     /// (test, reason).
     skips: Vec<(String, String)>,
 }
@@ -48,7 +51,8 @@ impl Summary {
                     let reason = reason.strip_prefix(", ").unwrap_or("ignored without a reason");
                     self.skips.push((test.to_owned(), reason.to_owned()));
                 } else if outcome.ends_with("FAILED") {
-                    self.failures.push(format!("{}: {test}", run.name));
+                    self.failures
+                        .push((format!("{}: {test}", run.name), excerpt(output_of(test, &run.lines))));
                 }
             }
         }
@@ -57,7 +61,7 @@ impl Summary {
         total.skipped += skipped;
         if results == 0 || !run.is_ok && total.failed == 0 {
             total.failed += 1;
-            self.failures.push(format!("{}: ended without a result", run.name));
+            self.failures.push((format!("{}: ended without a result", run.name), excerpt(&run.lines)));
         }
         self.programs.push((run.name.clone(), total, run.took));
     }
@@ -67,7 +71,7 @@ impl Summary {
         self.programs.iter().map(|(_, count, _)| count.failed).sum()
     }
 
-    /// Programs with their durations, the longest last; then failures, then skips with their reasons.
+    /// Programs with their durations, the longest last; then skips with their reasons. Failures come last, where a reader of a long log looks.
     pub(super) fn report(&self) -> Vec<String> {
         let mut programs: Vec<_> =
             self.programs.iter().filter(|(_, count, _)| *count != Count::default()).collect();
@@ -80,8 +84,11 @@ impl Summary {
             )
         };
         let mut lines: Vec<String> = programs.iter().map(row).collect();
-        lines.extend(self.failures.iter().map(|failure| format!("FAILED   {failure}")));
         lines.extend(self.skips.iter().map(|(test, reason)| format!("skipped  {test}: {reason}")));
+        for (failure, output) in &self.failures {
+            lines.push(format!("FAILED   {failure}"));
+            lines.extend(output.iter().map(|line| format!("         {line}")));
+        }
         lines
     }
 
@@ -91,6 +98,25 @@ impl Summary {
         let (passed, skipped) = (total(|count| count.passed), total(|count| count.skipped));
         format!("{passed} passed, {} failed, {skipped} skipped", self.failed())
     }
+}
+
+/// What the harness shows of a failed test: the lines from its heading to the next one, without a backtrace.
+fn output_of<'a>(test: &str, lines: &'a [String]) -> &'a [String] {
+    let heading = format!("---- {test} stdout ----");
+    let after = lines.split(|line| *line == heading).nth(1).unwrap_or_default();
+    let is_end = |line: &String| {
+        line.starts_with("---- ") || line == "failures:" || line.eq_ignore_ascii_case("stack backtrace:")
+    };
+    after.split(is_end).next().unwrap_or_default()
+}
+
+/// The first line, which usually names the failed check, and the last ones, which name its causes.
+fn excerpt(lines: &[String]) -> Vec<String> {
+    let mut lines: Vec<String> = lines.iter().filter(|line| !line.trim().is_empty()).cloned().collect();
+    if lines.len() > FAILURE_LINES_MAX {
+        lines.drain(1..=lines.len() - FAILURE_LINES_MAX);
+    }
+    lines
 }
 
 /// `test result: ok. 3 passed; 0 failed; 1 ignored; …`
@@ -145,6 +171,22 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
             assert!(report.contains(part), "'{part}' is missing in:\n{report}");
         }
         assert!(!report.contains("empty"), "programs without tests are left out:\n{report}");
+    }
+
+    #[test]
+    fn the_report_ends_with_the_message_of_each_failure() {
+        let log: String = (0..30).map(|number| format!("log {number}\n")).collect();
+        let output = format!(
+            "test a ... FAILED\ntest b ... FAILED\n\nfailures:\n\n---- a stdout ----\nError: no link\n{log}\n\
+             ---- b stdout ----\nError: too late\n\nStack backtrace:\n 0: main\n\nfailures:\n    a\n    b\n\
+             test result: FAILED. 0 passed; 2 failed; 0 ignored"
+        );
+        let mut summary = Summary::default();
+        summary.add(&run("chaos", &output, false));
+        let report = summary.report();
+        let report: Vec<&str> = report.iter().map(|line| line.trim()).collect();
+        assert_eq!(report[1..4], ["FAILED   chaos: a", "Error: no link", "log 19"]);
+        assert_eq!(report[13..], ["log 29", "FAILED   chaos: b", "Error: too late"]);
     }
 
     #[test]
