@@ -137,7 +137,7 @@ impl Effects {
 
     /// Starts the operations of the batch, and signs the headers whose time has come.
     pub fn flush(&mut self, now: Instant) {
-        if self.signer.due_at(now) == Some(now) {
+        if self.signer.is_due(now) {
             let signed = self.signer.sign_waiting(now).into_iter();
             self.completions.send_all(signed.map(|(op, result)| Input::Signed { op, result }));
         }

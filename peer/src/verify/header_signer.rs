@@ -66,6 +66,11 @@ impl HeaderSigner {
         (!self.waiting.is_empty()).then(|| self.pacer.wait_until(self.waiting.len(), now).unwrap_or(now))
     }
 
+    /// Whether to call [`Self::sign_waiting`] now.
+    pub fn is_due(&self, now: Instant) -> bool {
+        self.due_at(now).is_some_and(|due| due <= now)
+    }
+
     /// Signs all headers that wait: those of open registers together, and those of each private one by themselves.
     pub fn sign_waiting(&mut self, now: Instant) -> Vec<(OpId, SignResult<Envelope>)> {
         self.pacer.start_group(self.waiting.len(), now);
