@@ -10,6 +10,8 @@ use crate::envelope::{Carried, Envelope, SignedRecord};
 use crate::payload::{Codings, Payload};
 use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
 use crate::sha256::sha256;
+use crate::tree;
+use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{Hash, PeerId, TxId, WallTime};
 
 /// A numbered message of a session.
@@ -327,9 +329,32 @@ pub struct Push<E = Arc<Envelope>> {
     pub head: bool,
     /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,
-    /// The chunks of the body follow, as if the receiver had asked for all of them. Of a body with more than `CHUNKS_PUSHED_MAX`
-    /// chunks some may follow, and the receiver waits for offers of the others.
+    /// Chunks may follow without a request. The size of the body tells which: see [`Push::chunk_delivery`].
     pub chunks_follow: bool,
+}
+
+/// How the chunks of a body reach the receiver of a push.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChunkDelivery {
+    /// The receiver requests them.
+    Requested,
+    /// All follow the push, as if the receiver had requested them.
+    Pushed,
+    /// Some may follow the push, and the receiver waits for its neighbours to offer the others.
+    Offered,
+}
+
+impl Push {
+    /// How the chunks of its body travel.
+    pub fn chunk_delivery(&self) -> ChunkDelivery {
+        if !self.chunks_follow {
+            ChunkDelivery::Requested
+        } else if tree::chunk_count(self.envelope.header().body_bytes) <= CHUNKS_PUSHED_MAX.into() {
+            ChunkDelivery::Pushed
+        } else {
+            ChunkDelivery::Offered
+        }
+    }
 }
 
 impl<E> Push<E> {

@@ -11,7 +11,7 @@ use crate::event::{EvidenceKind, SendPriority};
 use crate::links::Links;
 use crate::links::budget::Item;
 use crate::membership::Network;
-use crate::message::Message;
+use crate::message::{ChunkDelivery, Message};
 use crate::register::RegisterId;
 use crate::timers::Timer;
 use crate::tree;
@@ -37,7 +37,7 @@ impl Dissemination {
     }
 
     /// Whether an arriving transaction has so few chunks that they are pushed after the header without a request.
-    fn follows(&self, id: &TxId) -> bool {
+    fn has_few_chunks(&self, id: &TxId) -> bool {
         self.intake.get(id).is_some_and(|incoming| {
             tree::chunk_count(incoming.push.envelope.header().body_bytes) as u32 <= CHUNKS_PUSHED_MAX
         })
@@ -63,10 +63,10 @@ impl Dissemination {
         let (header, now) = (incoming.push.envelope.header(), net.ctx.now.time);
         let body = (header.body_bytes, header.body_root);
         if self.bodies.start(id, body, &header.origin, &incoming.holders, now) {
-            if incoming.push.chunks_follow && self.follows(&id) {
-                self.bodies.follow(&id, &incoming.from, now);
-            } else if incoming.push.chunks_follow {
-                self.join_swarm(&id, net.links, net.ctx);
+            match incoming.push.chunk_delivery() {
+                ChunkDelivery::Pushed => self.bodies.follow(&id, &incoming.from, now),
+                ChunkDelivery::Offered => self.join_swarm(&id, net.links, net.ctx),
+                ChunkDelivery::Requested => {}
             }
             self.request_chunks(net.links, net.ctx);
         } else {
@@ -140,7 +140,7 @@ impl Dissemination {
             }
         };
         // Relay the chunk. If the body has few chunks, it is sent as part of the push.
-        let live = index < CHUNKS_PUSHED_MAX && self.follows(&id);
+        let live = index < CHUNKS_PUSHED_MAX && self.has_few_chunks(&id);
         for link in waiting {
             self.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), live, net);
         }

@@ -11,7 +11,7 @@ use crate::event::{SendPriority, TransportKind};
 use crate::links::session::{AckTiming, HEAD_SENDS, LinkPhase, SENDS_MAX};
 use crate::links::{Links, Session};
 use crate::membership::Network;
-use crate::message::{GoodbyeReason, Message, Push};
+use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
 use crate::payload::Payload;
 use crate::timers::Timer;
 use crate::tree;
@@ -115,8 +115,9 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
     {
         return;
     }
-    push.chunks_follow &= tree::chunk_count(header.body_bytes) <= CHUNKS_PUSHED_MAX.into()
-        || net.links.get(link).is_some_and(|session| session.reads_offers);
+    if push.chunk_delivery() == ChunkDelivery::Offered {
+        push.chunks_follow = net.links.get(link).is_some_and(|session| session.reads_offers);
+    }
     let watched = net.directory.in_use.rows <= 1 || header.private.is_some();
     let again = watched.then(|| (Box::new(push.clone()), sends));
     let last_own = (header.origin == net.ctx.me).then(|| push.envelope.id());
