@@ -131,3 +131,15 @@ fn receivers_that_cannot_reach_each_other_request_from_the_origin_at_once() {
     spread(&mut network, 10, SECOND / 10);
     assert!(network.trace.iter().all(|(.., message)| !matches!(message, Message::ChunkOffer { .. })));
 }
+
+#[test]
+fn a_receiver_that_is_linked_only_to_the_origin_does_not_wait_for_offers() {
+    let mut network = linked(10, |_, _| {});
+    for other in (0..10).filter(|other| ![ORIGIN, 2].contains(other)) {
+        network.cut.extend([(2, other), (other, 2)]);
+        network.reset(2, other);
+    }
+    network.run_for(5 * SECOND);
+    let id = submit(&mut network);
+    network.run_until(SECOND / 10, "it holds the body", |network| network.nodes[2].disk.holds(&id));
+}

@@ -1,6 +1,6 @@
 //! Bulk transfers saturate an uplink without starving live traffic. The files in `scenarios/bulk` measure this in longer runs.
 
-use sorcha_peer_sim::scenario::bulk::{CatchUp, SlowLine};
+use sorcha_peer_sim::scenario::bulk::{CatchUp, SlowLine, file};
 
 const SECOND: u64 = 1_000_000;
 
@@ -37,4 +37,13 @@ fn large_bodies_on_a_slow_line_hold_up_neither_pings_nor_pushes() {
     assert!(figures["linksEnded"] == 0.0 && figures["missing"] == 0.0, "{figures:?}");
     assert!(figures["pingP50Ms"] < 200.0 && figures["pingMostMs"] < 4_000.0, "{figures:?}");
     assert!(figures["mbps"] > 9.0 && figures["chunksLeast"] * 2.0 > figures["chunksMost"], "{figures:?}");
+}
+
+#[test]
+fn a_slow_and_a_long_line_meet_the_bars_of_their_scenarios() {
+    let paths = ["4-slow-line", "5-long-line"].map(|name| format!("scenarios/bulk/{name}.yaml").into());
+    for scenario in file::read(&paths).expect("they are good") {
+        let report = scenario.run();
+        assert!(report.missed.is_empty(), "{}: {:?}", report.name, report.missed);
+    }
 }

@@ -311,7 +311,7 @@ fn a_large_body_reaches_twenty_peers_within_the_bars_of_its_scenarios() {
         cell.reach.transactions = 2;
     }
     let report = sorcha_peer_sim::scenario::matrix::run(&cells, 1, &|_| {});
-    assert_eq!((report.cells.len(), report.missed()), (5, 0), "{report}");
+    assert_eq!((report.cells.len(), report.missed()), (6, 0), "{report}");
 }
 
 #[test]

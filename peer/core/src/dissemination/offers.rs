@@ -124,9 +124,18 @@ impl Dissemination {
         self.seedings.contains_key(id) || self.bodies.has_swarm(id)
     }
 
-    /// Begins to exchange the chunks of an arriving body with the neighbours.
+    /// Begins to exchange the chunks of an arriving body with the neighbours. A peer that is linked only to the origin would wait for
+    /// offers in vain, and requests the body instead.
     pub(super) fn join_swarm(&mut self, id: &TxId, links: &Links, ctx: &mut Context) {
-        if !self.bodies.has_swarm(id) && ctx.config.swarm_chunks_min.is_some() {
+        let Some(header) = self.intake.get(id).map(|incoming| incoming.push.envelope.header()) else {
+            return;
+        };
+        let may_offer =
+            |session: &Session| session.peer.id != header.origin && exchanges(session, header, ctx);
+        if !self.bodies.has_swarm(id)
+            && ctx.config.swarm_chunks_min.is_some()
+            && links.standing().any(may_offer)
+        {
             self.bodies.join_swarm(id, ctx.rng.random(), ctx.now.time);
             ctx.wake_in(Timer::Offers, round_interval(links));
         }

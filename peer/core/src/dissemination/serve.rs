@@ -178,6 +178,12 @@ impl Dissemination {
             _ => (SendPriority::Control, Message::Unavailable { ids: vec![id] }, 0),
         };
         let now = net.ctx.now.time;
+        // The probe goes first: a chunk is larger than TCP's initial window, and would delay it by a round trip on an idle connection.
+        if net.links.probe(link, now) {
+            let ping =
+                Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };
+            net.links.send(link, SendPriority::Control, ping, net.ctx);
+        }
         net.links.send(link, class, message, net.ctx);
         if bytes > 0
             && let Some(session) = net.links.get_mut(link)
@@ -186,11 +192,6 @@ impl Dissemination {
             net.ctx.wake_at(Timer::Resend, due);
         }
         net.links.count_bulk(link);
-        if net.links.probe(link, now) {
-            let ping =
-                Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };
-            net.links.send(link, SendPriority::Control, ping, net.ctx);
-        }
     }
 
     /// Returns a verified transaction that is not durable yet, which this peer may already have relayed or offered.

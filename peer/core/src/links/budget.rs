@@ -60,7 +60,8 @@ impl Item {
     }
 }
 
-/// A pending probe, with the bytes in flight on this link and on all links when it was sent.
+/// A pending probe, with the bytes in flight on this link and on all links when it was sent. Pending loads do not count, for they are not
+/// ahead of it.
 #[derive(Debug)]
 struct Probe {
     at: Time,
@@ -78,7 +79,8 @@ pub(crate) struct Bulk {
     loading: u16,
     /// Assumed bytes of the pending loads.
     expected: u32,
-    flying: u32,
+    /// Bytes sent and not acknowledged.
+    pub(super) flying: u32,
     frames: u16,
     window: BulkWindow,
     least: MinimumRtt,
@@ -195,11 +197,10 @@ impl Bulk {
         self.frames = self.frames.saturating_sub(1);
     }
 
-    /// Whether to send a probe now, to measure the queueing delay.
-    pub(super) fn probe(&mut self, all: u32, window_all: &mut BulkWindow, now: Time) -> bool {
+    /// Whether to send a probe now, to measure the queueing delay. `all`: the bytes under way on all links.
+    pub(super) fn is_probe_due(&mut self, all: u32, window_all: &mut BulkWindow, now: Time) -> bool {
         let is_due = self.probed.is_none_or(|at| now.since(at) >= PROBE_EVERY);
-        let here = self.under_way();
-        if !is_due || here < PROBE_BESIDE && all < window_all.bytes / 2 {
+        if !is_due || self.under_way() < PROBE_BESIDE && all < window_all.bytes / 2 {
             return false;
         }
         if let Some(probe) = &self.probe {
@@ -212,9 +213,13 @@ impl Bulk {
                 return false;
             }
         }
-        self.probe = Some(Probe { at: now, here, all });
-        self.probed = Some(now);
         true
+    }
+
+    /// Records a probe that is sent now, while `all` bytes are in flight on all links.
+    pub(super) fn begin_probe(&mut self, all: u32, now: Time) {
+        self.probe = Some(Probe { at: now, here: self.flying, all });
+        self.probed = Some(now);
     }
 
     /// A round trip was measured.

@@ -48,13 +48,13 @@ pub(crate) struct Links {
 }
 
 /// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total before it closes
-/// links (64 MiB). The minimum is 50 ms at 10 Mbit/s.
+/// links (64 MiB). It starts at a round trip of 120 ms at 100 Mbit/s. The minimum is 50 ms at 10 Mbit/s.
 #[derive(Debug)]
 struct TotalWindow(BulkWindow);
 
 impl Default for TotalWindow {
     fn default() -> Self {
-        Self(BulkWindow::new(64 * 1024, 3 * 1024 * 1024, 32 * 1024 * 1024))
+        Self(BulkWindow::new(64 * 1024, 1536 * 1024, 32 * 1024 * 1024))
     }
 }
 
@@ -316,7 +316,15 @@ impl Links {
     pub(crate) fn probe(&mut self, link: LinkId, now: Time) -> bool {
         let under_way = u32::try_from(self.under_way).unwrap_or(u32::MAX);
         let Self { sessions, window, .. } = self;
-        sessions.get_mut(&link).is_some_and(|session| session.bulk.probe(under_way, &mut window.0, now))
+        let is_due = |session: &mut Box<Session>| session.bulk.is_probe_due(under_way, &mut window.0, now);
+        if !sessions.get_mut(&link).is_some_and(is_due) {
+            return false;
+        }
+        let flying = sessions.values().fold(0, |sum, session| session.bulk.flying.saturating_add(sum));
+        if let Some(session) = sessions.get_mut(&link) {
+            session.bulk.begin_probe(flying, now);
+        }
+        true
     }
 
     /// Handles the pong for the ping sent on this link at `sent`. `rtt`: the round-trip time, if the pong is a valid sample.

@@ -65,14 +65,15 @@ impl WindowSample {
         self.rtt > self.least + TARGET
     }
 
-    /// Estimates the window that would add `TARGET` to the round trip. A round trip close to the minimum allows maximum growth.
+    /// Whether the ping met hardly any queue.
+    fn is_prompt(&self) -> bool {
+        self.rtt < self.least + TARGET / 2
+    }
+
+    /// Estimates the window that would add `TARGET` to the round trip.
     fn aim(&self) -> u32 {
-        let most = self.bytes.saturating_mul(GROWS_MOST);
-        if self.rtt < self.least + TARGET / 2 {
-            return most;
-        }
         let share = (self.least + TARGET).as_secs_f64() / self.rtt.as_secs_f64().max(1e-6);
-        ((f64::from(self.bytes) * share) as u32).min(most)
+        (f64::from(self.bytes) * share.min(GROWS_MOST.into())) as u32
     }
 }
 
@@ -84,13 +85,15 @@ pub(crate) struct BulkWindow {
     most: u32,
     /// A ping has been late, so the path's capacity is known.
     settled: bool,
+    /// The last ping met hardly any queue.
+    was_prompt: bool,
     /// For a shared window: when a ping on any link last returned in time.
     in_time: Time,
 }
 
 impl BulkWindow {
     pub(crate) const fn new(least: u32, begin: u32, most: u32) -> Self {
-        Self { bytes: begin, least, most, settled: false, in_time: Time::ZERO }
+        Self { bytes: begin, least, most, settled: false, was_prompt: false, in_time: Time::ZERO }
     }
 
     /// Updates a window that belongs to a single link.
@@ -102,7 +105,11 @@ impl BulkWindow {
     /// A sample with little data in flight says little about capacity and leaves the window unchanged.
     fn grow(&mut self, met: WindowSample) {
         let first = if self.settled || met.is_late() { 1 } else { GROWS_FIRST / GROWS_MOST };
-        let aim = met.aim().saturating_mul(first);
+        // One prompt ping may have slipped in between two bursts. On a long line, doubling would then add a whole round trip.
+        let was_prompt = std::mem::replace(&mut self.was_prompt, met.is_prompt());
+        let has_room = met.is_prompt() && (was_prompt || !self.settled);
+        let aim =
+            if has_room { met.bytes.saturating_mul(GROWS_MOST) } else { met.aim() }.saturating_mul(first);
         if aim > self.bytes {
             self.bytes = aim.min(self.most);
         }
