@@ -103,7 +103,10 @@ async fn is_connection_stable(inner: &Arc<Inner>, address: &Address) -> Result<b
 /// Once the link is outdated: dials until the core closes the link, which aborts this. `at`: the address that was dialled and the one
 /// it resolved to, since a name may lead to several peers.
 async fn replace_outdated(inner: Arc<Inner>, link: Arc<Link>, at: [Address; 2], peer: PeerId) {
-    link.outdated.notified().await;
+    // A certificate that was loaded during the handshake came before the link could be notified.
+    if link.own_certificate_sha256 == inner.tls.current().certificate_sha256 {
+        link.outdated.notified().await;
+    }
     let mut spread = SPREAD_MIN.max(TIME_PER_LINK * inner.links.count() as u32);
     loop {
         sleep(spread.mul_f64(random::share())).await;

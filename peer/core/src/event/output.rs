@@ -52,7 +52,7 @@ pub enum Output {
         /// Human-readable reason, for the log.
         reason: String,
     },
-    /// The remote peer of a link that this peer dialled has a new certificate. If the link was opened with another one, open a new
+    /// The remote peer of a link that this peer dialled may have a new certificate. If the link was opened with another one, open a new
     /// link and keep the old one meanwhile; not answered.
     RenewLink {
         /// The link.

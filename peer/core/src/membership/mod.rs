@@ -251,6 +251,9 @@ impl Membership {
         let ping = session.ping(self.directory.checksum(), now);
         links.send(link, SendPriority::Control, ping, ctx);
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });
+        if dialled {
+            self.check_certificate(link, &peer.id, hello.record.as_deref(), ctx);
+        }
         if let Some(record) = hello.record {
             if record.peer == peer.id {
                 self.consider(record, peer.id, RecordSource::Gossip, ctx);

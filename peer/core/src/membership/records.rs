@@ -27,6 +27,8 @@ const NEWS_LINKS: usize = 4;
 const FAREWELL_LINKS: usize = 12;
 /// A routed record that follows the one before it sooner than this is treated as gossip, whose rate is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
+/// Longer than the transport takes for a dial (20 s) and a hello.
+const DIAL_TIME_MAX: Duration = Duration::from_secs(40);
 /// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer never dials it.
 const LEASE_REFRESHES: u32 = 4;
 
@@ -240,6 +242,24 @@ impl Membership {
         // Also forward a renewal that came in a response: it may have overtaken the gossip, which would otherwise stop here.
         if news || from_itself || change == Change::Renewed {
             ctx.wake_at(Timer::News, self.exchange.add_news(record.clone(), periodic, now));
+        }
+    }
+
+    /// Has a link that this peer has just dialled renewed if the remote peer's certificate changed during the dial. A newer record in
+    /// the hello does that once it is verified.
+    pub(super) fn check_certificate(
+        &self,
+        link: LinkId,
+        peer: &PeerId,
+        in_hello: Option<&SignedRecord>,
+        ctx: &mut Context,
+    ) {
+        let roster = &self.directory.roster;
+        if let Some((certificate, since)) = roster.certificate(peer)
+            && ctx.now.time.since(since) < DIAL_TIME_MAX
+            && !in_hello.is_some_and(|record| roster.wants(record, peer))
+        {
+            ctx.output(Output::RenewLink { link, certificate });
         }
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Peer;
 use crate::config::{Config, Identity};
-use crate::envelope::{Envelope, Header};
+use crate::envelope::{Envelope, Header, SignedRecord};
 use crate::event::{
     Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind, Verdict,
 };
@@ -501,4 +501,21 @@ fn whoever_gives_way_in_a_full_roster_is_told_of_and_has_no_link() {
     let linked =
         (0..3).filter(|number| peer.uri_of(&testing::record(&format!("n{number}"), 1, 1).peer).is_some());
     assert_eq!(linked.count(), 3);
+}
+
+#[test]
+fn a_link_is_renewed_if_the_certificate_of_its_peer_changed_while_it_was_dialled() {
+    let renewals = |ready_ms: u64| {
+        let mut peer = peer(Config::default());
+        let first = testing::record("other", 1, 1);
+        let certificate = Bytes::from_static(b"renewed");
+        let renewed = SignedRecord { certificate, ..SignedRecord::clone(&testing::record("other", 1, 2)) };
+        let records = [first, Arc::new(renewed)].into_iter();
+        peer.membership.take_unchecked(records, &PeerId::of_uri("another"), &mut peer.context);
+        link_up(&mut peer, 1, "other", Some(OpId(99)), now_at(ready_ms));
+        say(&mut peer, 1, 1, hello("test"), now_at(ready_ms));
+        let is_renewal = |output: &Output| matches!(output, Output::RenewLink { link: LinkId(1), certificate } if certificate == "renewed");
+        outputs(&mut peer).into_iter().filter(is_renewal).count()
+    };
+    assert_eq!((renewals(500), renewals(60_000)), (1, 0));
 }

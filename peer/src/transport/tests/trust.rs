@@ -7,9 +7,10 @@ use rustls::client::Resumption;
 use rustls::{ClientConfig, HandshakeKind};
 use rustls_pki_types::ServerName;
 use sorcha_peer_core::event::{DialError, LinkOrigin};
+use sorcha_peer_core::types::{Address, OpId};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -173,6 +174,30 @@ async fn a_link_is_replaced_when_either_certificate_changes_and_stays_open_meanw
     of_bob.reload(Timestamp::now()).unwrap();
     bob.transport.trust_changed();
     alice.transport.certificate_seen(second.link, &of_bob.current().certificate);
+    assert_eq!(alice.up().await.opened, LinkOrigin::Replacement);
+}
+
+#[tokio::test]
+async fn a_link_is_replaced_if_the_certificate_changes_during_its_handshake() {
+    let authority = TestAuthority::new();
+    let of_alice = authority.tls("net", "alice", Timestamp::now(), &[]);
+    let (mut alice, bob) = (Peer::start(of_alice.clone(), 10).await, authority.peer("bob").await);
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    alice.transport.dial(OpId(1), Address::new(proxy.local_addr().unwrap().to_string()), None);
+    let (mut client, _) = proxy.accept().await.unwrap();
+    client.peek(&mut [0]).await.unwrap();
+
+    authority.tls("net", "alice", Timestamp::now(), &[]);
+    of_alice.reload(Timestamp::now()).unwrap();
+    alice.transport.trust_changed();
+    tokio::spawn(async move {
+        loop {
+            let mut server = TcpStream::connect(bob.at).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+            client = proxy.accept().await.unwrap().0;
+        }
+    });
+    assert_eq!(alice.up().await.opened, LinkOrigin::Dialled(OpId(1)));
     assert_eq!(alice.up().await.opened, LinkOrigin::Replacement);
 }
 
