@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::contender::Contender;
 use crate::cost::{self, Cores};
+use crate::lines::Conditions;
 use crate::namespace::Namespace;
 use crate::node::{Happened, READY_WITHIN, now_us};
 use crate::plan::{Plan, Wishes};
@@ -18,8 +19,8 @@ use crate::talk::Talk;
 pub struct Setting {
     /// Processes; nodes are spread evenly.
     pub processes: usize,
-    /// One-way delay.
-    pub delay: Duration,
+    /// The network.
+    pub conditions: Conditions,
     /// Time for meshes to form before the run.
     pub settle: Duration,
     /// Duration of the idle measurement, during which no node sends.
@@ -52,7 +53,7 @@ pub fn run(contender: Contender, wishes: &Wishes, setting: &Setting, directory: 
     let file = directory.join("plan.json");
     std::fs::write(&file, serde_json::to_vec(&plan)?)?;
 
-    let mut namespace = Namespace::new(plan.nodes, setting.delay)?;
+    let mut namespace = Namespace::new(plan.nodes, setting.conditions)?;
     let mut fleet = Fleet::start(&namespace, contender, plan.nodes, &file, setting)?;
     std::thread::sleep(setting.settle);
     let before = look(&mut namespace, &fleet)?;
@@ -115,7 +116,7 @@ impl Fleet {
         let mut first = 0;
         while first < nodes {
             let count = each.min(nodes - first);
-            let mut command = namespace.command()?;
+            let mut command = namespace.node_command(first)?;
             command.args(["node", "--contender", contender.name(), "--plan"]).arg(plan);
             command.args(["--first", &first.to_string(), "--count", &count.to_string()]);
             fleet.0.push(Talk::start(command, &format!("a process of {}", contender.name()))?);

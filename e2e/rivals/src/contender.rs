@@ -58,10 +58,12 @@ impl Contender {
 
     /// Creates the files that its nodes need at startup.
     pub fn prepare(self, plan: &Plan) -> Result<()> {
-        match self {
-            Self::SorchaVolatile | Self::SorchaTmpfs | Self::SorchaDisk => sorcha::prepare(plan),
-            Self::Gossipsub | Self::GossipsubMesh | Self::Iroh => Ok(()),
-        }
+        if self.is_sorcha() { sorcha::prepare(plan) } else { Ok(()) }
+    }
+
+    /// Whether it is a configuration of Sorcha.
+    pub const fn is_sorcha(self) -> bool {
+        matches!(self, Self::SorchaVolatile | Self::SorchaTmpfs | Self::SorchaDisk)
     }
 
     /// Its version and configuration, for the report.

@@ -8,6 +8,7 @@ mod contender;
 mod cost;
 mod gossipsub;
 mod iroh;
+mod lines;
 mod namespace;
 mod node;
 mod plan;
@@ -25,8 +26,12 @@ use serde_json::json;
 
 use compare::Setting;
 use contender::Contender;
+use lines::Conditions;
 use plan::Wishes;
 use report::Figures;
+
+/// The largest payload for which the other libraries are configured, bytes.
+const RIVALS_PAYLOAD_MAX: u32 = 65_536;
 
 /// Sorcha beside gossipsub and iroh-gossip over one network.
 #[derive(Debug, Parser)]
@@ -57,6 +62,8 @@ enum Command {
     Switch {
         #[arg(long)]
         delay_ms: u64,
+        #[arg(long)]
+        mbps: Option<u32>,
     },
 }
 
@@ -71,8 +78,11 @@ struct CompareArgs {
     /// One-way delay of every packet, ms
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     delay_ms: u64,
-    /// Lengths of payloads, bytes (8 to 65536)
-    #[arg(long, value_delimiter = ',', default_values_t = [256, 4096, 49152], value_parser = clap::value_parser!(u32).range(8..=65_536))]
+    /// Limits the line of every node in both directions, Mbit/s. Each node then has a process of its own, and one sends all messages
+    #[arg(long, conflicts_with = "processes", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    mbps: Option<u32>,
+    /// Lengths of payloads, bytes (8 to 65536; for Sorcha alone up to 4194304)
+    #[arg(long, value_delimiter = ',', default_values_t = [256, 4096, 49152], value_parser = clap::value_parser!(u32).range(8..=4_194_304))]
     payloads: Vec<u32>,
     /// Messages a second for each length, on average. The defaults are what two cores carry for everybody
     #[arg(long, value_delimiter = ',', default_values_t = [2.0, 2.0, 0.5])]
@@ -112,7 +122,9 @@ struct CompareArgs {
 fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Compare(args) => compare_all(&args),
-        Command::Switch { delay_ms } => switch::run(Duration::from_millis(delay_ms)),
+        Command::Switch { delay_ms, mbps } => {
+            switch::run(Conditions { delay: Duration::from_millis(delay_ms), mbps })
+        }
         Command::Node { contender, plan, first, count } => {
             let runtime =
                 tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -141,15 +153,22 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
         dials: args.dials.min(args.nodes - 1) as usize,
         payloads,
         messages: args.messages as usize,
+        has_single_sender: args.mbps.is_some(),
         seed: args.seed,
     };
     let setting = Setting {
-        processes: args.processes as usize,
-        delay: Duration::from_millis(args.delay_ms),
+        processes: if args.mbps.is_some() { args.nodes } else { args.processes } as usize,
+        conditions: Conditions { delay: Duration::from_millis(args.delay_ms), mbps: args.mbps },
         settle: Duration::from_secs(args.settle_s),
         idle: Duration::from_secs(args.idle_s),
     };
     let all = if args.only.is_empty() { &Contender::ALL[..] } else { &args.only[..] };
+    if let Some(bytes) = args.payloads.iter().find(|bytes| **bytes > RIVALS_PAYLOAD_MAX) {
+        ensure!(
+            all.iter().all(|contender| contender.is_sorcha()),
+            "the rivals are set up for at most {RIVALS_PAYLOAD_MAX} bytes, not {bytes}: add --only sorcha-disk"
+        );
+    }
     let mut runs: Vec<Vec<Figures>> = all.iter().map(|_| Vec::new()).collect();
     // Interleave the contenders round by round, so that a busy period on the machine affects all of them.
     for round in 1..=args.rounds {
@@ -162,7 +181,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
     }
     let medians: Vec<Figures> = runs.iter().map(|runs| Figures::median(runs)).collect();
     let report = json!({
-        "nodes": args.nodes, "processes": args.processes, "delayMs": args.delay_ms, "dials": args.dials,
+        "nodes": args.nodes, "processes": setting.processes, "delayMs": args.delay_ms, "mbps": args.mbps, "dials": args.dials,
         "settleS": args.settle_s, "rounds": args.rounds, "seed": args.seed, "cores": std::thread::available_parallelism()?,
         "contenders": medians, "runs": runs,
     });
@@ -176,7 +195,7 @@ fn compare_all(args: &CompareArgs) -> Result<()> {
     println!(
         "{} nodes in {} processes on {} cores, {} ms each way, median of {} rounds, seed {}",
         args.nodes,
-        args.processes,
+        setting.processes,
         std::thread::available_parallelism()?,
         args.delay_ms,
         args.rounds,

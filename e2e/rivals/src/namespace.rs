@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+use crate::lines::Conditions;
 use crate::plan::{NETWORK, address};
 use crate::switch::DEVICE;
 use crate::talk::Talk;
@@ -16,6 +17,8 @@ const CONGESTION: [&str; 2] = ["cubic", "reno"];
 
 /// Prefix of namespace names. The id of the creating process follows.
 const PREFIX: &str = "sorcha-rivals-";
+/// With limited lines each node runs as a user of its own, from this id on. Above the ids that distributions assign.
+const FIRST_USER: usize = 70_000;
 /// Timeout for the switch's response. A machine too busy to meet it cannot produce valid measurements.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
@@ -24,6 +27,8 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 pub struct Namespace {
     name: String,
     switch: Option<Talk>,
+    /// Every node has a line of its own, so the switch must know the sender of each packet.
+    is_limited: bool,
 }
 
 /// The switch's traffic counters.
@@ -31,6 +36,8 @@ pub struct Namespace {
 pub struct Passed {
     /// Bytes of IP packets.
     pub bytes: u64,
+    /// Those of them that came from the single sender's address.
+    pub sender_bytes: u64,
     /// Packets.
     pub packets: u64,
     /// Packets lost.
@@ -46,6 +53,7 @@ impl Passed {
     pub fn since(self, earlier: Self) -> Self {
         Self {
             bytes: self.bytes - earlier.bytes,
+            sender_bytes: self.sender_bytes - earlier.sender_bytes,
             packets: self.packets - earlier.packets,
             dropped: self.dropped - earlier.dropped,
             late: self.late - earlier.late,
@@ -56,13 +64,14 @@ impl Passed {
 
 impl Namespace {
     /// Creates the namespace with addresses for `nodes` nodes, and starts the switch.
-    pub fn new(nodes: usize, delay: Duration) -> Result<Self> {
+    pub fn new(nodes: usize, conditions: Conditions) -> Result<Self> {
         sweep()?;
         let name = format!("{PREFIX}{}", std::process::id());
         ip(&["netns", "add", &name]).context("no network namespace: root and iproute2 are needed")?;
-        let mut namespace = Self { name, switch: None };
+        let mut namespace = Self { name, switch: None, is_limited: conditions.mbps.is_some() };
         let mut command = namespace.command()?;
-        command.args(["switch", "--delay-ms", &delay.as_millis().to_string()]);
+        command.args(["switch", "--delay-ms", &conditions.delay.as_millis().to_string()]);
+        command.args(conditions.mbps.map(|mbps| format!("--mbps={mbps}")));
         let mut switch = Talk::start(command, "the switch")?;
         let line = switch.hear(ANSWERS_WITHIN)?;
         ensure!(line.trim() == "ready", "the switch says '{line}'");
@@ -86,6 +95,14 @@ impl Namespace {
             first = CONGESTION[0],
             second = CONGESTION[1],
         );
+        // The source address of a dialled connection follows from the user that runs the node.
+        for node in (0..nodes).filter(|_| self.is_limited) {
+            let (user, address) = (FIRST_USER + node, address(node));
+            script += &format!(
+                "ip route add {NETWORK} dev {DEVICE} src {address} table {user}\n\
+                 ip rule add pref 5 iif lo uidrange {user}-{user} lookup {user}\n"
+            );
+        }
         let output = Command::new("ip").args(["netns", "exec", &self.name, "sh", "-c", &script]).output()?;
         ensure!(output.status.success(), "no routes: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())
@@ -98,15 +115,29 @@ impl Namespace {
         Ok(command)
     }
 
+    /// Like [`Self::command`], for the process whose first node this is.
+    pub fn node_command(&self, node: usize) -> Result<Command> {
+        if !self.is_limited {
+            return self.command();
+        }
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.name, "setpriv", &format!("--reuid={}", FIRST_USER + node)]);
+        // The program and the node's files belong to root.
+        command
+            .args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"])
+            .arg(std::env::current_exe()?);
+        Ok(command)
+    }
+
     /// Reads the switch's counters.
     pub fn passed(&mut self) -> Result<Passed> {
         let switch = self.switch.as_mut().context("the switch has started")?;
         let line = switch.ask("", ANSWERS_WITHIN)?;
         let figures: Vec<u64> = line.split_whitespace().filter_map(|figure| figure.parse().ok()).collect();
-        let [bytes, packets, dropped, late, latest] = figures[..] else {
+        let [bytes, sender_bytes, packets, dropped, late, latest] = figures[..] else {
             bail!("the switch answers '{line}'")
         };
-        Ok(Passed { bytes, packets, dropped, late, latest: Duration::from_micros(latest) })
+        Ok(Passed { bytes, sender_bytes, packets, dropped, late, latest: Duration::from_micros(latest) })
     }
 
     /// The process id of the switch.

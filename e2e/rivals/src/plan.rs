@@ -16,6 +16,9 @@ const PORT: u16 = 7450;
 /// All addresses; they exist in the namespace of the comparison alone.
 pub const NETWORK: &str = "10.77.0.0/16";
 
+/// The node that sends all messages of a plan with a single sender.
+pub const SINGLE_SENDER: usize = 0;
+
 /// One comparison for one rival.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Plan {
@@ -25,6 +28,8 @@ pub struct Plan {
     pub dials: Vec<Vec<usize>>,
     /// Phases with one payload length each; the first is a warm-up and is not measured.
     pub phases: Vec<Phase>,
+    /// See [`Wishes::has_single_sender`].
+    pub has_single_sender: bool,
     /// The directory for nodes that store state.
     pub directory: PathBuf,
 }
@@ -66,6 +71,8 @@ pub struct Wishes {
     pub payloads: Vec<(usize, f64)>,
     /// Messages in each phase.
     pub messages: usize,
+    /// One node sends all messages, evenly spaced, so that each has the lines to itself.
+    pub has_single_sender: bool,
     /// Seed of all random choices.
     pub seed: u64,
 }
@@ -76,7 +83,7 @@ const WARM_UP: (usize, usize, f64) = (1024, 50, 4.0);
 const REST: Duration = Duration::from_secs(3);
 
 impl Plan {
-    /// Arrivals are a Poisson process; senders are uniform.
+    /// Without a single sender, arrivals are a Poisson process and senders are uniform.
     pub fn new(wishes: &Wishes, directory: PathBuf) -> Self {
         let mut random = StdRng::seed_from_u64(wishes.seed);
         let mut dials: Vec<Vec<usize>> = Vec::new();
@@ -94,14 +101,19 @@ impl Plan {
             let begins = now;
             let mut sends = Vec::new();
             for _ in 0..messages {
-                now += Duration::from_secs_f64(-random.random_range(f64::EPSILON..1.0).ln() / rate);
-                sends.push(Send { number, node: random.random_range(0..wishes.nodes), at: now });
+                if wishes.has_single_sender {
+                    sends.push(Send { number, node: SINGLE_SENDER, at: now });
+                    now += Duration::from_secs_f64(1.0 / rate);
+                } else {
+                    now += Duration::from_secs_f64(-random.random_range(f64::EPSILON..1.0).ln() / rate);
+                    sends.push(Send { number, node: random.random_range(0..wishes.nodes), at: now });
+                }
                 number += 1;
             }
             now += REST;
             phases.push(Phase { bytes, rate, begins, ends: now, sends });
         }
-        Self { nodes: wishes.nodes, dials, phases, directory }
+        Self { nodes: wishes.nodes, dials, phases, has_single_sender: wishes.has_single_sender, directory }
     }
 
     /// Where a node listens.
@@ -143,8 +155,14 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_plan_and_phases_do_not_overlap() {
-        let wishes =
-            Wishes { nodes: 50, dials: 8, payloads: vec![(256, 5.0), (4096, 2.0)], messages: 20, seed: 3 };
+        let wishes = Wishes {
+            nodes: 50,
+            dials: 8,
+            payloads: vec![(256, 5.0), (4096, 2.0)],
+            messages: 20,
+            has_single_sender: false,
+            seed: 3,
+        };
         let text = |wishes: &Wishes| serde_json::to_string(&Plan::new(wishes, PathBuf::new())).unwrap();
         assert_eq!(text(&wishes), text(&wishes));
         let plan = Plan::new(&wishes, PathBuf::new());
@@ -157,7 +175,8 @@ mod tests {
     #[test]
     fn of_two_nodes_one_dials_the_other_at_most() {
         for (nodes, dials, links) in [(50, 8, 400), (9, 8, 36)] {
-            let wishes = Wishes { nodes, dials, payloads: Vec::new(), messages: 0, seed: 1 };
+            let wishes =
+                Wishes { nodes, dials, payloads: Vec::new(), messages: 0, has_single_sender: false, seed: 1 };
             let plan = Plan::new(&wishes, PathBuf::new());
             let mut pairs: Vec<(usize, usize)> = (0..nodes)
                 .flat_map(|node| {

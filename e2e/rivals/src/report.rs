@@ -101,6 +101,8 @@ pub struct Row {
     pub wire_per_payload: f64,
     /// Like `wire_per_payload`, with idle traffic subtracted.
     pub wire_per_payload_net: f64,
+    /// Bytes of IP packets that a single sender uploaded per byte of its payloads.
+    pub sender_copies: Option<f64>,
     /// Processor time of the nodes per delivery, us.
     pub cpu_per_delivery_us: f64,
     /// Processor time of the switch per delivery, us: reading and writing packets, and TCP's receive path.
@@ -139,7 +141,7 @@ impl Figures {
                 let others = others.filter(|(node, _)| *node != send.node);
                 Some(others.map(|(_, at)| at.saturating_sub(*sent) as f64 / 1000.0).collect())
             });
-            Row::new(phase, cost, &measured.idle, times.collect(), plan.nodes)
+            Row::new(phase, cost, &measured.idle, times.collect(), plan)
         });
         Self {
             contender,
@@ -174,8 +176,8 @@ impl Figures {
 
 impl Row {
     /// `times` holds, for each message, the time from sending to each delivery, in ms.
-    fn new(phase: &Phase, cost: &PhaseCost, idle: &Idle, times: Vec<Vec<f64>>, nodes: usize) -> Self {
-        let others = nodes - 1;
+    fn new(phase: &Phase, cost: &PhaseCost, idle: &Idle, times: Vec<Vec<f64>>, plan: &Plan) -> Self {
+        let (nodes, others) = (plan.nodes, plan.nodes - 1);
         let (mut last, mut most, mut deliveries) = (Vec::new(), Vec::new(), 0);
         for mut times in times {
             times.sort_by(f64::total_cmp);
@@ -200,6 +202,9 @@ impl Row {
             last_p95_ms: quantile(&mut last, 0.95),
             wire_per_payload: cost.passed.bytes as f64 / payload,
             wire_per_payload_net: (cost.passed.bytes as f64 - at_rest) / payload,
+            sender_copies: plan
+                .has_single_sender
+                .then(|| cost.passed.sender_bytes as f64 / (phase.sends.len() * phase.bytes) as f64),
             cpu_per_delivery_us: per_delivery(cost.cpu),
             network_cpu_per_delivery_us: per_delivery(cost.network_cpu),
             busy: cost.busy,
@@ -223,6 +228,7 @@ impl Row {
             last_p95_ms: of(|row| row.last_p95_ms),
             wire_per_payload: of(|row| row.wire_per_payload),
             wire_per_payload_net: of(|row| row.wire_per_payload_net),
+            sender_copies: rows[0].sender_copies.map(|_| of(|row| row.sender_copies.unwrap_or(f64::NAN))),
             cpu_per_delivery_us: of(|row| row.cpu_per_delivery_us),
             network_cpu_per_delivery_us: of(|row| row.network_cpu_per_delivery_us),
             busy: of(|row| row.busy),
@@ -270,6 +276,9 @@ pub fn table(all: &[Figures]) {
                 row.late * 100.0,
                 row.dropped,
             );
+            if let Some(copies) = row.sender_copies {
+                println!("{:<16} the sender uploaded {copies:.2} copies", "");
+            }
         }
     }
     println!(
@@ -317,7 +326,14 @@ mod tests {
 
     #[test]
     fn what_does_not_arrive_makes_no_figure_better() {
-        let wishes = Wishes { nodes: 3, dials: 1, payloads: vec![(100, 10.0)], messages: 1, seed: 1 };
+        let wishes = Wishes {
+            nodes: 3,
+            dials: 1,
+            payloads: vec![(100, 10.0)],
+            messages: 1,
+            has_single_sender: false,
+            seed: 1,
+        };
         let plan = Plan::new(&wishes, PathBuf::new());
         let send = plan.phases[1].sends[0];
         let others: Vec<usize> = (0..3).filter(|node| *node != send.node).collect();
