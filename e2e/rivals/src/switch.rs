@@ -20,7 +20,8 @@ pub const DEVICE: &str = "rivals0";
 /// As on most networks.
 const MTU: u16 = 1500;
 /// Length of the device's packet queue; the kernel drops any excess. One broadcast of a 48 KiB body would fill the default of 500.
-const DEVICE_QUEUE: u32 = 65_536;
+/// Some kernels take no more.
+const DEVICE_QUEUE: u32 = 32_767;
 /// Maximum packets taken from the queue at a time.
 const BATCH: usize = 64;
 /// A packet delivered this long after it was due counts as late. A quarter of the default delay.
