@@ -70,6 +70,7 @@ fn transactions_in_a_grid() {
         bandwidth_bps: 0,
         download_bps: 0,
         slow_start: false,
+        buffered: false,
         heartbeat: true,
         cold,
         warm_start: false,

@@ -24,6 +24,7 @@ fn reach(peers: usize) -> Reach {
         bandwidth_bps: 0,
         download_bps: 0,
         slow_start: false,
+        buffered: false,
         heartbeat: true,
         cold: false,
         warm_start: false,

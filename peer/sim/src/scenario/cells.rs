@@ -29,6 +29,9 @@ pub struct File {
     /// Whether connections have TCP's slow start.
     #[serde(default)]
     pub slow_start: bool,
+    /// Whether uplinks send frames in the order in which they were written.
+    #[serde(default)]
+    pub buffered: bool,
     /// Transactions measured in each run.
     #[serde(default = "default::<_, 20>")]
     pub transactions: usize,
@@ -212,6 +215,7 @@ impl File {
             bandwidth_bps: self.mbps * 1_000_000,
             download_bps: self.mbps * 1_000_000,
             slow_start: self.slow_start,
+            buffered: self.buffered,
             heartbeat: self.heartbeat,
             cold: false,
             warm_start: self.warm_start,

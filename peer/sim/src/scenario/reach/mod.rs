@@ -88,6 +88,9 @@ pub struct Reach {
     /// Model TCP's slow start, on new connections and after a pause
     #[arg(long)]
     pub slow_start: bool,
+    /// An uplink sends frames in the order in which they were written, as a router does; otherwise urgent ones go first
+    #[arg(long)]
+    pub buffered: bool,
     /// Enable heartbeats, so that dead peers are detected (always with --churn-per-minute)
     #[arg(long)]
     pub heartbeat: bool,
@@ -152,6 +155,7 @@ impl Reach {
             bandwidth_bps: self.bandwidth_bps,
             download_bps: self.download_bps,
             slow_start: self.slow_start,
+            buffered: self.buffered,
             ..Conditions::default()
         };
         let mut settings = Settings {
