@@ -290,7 +290,7 @@ impl Peer {
         let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
         let landed = links.hear(link, &frame, ctx.now);
         if landed.bulk {
-            dissemination.send_bulk(link, &mut membership.network(links, ctx));
+            dissemination.bulk_acknowledged(link, &mut membership.network(links, ctx));
         }
         durability.confirmed(&peer, &landed.own, links, ctx);
         let sequence = frame.sequence;

@@ -19,6 +19,15 @@ use crate::types::{LinkId, OpId, TxId};
 /// Approximate bytes of a bulk frame in addition to its payload.
 const FRAME_OVERHEAD_BYTES: usize = 128;
 
+/// Sends a ping that measures the delay which bulk data adds, if one is due.
+fn probe(link: LinkId, net: &mut Network<'_>) {
+    let now = net.ctx.now.time;
+    if net.links.probe(link, now) {
+        let ping = Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };
+        net.links.send(link, SendPriority::Control, ping, net.ctx);
+    }
+}
+
 impl Dissemination {
     /// Serves a fetch by id or short id. `whole`: send certificates in full, not by reference.
     pub(crate) fn serve_fetch(
@@ -178,12 +187,6 @@ impl Dissemination {
             _ => (SendPriority::Control, Message::Unavailable { ids: vec![id] }, 0),
         };
         let now = net.ctx.now.time;
-        // The probe goes first: a chunk is larger than TCP's initial window, and would delay it by a round trip on an idle connection.
-        if net.links.probe(link, now) {
-            let ping =
-                Message::Ping { nonce: now.as_micros(), members: net.directory.checksum(), notice: None };
-            net.links.send(link, SendPriority::Control, ping, net.ctx);
-        }
         net.links.send(link, class, message, net.ctx);
         if bytes > 0
             && let Some(session) = net.links.get_mut(link)
@@ -192,6 +195,14 @@ impl Dissemination {
             net.ctx.wake_at(Timer::Resend, due);
         }
         net.links.count_bulk(link);
+        probe(link, net);
+    }
+
+    /// Continues after the remote peer has acknowledged bulk data.
+    pub(crate) fn bulk_acknowledged(&mut self, link: LinkId, net: &mut Network<'_>) {
+        self.send_bulk(link, net);
+        // A probe that travels with a chunk waits for TCP's slow start if the connection was idle. This one usually travels alone.
+        probe(link, net);
     }
 
     /// Returns a verified transaction that is not durable yet, which this peer may already have relayed or offered.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::caution::LARGE_BYTES;
 use super::window::{BulkWindow, MinimumRtt, WindowSample};
-use crate::types::{Time, TxId};
+use crate::types::{Time, TxId, WallTime};
 
 /// Unacknowledged bulk bytes on one link; more waits in the queue. Starts at the amount of a large body that is requested at once
 /// (`WINDOW_CHUNKS`). The maximum fills 200 Mbit/s at a round-trip time of 160 ms.
@@ -84,6 +84,8 @@ pub(crate) struct Bulk {
     frames: u16,
     window: BulkWindow,
     least: MinimumRtt,
+    /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
+    least_outward: MinimumRtt,
     probe: Option<Probe>,
     probed: Option<Time>,
     /// Set if large data broke the last link to this peer. Chunks wait until this time, and then the first is a trial. While it is
@@ -207,7 +209,7 @@ impl Bulk {
             let waited = now.since(probe.at);
             // The probe is already late, so adjust the windows without waiting for the pong.
             if self.least.get().is_some_and(|least| waited > least + LATE) {
-                self.judge(waited, window_all, now);
+                self.judge(waited, Duration::ZERO, window_all, now);
             }
             if waited < PROBE_WITHIN {
                 return false;
@@ -227,18 +229,29 @@ impl Bulk {
         self.least.measured(rtt, now);
     }
 
-    /// Handles the pong for the ping sent at `sent`.
-    pub(super) fn ponged(&mut self, sent: Time, window_all: &mut BulkWindow, now: Time) {
-        let rtt = now.since(sent);
+    /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer sent it, by its own clock.
+    pub(super) fn ponged(
+        &mut self,
+        sent: Time,
+        clock: Option<WallTime>,
+        window_all: &mut BulkWindow,
+        now: Time,
+    ) {
+        let outward = clock
+            .map(|clock| Duration::from_millis(clock.as_unix_ms()).saturating_sub(sent.since(Time::ZERO)));
+        let queued_outward = outward.map(|outward| outward - self.least_outward.measured(outward, now));
         if self.probe.as_ref().is_some_and(|probe| probe.at == sent) {
-            self.least.measured(rtt, now);
-            self.judge(rtt, window_all, now);
+            let rtt = now.since(sent);
+            let queued = rtt - self.least.measured(rtt, now);
+            self.judge(rtt, queued.saturating_sub(queued_outward.unwrap_or(queued)), window_all, now);
             self.probe = None;
         }
     }
 
-    fn judge(&mut self, rtt: Duration, window_all: &mut BulkWindow, now: Time) {
-        let Some(least) = self.least.get() else { return };
+    /// Adjusts the windows to a probe. `queued_back`: how long its pong waited on the way back, behind the remote peer's own bulk data.
+    /// Sending less would not shorten that.
+    fn judge(&mut self, rtt: Duration, queued_back: Duration, window_all: &mut BulkWindow, now: Time) {
+        let Some(least) = self.least.get().map(|least| least + queued_back) else { return };
         if let Some(Probe { here, all, .. }) = &self.probe {
             self.window.alone(WindowSample { bytes: *here, rtt, least });
             window_all.together(WindowSample { bytes: *all, rtt, least }, now);
@@ -251,6 +264,23 @@ mod tests {
     use super::*;
 
     const NOW: Time = Time::ZERO;
+
+    #[test]
+    fn only_a_queue_on_the_way_out_shrinks_the_window() {
+        let window_after = |out_ms: u64, back_ms: u64| {
+            let (mut bulk, mut all) = (Bulk::default(), BulkWindow::default());
+            let at = |ms: u64| NOW + Duration::from_millis(ms);
+            let clock = |ms: u64| Some(WallTime::from_unix_ms(1_000_000 + ms));
+            bulk.measured(Duration::from_millis(40), at(40));
+            bulk.ponged(at(0), clock(20), &mut all, at(40));
+            bulk.sent(all.bytes);
+            bulk.begin_probe(all.bytes, at(1_000));
+            bulk.ponged(at(1_000), clock(1_000 + out_ms), &mut all, at(1_000 + out_ms + back_ms));
+            all.bytes
+        };
+        assert!(window_after(320, 20) < WINDOW.bytes / 2);
+        assert!(window_after(20, 320) >= WINDOW.bytes);
+    }
 
     #[test]
     fn after_large_data_broke_a_link_small_items_go_first_and_one_chunk_is_tried() {

@@ -220,7 +220,7 @@ impl Links {
             self.raise_alarm(now, ctx.config.heartbeat_interval);
             ctx.wake_at(Timer::Liveness, now);
         }
-        self.ponged(link, sent, rtt, now);
+        self.ponged(link, sent, rtt, clock, now);
     }
 
     /// Fails the pending pings of a link that has ended.

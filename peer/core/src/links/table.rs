@@ -17,7 +17,7 @@ use super::quiet::QuietLimits;
 use super::session::{AckTiming, LinkPhase, Session};
 use super::window::BulkWindow;
 use crate::message::Frame;
-use crate::types::{LinkId, PeerId, Time};
+use crate::types::{LinkId, PeerId, Time, WallTime};
 
 /// Sessions by link, and active links by peer.
 #[derive(Debug, Default)]
@@ -328,14 +328,21 @@ impl Links {
     }
 
     /// Handles the pong for the ping sent on this link at `sent`. `rtt`: the round-trip time, if the pong is a valid sample.
-    pub(super) fn ponged(&mut self, link: LinkId, sent: Time, rtt: Option<Duration>, now: Time) {
+    pub(super) fn ponged(
+        &mut self,
+        link: LinkId,
+        sent: Time,
+        rtt: Option<Duration>,
+        clock: Option<WallTime>,
+        now: Time,
+    ) {
         let Some(session) = self.sessions.get_mut(&link) else { return };
         if let Some(rtt) = rtt {
             session.bulk.measured(rtt, now);
             let us = rtt.as_micros() as u64;
             self.mean_rtt_us = if self.mean_rtt_us == 0 { us } else { (15 * self.mean_rtt_us + us) / 16 };
         }
-        session.bulk.ponged(sent, &mut self.window.0, now);
+        session.bulk.ponged(sent, clock, &mut self.window.0, now);
     }
 
     /// Mean one-way delay over all links; 25 ms while nothing is measured (guess: one continent).

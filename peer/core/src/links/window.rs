@@ -124,12 +124,12 @@ impl BulkWindow {
     }
 
     /// Updates a window shared by many links. A slow reader delays only its own link, so a late ping counts only if no other ping
-    /// has returned in time since it was sent.
+    /// has returned in time since it was sent, and if at least half of the window was in use: otherwise it was late for another reason.
     pub(crate) fn together(&mut self, met: WindowSample, now: Time) {
         self.grow(met);
         if !met.is_late() {
             self.in_time = now;
-        } else if now.since(self.in_time) > met.rtt {
+        } else if now.since(self.in_time) > met.rtt && met.bytes >= self.bytes / 2 {
             self.shrink(met);
         }
     }
@@ -212,6 +212,8 @@ mod tests {
             window.together(met(3_000), at(turn * 1000 + 500));
         }
         assert_eq!(window.bytes, 256 * KIB);
+        window.together(WindowSample { bytes: 16 * KIB, ..met(3_000) }, at(59_000));
+        assert_eq!(window.bytes, 256 * KIB, "the window was hardly used");
         window.together(met(3_000), at(60_000));
         assert!(window.bytes < 256 * KIB);
     }

@@ -8,6 +8,7 @@ warmUp: 0
 spacingMs: 20000
 repairRounds: 0
 slowStart: true
+buffered: true
 transactions: 5
 seeds: 1
 warmStart: true
