@@ -239,10 +239,11 @@ impl Bulk {
     ) {
         let outward = clock
             .map(|clock| Duration::from_millis(clock.as_unix_ms()).saturating_sub(sent.since(Time::ZERO)));
-        let queued_outward = outward.map(|outward| outward - self.least_outward.measured(outward, now));
+        let queued_outward =
+            outward.map(|outward| outward.saturating_sub(self.least_outward.measured(outward, now)));
         if self.probe.as_ref().is_some_and(|probe| probe.at == sent) {
             let rtt = now.since(sent);
-            let queued = rtt - self.least.measured(rtt, now);
+            let queued = rtt.saturating_sub(self.least.measured(rtt, now));
             self.judge(rtt, queued.saturating_sub(queued_outward.unwrap_or(queued)), window_all, now);
             self.probe = None;
         }
