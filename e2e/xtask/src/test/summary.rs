@@ -175,7 +175,7 @@ test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; fini
 
     #[test]
     fn the_report_ends_with_the_message_of_each_failure() {
-        let log: String = (0..30).map(|number| format!("log {number}\n")).collect();
+        let log = (0..30).map(|number| format!("log {number}")).collect::<Vec<_>>().join("\n");
         let output = format!(
             "test a ... FAILED\ntest b ... FAILED\n\nfailures:\n\n---- a stdout ----\nError: no link\n{log}\n\
              ---- b stdout ----\nError: too late\n\nStack backtrace:\n 0: main\n\nfailures:\n    a\n    b\n\
