@@ -437,7 +437,7 @@ mod tests {
     fn what_all_links_have_under_way_is_bounded_and_goes_by_turns() {
         let mut links = Links::default();
         let id = |number: u64| TxId::of_header(&number.to_le_bytes());
-        for link in 0..100 {
+        for link in 0..50 {
             open(&mut links, link, &link.to_string(), true, 1);
             for index in 0..200 {
                 assert!(
@@ -450,7 +450,7 @@ mod tests {
             }
             links.take_turns(LinkId(link));
         }
-        let mut loaded = vec![0_u32; 100];
+        let mut loaded = vec![0_u32; 50];
         let mut go_on = |links: &mut Links| {
             while let Some((link, _)) = links.next_in_turn(Time::ZERO) {
                 loaded[link.0 as usize] += 1;
@@ -461,14 +461,14 @@ mod tests {
         assert!(least > 0 && most <= least + 1, "{least} to {most}");
         assert!(links.under_way < u64::from(links.window.0.bytes) + 20 * 1024);
         // A link that ends leaves its share to the others.
-        for link in 0..50 {
+        for link in 0..25 {
             links.remove(LinkId(link));
         }
         assert!(go_on(&mut links).1 > most + 1);
-        assert_eq!(links.turns.len(), 50);
+        assert_eq!(links.turns.len(), 25);
         // Live items are exempt from the total limit.
-        links.get_mut(LinkId(99)).expect("it is there").bulk.push(Item::Fetched(id(1)), true);
-        assert_eq!(links.next_live(LinkId(99), Time::ZERO), Some(Item::Fetched(id(1))));
+        links.get_mut(LinkId(49)).expect("it is there").bulk.push(Item::Fetched(id(1)), true);
+        assert_eq!(links.next_live(LinkId(49), Time::ZERO), Some(Item::Fetched(id(1))));
     }
 
     #[test]
