@@ -13,4 +13,4 @@ transactions: 5
 seeds: 1
 warmStart: true
 bars:
-- { p95Ms: 6000, copies: 1.1, originCopies: 1.3 }
+- { p95Ms: 5500, copies: 1.1, originCopies: 1.3 }
