@@ -450,7 +450,7 @@ mod tests {
             }
             links.take_turns(LinkId(link));
         }
-        let mut loaded = vec![0_u32; 50];
+        let mut loaded = [0_u32; 50];
         let mut go_on = |links: &mut Links| {
             while let Some((link, _)) = links.next_in_turn(Time::ZERO) {
                 loaded[link.0 as usize] += 1;
