@@ -24,7 +24,7 @@ struct Count {
 pub(super) struct Summary {
     /// Name, results and duration, in the order in which they ended.
     programs: Vec<(String, Count, Duration)>,
-    /// `program: test`, each with the end of what the test printed.
+    /// `program: test`, each with an excerpt of what the test printed.
     failures: Vec<(String, Vec<String>)>,
     /// (test, reason).
     skips: Vec<(String, String)>,

@@ -48,7 +48,7 @@ pub(crate) struct Links {
 }
 
 /// Unacknowledged bulk bytes on all links together. The maximum is half of what the transport queues in total before it closes
-/// links (64 MiB). It starts at a round trip of 120 ms at 100 Mbit/s. The minimum is 50 ms at 10 Mbit/s.
+/// links (64 MiB). The first window fills 100 Mbit/s at a round trip of 120 ms. The minimum is 50 ms at 10 Mbit/s.
 #[derive(Debug)]
 struct TotalWindow(BulkWindow);
 

@@ -245,8 +245,8 @@ impl Membership {
         }
     }
 
-    /// Has a link that this peer has just dialled renewed if the remote peer's certificate changed during the dial. A newer record in
-    /// the hello does that once it is verified.
+    /// Asks the transport to check a newly dialled link if the remote peer's certificate may have changed during the dial. If the hello
+    /// carries a newer record, `take_record` asks instead, once that record is verified.
     pub(super) fn check_certificate(
         &self,
         link: LinkId,
