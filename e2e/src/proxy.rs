@@ -53,6 +53,8 @@ pub enum Fault {
     Close,
     /// The request is forwarded after this delay.
     Delay(Duration),
+    /// The server executes the request at once, and the client gets the response after this delay.
+    DelayAnswer(Duration),
     /// The response body is aborted after this time.
     Cut(Duration),
 }
@@ -267,18 +269,23 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
     let (parts, body) = request.into_parts();
     let mut cut = None;
     let mut lose = false;
+    let mut answer_delay = None;
     for fault in shared.draw(&parts.method, parts.uri.query().unwrap_or_default()) {
         match fault {
             Fault::Refuse { code, retry_after } => return Ok(refusal(code, retry_after)),
             Fault::Close => return Err(std::io::Error::other("closed by a test")),
             Fault::LoseAnswer => lose = true,
             Fault::Delay(time) => tokio::time::sleep(time).await,
+            Fault::DelayAnswer(time) => answer_delay = Some(time),
             Fault::Cut(time) => cut = Some(time),
         }
     }
     let body = body.collect().await.map_err(std::io::Error::other)?.to_bytes();
     let response = shared.client.send(Request::from_parts(parts, Body::from(body))).await;
     let response = response.map_err(std::io::Error::other)?;
+    if let Some(time) = answer_delay {
+        tokio::time::sleep(time).await;
+    }
     if lose {
         let _done = response.into_body().collect().await;
         return Err(std::io::Error::other("lost by a test"));

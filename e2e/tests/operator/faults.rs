@@ -83,6 +83,30 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
 }
 
 #[test]
+fn an_object_that_is_removed_before_the_answer_to_its_write_is_put_back() -> anyhow::Result<()> {
+    on_newest_server("an_object_that_is_removed_before_the_answer", |space| {
+        let rest = &space.world.rest;
+        let proxy = space.proxy()?;
+        let mut setup = space.setup();
+        setup.url = proxy.url();
+        proxy.faults(&[rule(Meets::Writes, 100, Fault::DelayAnswer(Duration::from_millis(500)))]);
+        space.network("a", &json!({ "replicas": 0 }))?;
+        let operator = operator_from(&setup)?;
+        let path = space.path("serviceaccounts", "a");
+        let await_labels =
+            || space.await_held("serviceaccounts", "a", |it| it["metadata"]["labels"].is_object());
+
+        await_labels()?;
+        rest.merge(&path, &json!({ "metadata": { "labels": null } }))?.ok()?;
+        await_labels().context("after the loss of its labels")?;
+        rest.delete(&path, &json!({}))?.ok()?;
+        await_labels().context("after its deletion")?;
+        drop(operator);
+        Ok(())
+    })
+}
+
+#[test]
 fn an_outage_is_made_good_afterwards() -> anyhow::Result<()> {
     on_newest_server("an_outage_is_made_good_afterwards", |space| {
         let proxy = space.proxy()?;

@@ -26,6 +26,9 @@ pub(crate) struct CachedObject {
     version: u64,
     /// The version at which the object matched the plan, with the digest of the planned object.
     verified: Option<(u64, Box<str>)>,
+    /// A watch has reported the object, so it will also report its removal. An object that is known only from an API response may have
+    /// been removed before that response arrived.
+    is_watched: bool,
     pub(super) content: Content,
 }
 
@@ -81,6 +84,7 @@ impl CachedObject {
             controller: controller.map(|owner| owner.uid.as_str().into()),
             version: version(metadata),
             verified: None,
+            is_watched: false,
             content,
         }
     }
@@ -98,9 +102,10 @@ impl CachedObject {
         self.verified.as_ref().is_some_and(|(verified, _)| *verified == version)
     }
 
-    /// Whether the object matches the planned object with this digest.
+    /// Whether the object still exists and matches the planned object with this digest.
     pub(crate) fn is_verified(&self, digest: &str) -> bool {
-        self.was_verified_at(self.version) && self.verified.as_ref().is_some_and(|(_, it)| **it == *digest)
+        let is_same = |(version, it): &(u64, Box<str>)| *version == self.version && **it == *digest;
+        self.is_watched && self.verified.as_ref().is_some_and(is_same)
     }
 }
 
@@ -145,6 +150,7 @@ pub(crate) struct Cache {
 impl Cache {
     /// Adds or replaces an object that a watch has reported. Returns whether the network must be reconciled.
     pub(super) fn update(&self, key: &NetworkRef, kind: Kind, name: &str, mut seen: CachedObject) -> bool {
+        seen.is_watched = true;
         let mut networks = self.networks.lock();
         let objects = &mut networks.entry(key.clone()).or_default().0;
         let place = (kind, Box::from(name));
@@ -232,12 +238,11 @@ impl Cache {
         seen.verified = Some((seen.version, digest.into()));
         let mut networks = self.networks.lock();
         let objects = &mut networks.entry(key.clone()).or_default().0;
-        match objects.get_mut(&(kind, name.into())) {
+        match objects.get_mut(&(kind, name.into())).filter(|before| before.uid == seen.uid) {
             // A watch has already reported a newer version.
-            Some(newer) if newer.uid == seen.uid && newer.is_newer(&seen) => newer.verified = seen.verified,
-            _ => {
-                objects.insert((kind, name.into()), seen);
-            }
+            Some(newer) if newer.is_newer(&seen) => newer.verified = seen.verified,
+            Some(before) => *before = CachedObject { is_watched: before.is_watched, ..seen },
+            None => _ = objects.insert((kind, name.into()), seen),
         }
     }
 
