@@ -4,13 +4,14 @@
 use std::fmt;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, StorageBackend};
 
-use super::error::{OpenError, is_disk_full};
+use super::error::OpenError;
+use super::journal::PAGE_BYTES;
 use super::schema::JOURNAL_BYTES;
 
 /// The database in a state directory.
@@ -80,13 +81,13 @@ impl StoreFiles for DirectoryFiles {
     fn open_journal(&self) -> io::Result<Box<dyn StorageBackend>> {
         let path = self.database.with_file_name(JOURNAL_FILE);
         let file = open_or_create(&path, false)?;
-        if file.metadata()?.len() < JOURNAL_BYTES {
-            // Allocated blocks spare each sync a change of the file's metadata. Not every file system can allocate them.
-            let allocated =
-                rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, JOURNAL_BYTES);
-            match allocated.map_err(io::Error::from) {
-                Err(error) if is_disk_full(&error) => return Err(error),
-                _ => file.set_len(JOURNAL_BYTES)?,
+        // Read-ahead would cache the file in large units, and each sync of one page would then scan a whole unit.
+        let _only_advice = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random);
+        let length = file.metadata()?.len();
+        if length < JOURNAL_BYTES {
+            // Written blocks spare each sync a change of the file's metadata; blocks that are only allocated do not.
+            for at in (length..JOURNAL_BYTES).step_by(PAGE_BYTES) {
+                file.write_all_at(&[0; PAGE_BYTES][..PAGE_BYTES.min((JOURNAL_BYTES - at) as usize)], at)?;
             }
             file.sync_all()?;
             sync_directory(path.parent().unwrap_or(Path::new("")))?;

@@ -1,5 +1,5 @@
 //! The journal, a write-ahead log (Mohan et al., ARIES, 1992). A synced commit of the database is expensive whatever it contains, so a group
-//! of operations is written to this small file, synced and answered. The database applies the group too, and syncs about once a second.
+//! of operations is written to this small file, synced and answered. The database applies the group too, and syncs much later.
 //! After a crash the groups that the database lacks are read from the journal and applied again.
 //!
 //! Each group has a frame: a checksum of what follows without the padding (XXH3, 128 bits), the number of the store (8 bytes), the number of
@@ -36,7 +36,7 @@ use super::types::Source;
 use super::{group, peer_records};
 
 /// Frames begin at multiples of this.
-const PAGE_BYTES: usize = 4096;
+pub(super) const PAGE_BYTES: usize = 4096;
 const FRAME_HEADER_BYTES: usize = 40;
 const CHECKSUM_BYTES: usize = 16;
 /// Bytes that an operation may take in a frame beyond `Operation::bytes`.
@@ -103,6 +103,10 @@ impl Journal {
     /// Whether the journal has groups that the database has not synced.
     pub(super) fn has_unsynced_groups(&self) -> bool {
         self.end > 0
+    }
+
+    pub(super) fn is_half_full(&self) -> bool {
+        self.end >= JOURNAL_BYTES / 2
     }
 
     /// The number of the next group. The database stores it with the group, whether or not the journal has a frame for it.

@@ -30,13 +30,12 @@ const FILE_BYTES_PER_LIVE_BYTE: u64 = 2;
 /// Time between two compactions (guess: hours of retention free what is worth one).
 const COMPACT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// How long after a group in the journal the database is synced. One sync writes hardly more for all groups of a second than for a single
-/// one (measured with five peers on two cores, 1,000 transactions/s of 1 KB, 40 s each by turns with a program without a journal: p99 to
-/// all peers 144 instead of 205 ms).
-const SYNC_AFTER: Duration = Duration::from_secs(1);
-/// The same after a group without awaited operations, which other peers repeat after a crash (guess: no reason for an earlier sync).
-const UNAWAITED_SYNC_AFTER: Duration = Duration::from_secs(30);
-/// How often the writer checks whether the system has written its cache back (guess: a small part of [`SYNC_AFTER`]).
+/// How long after a group the database is synced (guess). Nothing depends on an early sync: awaited groups are durable in the journal, and
+/// other peers repeat the rest after a crash.
+const SYNC_AFTER: Duration = Duration::from_secs(30);
+/// The same once the journal is half full, so that no group has to wait for room in it (guess).
+const SYNC_SOON_AFTER: Duration = Duration::from_secs(1);
+/// How often the writer checks whether the system has written its cache back (guess: a small part of [`SYNC_SOON_AFTER`]).
 const WRITE_BACK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs until the store is closed.
@@ -207,15 +206,15 @@ impl Writer {
         }
         if !self.must_sync && !is_awaited && !group.is_unrepeatable {
             writes.keep(txn);
-            self.sync_within(UNAWAITED_SYNC_AFTER);
+            self.sync_within(SYNC_AFTER);
             return Ok(group);
         }
         journal::write_group_number(&txn, journal.next_number())?;
         if fits_journal && !group.is_unrepeatable {
             journal.append(operations, now, group.head_before)?;
-
             writes.keep(txn);
-            self.sync_within(SYNC_AFTER);
+            let time = if journal.is_half_full() { SYNC_SOON_AFTER } else { SYNC_AFTER };
+            self.sync_within(time);
         } else {
             journal.skip_group();
             self.commit_synced(txn)?;
@@ -373,7 +372,7 @@ impl Writer {
                 self.reopen_at = None;
                 self.must_sync = true;
                 self.has_unsynced_commits = journal.has_unsynced_groups();
-                self.sync_at = self.has_unsynced_commits.then(|| Instant::now() + SYNC_AFTER);
+                self.sync_at = self.has_unsynced_commits.then(|| Instant::now() + SYNC_SOON_AFTER);
                 self.journal = Some(journal);
                 self.shared.ids.clear();
                 self.shared.database.put(database);

@@ -118,15 +118,31 @@ fn frames_of_another_store_are_ignored() {
 }
 
 #[test]
-fn the_journal_restarts_after_the_database_has_synced() {
+fn a_half_full_journal_restarts_after_the_database_has_synced() {
+    let disk = FaultyDisk::default();
+    let (store, _) = open_on(&disk);
+    for number in 1..=4 {
+        let eighth = vec![number as u8; JOURNAL_BYTES as usize / 8];
+        assert_eq!(persist(&store, transaction(number, number, eighth)), Ok(number));
+    }
+    let begin = std::time::Instant::now();
+    durability::eventually(|| held([disk.durable()[0].clone(), Vec::new()]) == 4);
+    assert!(begin.elapsed() < Duration::from_secs(14), "an emptier journal waits at least 15 s");
+    assert_eq!(persist(&store, small(5)), Ok(5));
+    let [database, mut journal] = disk.durable();
+    journal.truncate(4096);
+    assert_eq!(held([database, journal]), 5, "the next frame overwrites the first one");
+    store.close();
+}
+
+#[test]
+fn a_few_small_groups_do_not_sync_the_database() {
     let disk = FaultyDisk::default();
     let (store, _) = open_on(&disk);
     assert_eq!(persist(&store, small(1)), Ok(1));
-    durability::eventually(|| held([disk.durable()[0].clone(), Vec::new()]) == 1);
-    assert_eq!(persist(&store, small(2)), Ok(2));
-    let image = disk.durable();
-    assert_eq!(frames(&image[1]), [0], "the second frame overwrites the first one");
-    assert_eq!(held(image), 2);
+    let syncs = disk.syncs();
+    std::thread::sleep(Duration::from_secs(2));
+    assert_eq!(disk.syncs(), syncs);
     store.close();
 }
 
