@@ -8,7 +8,9 @@ use serde::{Serialize, Serializer};
 pub use sorcha_peer_core::address::Scope;
 use tokio::time::sleep;
 
-/// Between two checks for a change; one takes some 50 us (measured).
+use super::interface_events::InterfaceEvents;
+
+/// Between two checks for a change (guess).
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An address of this machine.
@@ -52,14 +54,18 @@ pub(super) fn local_address_towards(from: IpAddr, to: SocketAddr) -> io::Result<
 
 /// Waits until the addresses differ from these, and returns the new ones.
 pub async fn wait_for_change(known: &[LocalAddress]) -> Vec<LocalAddress> {
+    // Listing takes three system calls for each address, so it is repeated only after an event or an error.
+    let events = InterfaceEvents::subscribe();
+    let mut must_list = true;
     loop {
-        sleep(CHECK_INTERVAL).await;
-        // After an error the next check may succeed.
-        if let Ok(current) = local_addresses()
-            && current != known
-        {
-            return current;
+        if must_list {
+            match local_addresses() {
+                Ok(current) if current != known => return current,
+                listed => must_list = listed.is_err(),
+            }
         }
+        sleep(CHECK_INTERVAL).await;
+        must_list |= events.as_ref().is_none_or(InterfaceEvents::take_any);
     }
 }
 

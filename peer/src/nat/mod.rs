@@ -2,6 +2,7 @@
 //!
 //! Needs no running peer, and does not decide what is told to other peers.
 
+mod interface_events;
 pub mod interfaces;
 pub mod mapping;
 pub mod stun;
