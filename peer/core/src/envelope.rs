@@ -6,6 +6,8 @@ use bytes::Bytes;
 
 use crate::register::{RegisterId, TransactionNumber};
 use crate::sha256::sha256;
+use crate::tree;
+use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{AGAIN_DOMAIN, Address, Hash, PeerId, TX_DOMAIN, TxId, WallTime};
 
 /// What the origin signs.
@@ -37,6 +39,16 @@ impl Header {
     /// The id of its register, open or private.
     pub fn register_id(&self) -> RegisterId {
         self.private.unwrap_or_else(|| RegisterId::of_open(&self.register))
+    }
+
+    /// The number of chunks of its body.
+    pub fn chunk_count(&self) -> u32 {
+        tree::chunk_count(self.body_bytes) as u32
+    }
+
+    /// Whether its body has so few chunks that they can follow a push without a request.
+    pub fn has_few_chunks(&self) -> bool {
+        self.chunk_count() <= CHUNKS_PUSHED_MAX
     }
 
     /// Incarnation and sequence.

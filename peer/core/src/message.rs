@@ -10,8 +10,6 @@ use crate::envelope::{Carried, Envelope, SignedRecord};
 use crate::payload::{Codings, Payload};
 use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
 use crate::sha256::sha256;
-use crate::tree;
-use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{Hash, PeerId, TxId, WallTime};
 
 /// A numbered message of a session.
@@ -349,7 +347,7 @@ impl Push {
     pub fn chunk_delivery(&self) -> ChunkDelivery {
         if !self.chunks_follow {
             ChunkDelivery::Requested
-        } else if tree::chunk_count(self.envelope.header().body_bytes) <= CHUNKS_PUSHED_MAX.into() {
+        } else if self.envelope.header().has_few_chunks() {
             ChunkDelivery::Pushed
         } else {
             ChunkDelivery::Offered

@@ -14,7 +14,6 @@ use crate::membership::Network;
 use crate::message::{ChunkDelivery, Message};
 use crate::register::RegisterId;
 use crate::timers::Timer;
-use crate::tree;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
@@ -34,13 +33,6 @@ impl Dissemination {
         let here: Vec<u32> =
             asked.filter(|index| !(may_wait && self.bodies.wait_for(&id, *index, link))).collect();
         self.queue_bulk(link, here.into_iter().map(|index| Item::Chunk(id, index)), live, net);
-    }
-
-    /// Whether an arriving transaction has so few chunks that they are pushed after the header without a request.
-    fn has_few_chunks(&self, id: &TxId) -> bool {
-        self.intake.get(id).is_some_and(|incoming| {
-            tree::chunk_count(incoming.push.envelope.header().body_bytes) as u32 <= CHUNKS_PUSHED_MAX
-        })
     }
 
     /// The private register of an arriving transaction.
@@ -140,7 +132,8 @@ impl Dissemination {
             }
         };
         // Relay the chunk. If the body has few chunks, it is sent as part of the push.
-        let live = index < CHUNKS_PUSHED_MAX && self.has_few_chunks(&id);
+        let live = index < CHUNKS_PUSHED_MAX
+            && self.intake.get(&id).is_some_and(|it| it.push.envelope.header().has_few_chunks());
         for link in waiting {
             self.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), live, net);
         }

@@ -20,8 +20,6 @@ use crate::links::{Links, Session};
 use crate::membership::Network;
 use crate::message::{Message, short_id};
 use crate::timers::Timer;
-use crate::tree;
-use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, TxId};
 
 /// Bodies that an origin hands out at once; the receivers of further ones request them from it.
@@ -40,10 +38,6 @@ fn exchanges(session: &Session, header: &Header, ctx: &Context) -> bool {
         } else {
             is_neighbour(session, header, ctx)
         }
-}
-
-fn chunk_count(header: &Header) -> u32 {
-    tree::chunk_count(header.body_bytes) as u32
 }
 
 /// The time between two rounds of offers.
@@ -74,12 +68,12 @@ impl Dissemination {
         net: &mut Network<'_>,
     ) {
         let (header, ctx) = (envelope.header(), &mut *net.ctx);
-        let (count, now) = (chunk_count(header), ctx.now.time);
+        let (count, now) = (header.chunk_count(), ctx.now.time);
         let is_large =
             ctx.config.swarm_chunks_min.is_some_and(|least| count as usize * targets.len() >= least);
         // Most peers have a transaction that is published again.
         if !is_large
-            || count <= CHUNKS_PUSHED_MAX
+            || header.has_few_chunks()
             || envelope.again().is_some()
             || self.seedings.len() >= SEEDINGS_MAX
         {
@@ -176,7 +170,7 @@ impl Dissemination {
         let Some(header) = self.intake.get(&id).map(|incoming| incoming.push.envelope.header()) else {
             return;
         };
-        let chunks: ChunkSet = (0..chunk_count(header)).collect();
+        let chunks: ChunkSet = (0..header.chunk_count()).collect();
         let neighbours = links.standing().filter(|session| exchanges(session, header, ctx));
         for link in neighbours.map(|session| session.link).collect::<Vec<_>>() {
             links.send(link, SendPriority::Announce, Message::ChunkOffer { id, chunks: chunks.clone() }, ctx);

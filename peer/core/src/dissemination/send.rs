@@ -14,8 +14,7 @@ use crate::membership::Network;
 use crate::message::{ChunkDelivery, GoodbyeReason, Message, Push};
 use crate::payload::Payload;
 use crate::timers::Timer;
-use crate::tree;
-use crate::types::bounds::{CHUNKS_PUSHED_MAX, PUSH_BODY_BYTES_MAX};
+use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, Time};
 
 /// An outbox retry goes to this many links at most: one holder is enough to leave the outbox. Guess.
@@ -51,10 +50,10 @@ impl Dissemination {
 
     pub(super) fn push_to(&mut self, targets: &[Target], push: Push, net: &mut Network<'_>) {
         let reference = self.reference_to(&push.envelope, net);
-        let chunks = tree::chunk_count(push.envelope.header().body_bytes) as u32;
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);
         // Under high loss each push goes to several heads, so chunks are then sent only on request.
-        let pushes_chunks = body.is_none() && chunks <= CHUNKS_PUSHED_MAX && !self.misses.is_lossy();
+        let pushes_chunks =
+            body.is_none() && push.envelope.header().has_few_chunks() && !self.misses.is_lossy();
         let push =
             Push { body, chunks_follow: pushes_chunks || self.is_offered(&push.envelope.id()), ..push };
         let is_sparse = push.hops > 1 && push.body.is_some() && self.is_sparse(push.envelope.header(), net);
@@ -65,7 +64,13 @@ impl Dissemination {
             }
             send_push(link, Push { rows, head, ..push.clone() }, reference.as_ref(), 1, net);
             if pushes_chunks {
-                self.serve_chunks(link, push.envelope.id(), 0..chunks, true, net);
+                self.serve_chunks(
+                    link,
+                    push.envelope.id(),
+                    0..push.envelope.header().chunk_count(),
+                    true,
+                    net,
+                );
             }
         }
     }

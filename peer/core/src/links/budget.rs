@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::caution::LARGE_BYTES;
-use super::window::{BulkWindow, MinimumRtt, WindowSample};
+use super::window::{BulkWindow, RecentMinimum, WindowSample};
 use crate::types::{Time, TxId, WallTime};
 
 /// Unacknowledged bulk bytes on one link; more waits in the queue. Starts at the amount of a large body that is requested at once
@@ -83,9 +83,9 @@ pub(crate) struct Bulk {
     pub(super) flying: u32,
     frames: u16,
     window: BulkWindow,
-    least: MinimumRtt,
+    least: RecentMinimum,
     /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
-    least_outward: MinimumRtt,
+    least_outward: RecentMinimum,
     probe: Option<Probe>,
     probed: Option<Time>,
     /// Set if large data broke the last link to this peer. Chunks wait until this time, and then the first is a trial. While it is

@@ -11,7 +11,7 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 
 /// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because windows adjust at once.
 const TARGET: Duration = Duration::from_millis(50);
-/// The minimum round-trip time expires after two such periods, because a path may get longer (RFC 6817 § 4.2, ten minutes).
+/// A minimum expires after two such periods, because a path may get longer (RFC 6817 § 4.2, ten minutes).
 const LEAST_HOLDS: Duration = Duration::from_secs(300);
 /// One ping grows the window to at most twice the bytes in flight, as in TCP (RFC 5681 § 3.1), or shrinks it to no less than a
 /// quarter. Guess: it then converges in two or three pings.
@@ -25,26 +25,26 @@ const GROWS_FIRST: u32 = 8;
 const ASKED_LEAST: u32 = IDS_PER_FRAME_MAX as u32;
 const ASKED_MOST: u32 = 3 * 1024;
 
-/// The recent minimum round-trip time, which is that of the idle path.
+/// The recent minimum of a delay, which is that of the idle path.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct MinimumRtt {
+pub(crate) struct RecentMinimum {
     now: Option<Duration>,
     before: Option<Duration>,
     since: Time,
 }
 
-impl MinimumRtt {
+impl RecentMinimum {
     /// The minimum, if there is a measurement.
     pub(crate) fn get(&self) -> Option<Duration> {
         self.now.into_iter().chain(self.before).min()
     }
 
     /// Adds a measurement and returns the minimum.
-    pub(crate) fn measured(&mut self, rtt: Duration, now: Time) -> Duration {
+    pub(crate) fn measured(&mut self, delay: Duration, now: Time) -> Duration {
         if now.since(self.since) > LEAST_HOLDS {
             (self.before, self.now, self.since) = (self.now, None, now);
         }
-        let least = self.now.map_or(rtt, |least| least.min(rtt));
+        let least = self.now.map_or(delay, |least| least.min(delay));
         self.now = Some(least);
         self.before.map_or(least, |before| before.min(least))
     }
@@ -139,14 +139,14 @@ impl BulkWindow {
 #[derive(Debug)]
 pub(crate) struct RequestWindow {
     window: BulkWindow,
-    least: MinimumRtt,
+    least: RecentMinimum,
 }
 
 impl Default for RequestWindow {
     fn default() -> Self {
         // Skip the fast initial growth: a backlog here would delay live traffic.
         let window = BulkWindow { settled: true, ..BulkWindow::new(ASKED_LEAST, ASKED_LEAST, ASKED_MOST) };
-        Self { window, least: MinimumRtt::default() }
+        Self { window, least: RecentMinimum::default() }
     }
 }
 
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_line_that_got_longer_is_at_rest_with_its_new_round_trip_after_a_while() {
-        let mut least = MinimumRtt::default();
+        let mut least = RecentMinimum::default();
         let at = |minutes: u64| Time::ZERO + Duration::from_secs(60 * minutes);
         let (short, long) = (Duration::from_millis(10), Duration::from_millis(90));
         assert_eq!(least.measured(short, at(0)), short);
