@@ -110,9 +110,7 @@ impl Namespace {
 
     /// A command that runs this program in the namespace. The caller adds the arguments.
     pub fn command(&self) -> Result<Command> {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.name]).arg(std::env::current_exe()?);
-        Ok(command)
+        self.command_after(&[])
     }
 
     /// Like [`Self::command`], for the process whose first node this is.
@@ -120,12 +118,14 @@ impl Namespace {
         if !self.is_limited {
             return self.command();
         }
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.name, "setpriv", &format!("--reuid={}", FIRST_USER + node)]);
+        let user = format!("--reuid={}", FIRST_USER + node);
         // The program and the node's files belong to root.
-        command
-            .args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"])
-            .arg(std::env::current_exe()?);
+        self.command_after(&["setpriv", &user, "--inh-caps=+dac_override", "--ambient-caps=+dac_override"])
+    }
+
+    fn command_after(&self, wrapper: &[&str]) -> Result<Command> {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.name]).args(wrapper).arg(std::env::current_exe()?);
         Ok(command)
     }
 

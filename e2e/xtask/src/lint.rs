@@ -8,7 +8,10 @@ use crate::{generate, tidy};
 /// Runs all of them; stops at the first that fails.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let cargo = |args: &[&str]| run_command(&mut workspace.cargo(args));
-    step("formatting (cargo fmt --check)", || cargo(&["fmt", "--all", "--check"]))?;
+    step("formatting (cargo fmt --check)", || {
+        cargo(&["fmt", "--all", "--check"])?;
+        cargo(&["fmt", "--check", "--manifest-path", "e2e/rivals/Cargo.toml"])
+    })?;
     step("tidy", || tidy::run(workspace))?;
     step("clippy", || {
         cargo(&["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"])

@@ -17,6 +17,9 @@ const COMPARED: [(&str, &str); 3] = [
     ("lastP95Ms", "p95 of it, ms"),
     ("wirePerPayload", "bytes on the wire per payload byte"),
 ];
+/// Sorcha's processor time per delivery may be this many times gossipsub's, for payloads up to [`SMALL_BYTES_MAX`].
+const CPU_RATIO_MAX: f64 = 1.2;
+const SMALL_BYTES_MAX: u64 = 4096;
 /// Rounds of which the median counts.
 const ROUNDS: &str = "3";
 
@@ -70,6 +73,14 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
             }
         }
     }
+    for (ours, theirs) in payloads_of(OURS)?.iter().zip(payloads_of("gossipsub")?) {
+        let cpu =
+            |payload: &Value| payload["cpuPerDeliveryUs"].as_f64().context("the report lacks processor time");
+        let (bytes, ratio) = (ours["bytes"].as_u64().unwrap_or_default(), cpu(ours)? / cpu(theirs)?);
+        if bytes <= SMALL_BYTES_MAX && ratio > CPU_RATIO_MAX {
+            sentences.push(format!("{bytes} bytes, processor time: {ratio:.2} times gossipsub's"));
+        }
+    }
     Ok(sentences)
 }
 
@@ -79,7 +90,7 @@ mod tests {
 
     #[test]
     fn who_is_not_ahead_is_behind() {
-        let row = |ms: Option<f64>| json!([{ "bytes": 256, "lastP50Ms": ms, "lastP95Ms": ms, "wirePerPayload": ms.unwrap_or(1.0) / 10.0 }]);
+        let row = |ms: Option<f64>| json!([{ "bytes": 256, "lastP50Ms": ms, "lastP95Ms": ms, "wirePerPayload": ms.unwrap_or(1.0) / 10.0, "cpuPerDeliveryUs": ms.unwrap_or(1.0) }]);
         let report = |ours: Option<f64>| {
             let of =
                 |contender: &str, ms: Option<f64>| json!({ "contender": contender, "payloads": row(ms) });
@@ -94,6 +105,8 @@ mod tests {
             sentences[0],
             "256 bytes, median time to the last peer, ms: 110.00 against gossipsub's 100.00"
         );
+        let sentences = find_behind(&report(Some(130.0))).unwrap();
+        assert_eq!(sentences.last().unwrap(), "256 bytes, processor time: 1.30 times gossipsub's");
         // Nothing arrived at Sorcha: it is behind all, in time also behind those at which nothing arrived.
         let sentences = find_behind(&report(None)).unwrap();
         assert_eq!(sentences.iter().filter(|line| line.contains("inf against")).count(), 6);
