@@ -2,7 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-/// Polls `probe` every 20 ms until it returns a value or `limit` passes. The timeout error names `what`.
+/// Bounds of the pause between two probes. It grows with the wait, because long waits of many tests would keep the API servers busy.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Polls `probe` until it returns a value or `limit` passes. The timeout error names `what`.
 pub fn until<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
     let start = Instant::now();
     loop {
@@ -10,6 +14,6 @@ pub fn until<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Option<T
             return Ok(found);
         }
         anyhow::ensure!(start.elapsed() < limit, "{what}: not within {} s", limit.as_secs_f32());
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep((start.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX));
     }
 }

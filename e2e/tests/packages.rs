@@ -21,13 +21,14 @@ const TRIAL: &str = "mount -t tmpfs tmpfs \"$0\" && mkdir \"$0/changes\" \"$0/wo
 mount -t overlay overlay -o \"lowerdir=/,upperdir=$0/changes,workdir=$0/work\" \"$0/root\"";
 
 /// Makes an overlay over the file system of this machine in the directory `$0`, and stays in it. Locks of dpkg would be those of this machine.
+/// Without `auto-update` an installation does not index all manual pages, which takes seconds.
 const OVERLAY: &str = "set -e
 mount -t tmpfs tmpfs \"$0\"
 mkdir \"$0/changes\" \"$0/work\" \"$0/root\"
 mount -t overlay overlay -o \"lowerdir=/,upperdir=$0/changes,workdir=$0/work\" \"$0/root\"
 mount --bind /proc \"$0/root/proc\"
 mount --bind /dev \"$0/root/dev\"
-rm -f \"$0/root/var/lib/dpkg/lock\"*
+rm -f \"$0/root/var/lib/dpkg/lock\"* \"$0/root/var/lib/man-db/auto-update\"
 touch \"$0/root/overlay\"
 exec chroot \"$0/root\" sleep infinity";
 

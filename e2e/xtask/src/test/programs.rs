@@ -19,6 +19,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 const WAITING_PROGRAM: &str = "operator (tests/)";
 /// How many of its tests run at once for each processor. Guess: with 4, some missed their deadlines on busy processors.
 const WAITING_TESTS_PER_PROCESSOR: usize = 3;
+/// API servers, kubectl and Helm take a third of the tests' processor time. With this they collect garbage less often than by Go's default.
+const GO_HEAP_GROWTH_PERCENT: &str = "400";
 /// Lines read ahead.
 const LINES_QUEUED_MAX: usize = 1024;
 
@@ -85,6 +87,7 @@ pub(super) fn run(
             remove_package_variables(&mut command);
             command.args(filter).current_dir(&program.directory);
             command.env("CARGO_MANIFEST_DIR", &program.directory).env("SORCHA_BIN_DIR", built);
+            command.env("GOGC", GO_HEAP_GROWTH_PERCENT);
             if program.name == WAITING_PROGRAM {
                 let threads = WAITING_TESTS_PER_PROCESSOR * processors();
                 command.env("RUST_TEST_THREADS", threads.to_string());
