@@ -55,6 +55,11 @@ impl Operation {
         )
     }
 
+    /// Whether a crash may undo it: the other peers send their records again.
+    pub(super) fn is_peer_record(&self) -> bool {
+        matches!(self, Self::SaveRecord(_) | Self::DeleteRecord(_))
+    }
+
     /// Bytes that the operation takes in the queue, and about as many as it writes.
     pub(super) fn bytes(&self) -> usize {
         let bytes_of = |envelope: &Envelope| envelope.signed().len() + envelope.certificate().len() + 256;

@@ -30,8 +30,8 @@ const FILE_BYTES_PER_LIVE_BYTE: u64 = 2;
 /// Time between two compactions (guess: hours of retention free what is worth one).
 const COMPACT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// How long after a group the database is synced (guess). Nothing depends on an early sync: awaited groups are durable in the journal, and
-/// other peers repeat the rest after a crash.
+/// How long after a group the database is synced (guess). Groups are durable in the journal, except those with only the records of
+/// other peers.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
 /// The same once the journal is half full, so that no group has to wait for room in it (guess).
 const SYNC_SOON_AFTER: Duration = Duration::from_secs(1);
@@ -124,10 +124,9 @@ impl Writer {
             }
         }
         let (operations, replies): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
-        let is_awaited = replies.iter().any(Option::is_some);
         let started = Instant::now();
 
-        let group = match self.commit_with_retry(&operations, is_awaited) {
+        let group = match self.commit_with_retry(&operations) {
             Ok(group) => group,
             Err(fault) => {
                 self.refuse_until = Some((self.next_retry(), fault.clone()));
@@ -163,12 +162,8 @@ impl Writer {
 
     /// Commits a group. An error closes the session of the database, so it is reopened for further reads. Unless the disk is full the group
     /// is tried once more, which also finds what the failed commit has made durable.
-    fn commit_with_retry(
-        &mut self,
-        operations: &[Operation],
-        is_awaited: bool,
-    ) -> Result<AppliedGroup, StoreFault> {
-        let error = match catch_panic(|| self.commit(operations, is_awaited)) {
+    fn commit_with_retry(&mut self, operations: &[Operation]) -> Result<AppliedGroup, StoreFault> {
+        let error = match catch_panic(|| self.commit(operations)) {
             Ok(group) => return Ok(group),
             Err(error) => error,
         };
@@ -176,14 +171,14 @@ impl Writer {
         if error.is_disk_full() {
             return Err(error.to_fault(&self.shared.file));
         }
-        catch_panic(|| self.commit(operations, is_awaited)).or_else(|error| {
+        catch_panic(|| self.commit(operations)).or_else(|error| {
             self.reopen(&error)?;
             Err(error.to_fault(&self.shared.file))
         })
     }
 
-    /// Commits a group: once this returns, it is durable in the journal or in the database.
-    fn commit(&mut self, operations: &[Operation], is_awaited: bool) -> Result<AppliedGroup, DbError> {
+    /// Commits a group. Once this returns it is durable in the journal or in the database, unless it has only the records of other peers.
+    fn commit(&mut self, operations: &[Operation]) -> Result<AppliedGroup, DbError> {
         let shared = Arc::clone(&self.shared);
         let journal = self.journal.as_mut().ok_or(DbError::Closed)?;
 
@@ -204,7 +199,7 @@ impl Writer {
             }
             return Ok(group);
         }
-        if !self.must_sync && !is_awaited && !group.is_unrepeatable {
+        if !self.must_sync && operations.iter().all(Operation::is_peer_record) {
             writes.keep(txn);
             self.sync_within(SYNC_AFTER);
             return Ok(group);
@@ -266,6 +261,7 @@ impl Writer {
             let _opened = self.reopen(&error);
             self.sync_at = Some(retry_at);
         }
+        self.shared.update_size();
     }
 
     /// Whether the system has written its cache back. Starts that where necessary, and sets when to check again.

@@ -94,6 +94,20 @@ fn every_kind_of_operation_is_recovered() {
 }
 
 #[test]
+fn a_removal_from_the_outbox_survives_a_crash() {
+    let disk = FaultyDisk::default();
+    let (store, _) = open_on(&disk);
+    assert_eq!(submit(&store, small(1), "key").recv_timeout(TIMEOUT).expect("an answer"), Ok(1));
+    let commits = store.stats().commits;
+    store.remove_from_outbox(vec![small(1).0.key()]);
+    durability::eventually(|| store.stats().commits > commits);
+    let (reopened, recovered) = try_open(disk.durable()).expect("opens");
+    assert_eq!((recovered.transactions, recovered.outbox), (1, 0));
+    reopened.close();
+    store.close();
+}
+
+#[test]
 fn a_damaged_last_frame_is_ignored_and_an_earlier_one_is_reported() {
     let [database, journal] = journaled(3);
     let frames = frames(&journal);
