@@ -1,5 +1,5 @@
 //! What a subscriber has acknowledged, as a value: everything up to a position and, where transactions were delivered before others
-//! of an earlier position, runs of positions beyond it.
+//! of an earlier position, runs of positions beyond it. `feed.rs` resumes a subscription from it.
 
 /// Positions of a run, both included.
 pub type Run = (u64, u64);

@@ -1,7 +1,10 @@
 //! Order within each stream: which transactions can be delivered now, and which wait for an earlier one.
 //!
-//! A stream is one series of sequence numbers of one origin: that of all its open transactions, or that of one private register. A
-//! partial peer sees only a part of the former, and has a stream for each open register instead.
+//! The peer that publishes a transaction is its *origin*. It numbers transactions from 1 after each start, and the *incarnation* names that
+//! start. A *position* is the place of a transaction in this peer's log, in the order of arrival.
+//!
+//! A *stream* is one series of sequence numbers of one origin: one for each private register, and one that all open (public) registers
+//! share. A peer that holds only some open registers would see holes in the shared series, and has a stream for each of them instead.
 //!
 //! Transactions of one stream are delivered by (incarnation, sequence). One that arrives before its predecessor waits until
 //! - the predecessor arrives,
@@ -9,8 +12,8 @@
 //! - `READ_AHEAD_MAX` further positions have been read, or
 //! - more than `WAITING_MAX` transactions wait.
 //!
-//! Both limits are extended while reconciliation brings older transactions. After that the missing sequences are reported as a gap.
-//! Those that still arrive are delivered and marked as late, so nothing is lost.
+//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while reconciliation brings older transactions. When the wait ends, the missing
+//! sequences are reported as a gap. Those that still arrive are delivered and marked as late, so nothing is lost.
 //!
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
 //! then begins with the lowest sequence at hand.
@@ -158,12 +161,16 @@ pub(super) struct StreamOrder {
     streams: BTreeMap<Stream, StreamQueue>,
     /// Waiting transactions of all streams.
     waiting: usize,
-    /// Lowest number in the start window, of streams without a delivered transaction.
+    /// A stream was evicted, so a stream that seems new may have had transactions before.
+    has_evicted: bool,
+    /// For streams without a delivered transaction: the lowest number that [`Self::note_upcoming`] was given.
     upcoming: BTreeMap<Stream, Number>,
     /// Last position whose transaction retention has removed; 0 if there is none.
     removed_to: u64,
-    /// Last position that reconciliation has filled, and until when waiting transactions wait for more from it.
-    reconciled: (u64, Time),
+    /// Last position that reconciliation has filled.
+    reconciled_to: u64,
+    /// Until when waiting transactions wait for more from reconciliation.
+    reconciles_until: Time,
 }
 
 impl StreamOrder {
@@ -201,17 +208,18 @@ impl StreamOrder {
 
     /// Reconciliation has brought the transaction at this position, and may bring more until then.
     pub(super) fn note_reconciled(&mut self, position: u64, until: Time) {
-        self.reconciled = (position, self.reconciled.1.max(until));
+        self.reconciled_to = position;
+        self.reconciles_until = self.reconciles_until.max(until);
     }
 
     /// Until when a transaction waits for its predecessors.
     fn end_of_wait(&self, waiting: &Waiting) -> Time {
-        waiting.until.max(self.reconciled.1.min(waiting.until + CATCHING_UP_WAIT_MAX))
+        waiting.until.max(self.reconciles_until.min(waiting.until + CATCHING_UP_WAIT_MAX))
     }
 
     /// Whether so many positions were read after it that its predecessors are not expected any more.
     fn is_far_behind(&self, waiting: &Waiting, read_to: u64) -> bool {
-        let last = self.reconciled.0.max(waiting.counted_from);
+        let last = self.reconciled_to.max(waiting.counted_from);
         last + READ_AHEAD_MAX <= read_to || waiting.counted_from + READ_AHEAD_CATCHING_UP_MAX <= read_to
     }
 
@@ -220,7 +228,7 @@ impl StreamOrder {
         for waiting in self.streams.values_mut().flat_map(|queue| queue.waiting.values_mut()) {
             waiting.counted_from = waiting.counted_from.saturating_add(count);
         }
-        self.reconciled.0 = self.reconciled.0.saturating_add(count);
+        self.reconciled_to = self.reconciled_to.saturating_add(count);
     }
 
     /// Takes a transaction that was read. `is_from_first`: every sequence of its incarnation lies after the start of the subscription.
@@ -239,26 +247,28 @@ impl StreamOrder {
             return vec![FeedItem::Transaction { position, late: false }];
         };
         let upcoming = self.upcoming.remove(&stream);
+        let expects_sequence_one = is_from_first && removed_to == 0 && !self.has_evicted;
         let queue = self.queue(stream, header);
         if number < (queue.incarnation, queue.next) {
             return vec![FeedItem::Transaction { position, late: true }];
         }
-        if queue.learned_at <= removed_to {
+        // The next sequence was never learned, or retention may have removed it since.
+        let is_next_unknown = queue.learned_at <= removed_to;
+        if is_next_unknown {
             let following = following
                 .filter(|other| other.origin == origin)
                 .filter_map(|other| locate(other, is_by_register))
                 .filter_map(|(other, number)| (other == stream).then_some(number));
             let waiting = queue.waiting.keys().next().copied();
             let at_hand = following.chain(upcoming).chain(waiting).chain([number]);
-            // If nothing was removed, an origin that is seen from its first sequence on begins with 1.
-            if removed_to > 0 || queue.learned_at > 0 || !is_from_first {
+            if !expects_sequence_one {
                 items.extend(queue.continue_at_lowest(origin, at_hand));
             }
             queue.learned_at = position;
         }
         let waiting = Waiting { position, counted_from: position, until };
         let replaced = queue.waiting.insert(number, waiting);
-        // Two transactions with the same number: both are delivered, in the order of arrival.
+        // Only a faulty origin gives two transactions one number. The first is delivered at once, so that neither is lost.
         items
             .extend(replaced.as_ref().map(|it| FeedItem::Transaction { position: it.position, late: false }));
         let released = queue.release(&mut items);
@@ -269,7 +279,7 @@ impl StreamOrder {
         items
     }
 
-    /// Releases transactions that have waited long enough: by the positions read since or, once everything `is_read`, by their deadline.
+    /// Releases transactions that have waited long enough: by the positions read since or, if the whole log `is_read`, by their deadline.
     pub(super) fn take_overdue(&mut self, read_to: u64, is_read: bool, now: Time) -> Vec<FeedItem> {
         let mut items = Vec::new();
         while self.waiting > 0 {
@@ -304,6 +314,7 @@ impl StreamOrder {
             let idle = self.streams.iter().find(|(_, queue)| queue.waiting.is_empty());
             if let Some(idle) = idle.map(|(stream, _)| *stream) {
                 self.streams.remove(&idle);
+                self.has_evicted = true;
             }
         }
         self.streams.entry(stream).or_insert_with(|| StreamQueue {
@@ -542,5 +553,25 @@ mod tests {
         );
         order.note_reconciled(14_000, begin + 9_000 * second);
         assert_eq!(order.deadline(), Some(begin + PREDECESSOR_WAIT + CATCHING_UP_WAIT_MAX));
+    }
+
+    #[test]
+    fn a_stream_that_was_evicted_continues_without_a_gap() {
+        let mut order = StreamOrder::default();
+        let mut accept = |origin: usize, sequence, position: usize| {
+            order.accept(
+                &header(&origin.to_string(), 1, sequence),
+                position as u64,
+                true,
+                Time::ZERO,
+                iter::empty(),
+            )
+        };
+        for origin in 0..=STREAMS_MAX {
+            assert_eq!(accept(origin, 1, 1 + origin).len(), 1);
+        }
+        for origin in 0..=STREAMS_MAX {
+            assert_eq!(accept(origin, 2, 2 + STREAMS_MAX + origin).len(), 1, "origin {origin} waits");
+        }
     }
 }
