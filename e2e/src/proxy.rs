@@ -35,6 +35,8 @@ pub enum Meets {
     Watches,
     /// GET requests other than watches.
     Reads,
+    /// Writes to a resource, given by its plural.
+    WritesTo(&'static str),
 }
 
 /// What happens to a request.
@@ -197,8 +199,8 @@ impl Shared {
     }
 
     /// Chooses the faults for one request.
-    fn draw(&self, method: &Method, query: &str) -> Vec<Fault> {
-        let is_watch = method == Method::GET && query.contains("watch=");
+    fn draw(&self, method: &Method, uri: &http::Uri) -> Vec<Fault> {
+        let is_watch = method == Method::GET && uri.query().is_some_and(|query| query.contains("watch="));
         let is_write = method != Method::GET;
         let mut state = self.state();
         let mut found = Vec::new();
@@ -209,6 +211,7 @@ impl Shared {
             let meets = match rule.meets {
                 Meets::All => true,
                 Meets::Writes => is_write,
+                Meets::WritesTo(resource) => is_write && uri.path().split('/').any(|part| part == resource),
                 Meets::Watches => is_watch,
                 Meets::Reads => !is_write && !is_watch,
             };
@@ -270,7 +273,7 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
     let mut cut = None;
     let mut lose = false;
     let mut answer_delay = None;
-    for fault in shared.draw(&parts.method, parts.uri.query().unwrap_or_default()) {
+    for fault in shared.draw(&parts.method, &parts.uri) {
         match fault {
             Fault::Refuse { code, retry_after } => return Ok(refusal(code, retry_after)),
             Fault::Close => return Err(std::io::Error::other("closed by a test")),

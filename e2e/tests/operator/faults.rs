@@ -8,7 +8,7 @@ use serde_json::json;
 use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 
 use crate::quiet::say;
-use crate::space::{Space, on_newest_server, operator_from};
+use crate::space::{Space, on_newest_server, operator_from, told};
 
 /// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice) or for creating a network,
 /// but not for a hot loop.
@@ -101,6 +101,27 @@ fn an_object_that_is_removed_before_the_answer_to_its_write_is_put_back() -> any
         await_labels().context("after the loss of its labels")?;
         rest.delete(&path, &json!({}))?.ok()?;
         await_labels().context("after its deletion")?;
+        drop(operator);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_network_is_not_ready_while_its_new_template_cannot_be_written() -> anyhow::Result<()> {
+    on_newest_server("not_ready_while_a_template_cannot_be_written", |space| {
+        let proxy = space.proxy()?;
+        let mut setup = space.setup();
+        setup.url = proxy.url();
+        space.network("a", &json!({ "replicas": 1 }))?;
+        let operator = operator_from(&setup)?;
+        space.await_ready("a")?;
+
+        let unavailable = Fault::Refuse { code: 503, retry_after: None };
+        proxy.faults(&[rule(Meets::WritesTo("statefulsets"), 100, unavailable)]);
+        space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
+        let held =
+            space.await_held("sorchapeernetworks", "a", |held| held["status"]["observedGeneration"] == 2)?;
+        anyhow::ensure!(told(&held, "Ready", "False", None).is_some(), "{}", held["status"]);
         drop(operator);
         Ok(())
     })

@@ -139,7 +139,7 @@ impl LeaderElector {
             let renewal = async {
                 tokio::time::sleep(jittered(wait)).await;
                 let asked = Instant::now();
-                (asked, self.renew(&held.lease).await)
+                (asked, self.renew(&held.lease, |_| ()).await)
             };
             let Ok((asked, outcome)) = tokio::time::timeout_at(stop_at, renewal).await else {
                 let seconds = self.settings.stop_after().as_secs_f32();
@@ -164,12 +164,14 @@ impl LeaderElector {
         }
     }
 
-    /// Returns the renewed Lease; none if another replica holds it. A concurrent write of other fields is retried once.
-    async fn renew(&self, lease: &Lease) -> Result<Option<Lease>, ApiError> {
+    /// Renews the Lease with a change, and returns it; none if another replica holds it. It tries once more after a concurrent write,
+    /// which may be an earlier renewal whose answer was lost.
+    async fn renew(&self, lease: &Lease, change: fn(&mut LeaseSpec)) -> Result<Option<Lease>, ApiError> {
         let renewed = |lease: &Lease| {
             let mut lease = lease.clone();
             let spec = lease.spec.get_or_insert_default();
             spec.renew_time = Some(MicroTime(Timestamp::now()));
+            change(spec);
             lease
         };
         match self.replace(&renewed(lease)).await {
@@ -188,12 +190,11 @@ impl LeaderElector {
 
     /// Releases the Lease, so that another replica can take it at once.
     pub(crate) async fn release(&self, held: HeldLease) {
-        let mut lease = held.lease;
-        let spec = lease.spec.get_or_insert_default();
-        spec.holder_identity = Some(String::new());
-        spec.lease_duration_seconds = Some(1);
-        spec.renew_time = Some(MicroTime(Timestamp::now()));
-        match self.replace(&lease).await {
+        let release = |spec: &mut LeaseSpec| {
+            spec.holder_identity = Some(String::new());
+            spec.lease_duration_seconds = Some(1);
+        };
+        match self.renew(&held.lease, release).await {
             Ok(_) => info!("the Lease is released"),
             Err(error) => warn!("{}", self.sentence(&error)),
         }

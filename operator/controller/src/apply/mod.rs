@@ -46,7 +46,7 @@ impl ApplyError {
 pub(crate) struct Applied<'a> {
     /// Number of objects that were written.
     pub written: usize,
-    /// Written StatefulSets that their controller has not processed yet.
+    /// StatefulSets that are not known to match the plan, or that their controller has not processed since they were written.
     pub unsettled: Vec<String>,
     /// Objects that have a planned name but belong to another owner.
     pub foreign: Vec<ForeignObject>,
@@ -114,7 +114,12 @@ impl Executor<'_> {
     pub(crate) async fn compare<'a>(&self, objects: &'a [Value], recreated: &[&str]) -> Applied<'a> {
         let mut applied = Applied::default();
         let comparisons = objects.iter().map(|object| self.compare_object(object, recreated));
-        for comparison in futures::future::join_all(comparisons).await {
+        for (object, comparison) in objects.iter().zip(futures::future::join_all(comparisons).await) {
+            if Kind::of(object) == Some(Kind::StatefulSet)
+                && matches!(comparison, Ok(Comparison::Differs(_)) | Err(_))
+            {
+                applied.unsettled.push(name_of(object).to_owned());
+            }
             match comparison {
                 Ok(Comparison::Same) => {}
                 Ok(Comparison::Differs(write)) => applied.writes.push(write),
@@ -141,8 +146,8 @@ impl Executor<'_> {
                     info!(network = %self.key, kind = kind.name(), name, "{verb}");
                     applied.written += 1;
                     let is_settled = live["status"]["observedGeneration"] == live["metadata"]["generation"];
-                    if kind == Kind::StatefulSet && !is_settled {
-                        applied.unsettled.push(name.to_owned());
+                    if kind == Kind::StatefulSet && is_settled {
+                        applied.unsettled.retain(|set| set != name);
                     }
                 }
                 Err(error) if error.class() == ErrorClass::Refused => {

@@ -81,7 +81,7 @@ impl Executor<'_> {
         };
         info!(network = %self.key, kind = kind.name(), name = object.name, "deleted, because the manifest no longer asks for it");
         self.delete(kind, &object.name, &seen.uid).await?;
-        self.cache.remove(self.key, kind, &object.name, None);
+        self.cache.remove(self.key, kind, &object.name, Some(&seen.uid));
         Ok(())
     }
 

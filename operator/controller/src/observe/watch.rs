@@ -209,9 +209,9 @@ impl Watches {
                 }
                 Event::Delete(object) => {
                     let Some((key, name)) = place_of(kind, object.meta()) else { continue };
-                    if self.cache.remove(&key, kind, &name, object.meta().uid.as_deref()) {
-                        self.queue.add(key);
-                    }
+                    self.cache.remove(&key, kind, &name, object.meta().uid.as_deref());
+                    // Also if a reconcile has removed it from the cache already: the next steps may have waited for the deletion.
+                    self.queue.add(key);
                 }
                 Event::InitDone => {
                     let listed = listed.take().unwrap_or_default();

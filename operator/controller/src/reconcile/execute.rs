@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::ReconcileError;
 use super::run::Reconcile;
-use crate::apply::Executor;
+use crate::apply::{Applied, Executor};
 use crate::ca::CaScope;
 use crate::observe::{CachedClaim, Network};
 use crate::queue::Next;
@@ -41,12 +41,7 @@ impl Reconcile<'_> {
         let objects = plan.objects.to_json();
         let mut applied = executor.compare(&objects, &recreated).await;
         if applied.refused.is_empty() {
-            if !applied.is_incomplete() {
-                for step in before {
-                    self.execute_step(&executor, scope, step).await?;
-                }
-            }
-            let result = executor.write(&mut applied).await;
+            let result = self.write_objects(&executor, scope, &before, &mut applied).await;
             self.writes += applied.written;
             for (pool, set) in &mut observed.pools {
                 set.is_settled &= !applied.unsettled.contains(&names::pool(&self.key.network, pool));
@@ -76,6 +71,22 @@ impl Reconcile<'_> {
             self.execute_step(&executor, scope, step).await?;
         }
         Ok(None)
+    }
+
+    /// Executes the steps that precede the objects, and writes the objects that differ.
+    async fn write_objects(
+        &mut self,
+        executor: &Executor<'_>,
+        scope: &CaScope,
+        steps: &[&Step],
+        applied: &mut Applied<'_>,
+    ) -> Result<(), ReconcileError> {
+        if !applied.is_incomplete() {
+            for step in steps {
+                self.execute_step(executor, scope, step).await?;
+            }
+        }
+        Ok(executor.write(applied).await?)
     }
 
     /// Annotates volume claims so that tools do not prune them. A failure is logged, and the next reconcile tries again.
@@ -124,6 +135,7 @@ impl Reconcile<'_> {
                 info!(network = %self.key, pod, "{verb}: {why}");
                 if executor.delete(Kind::Pod, pod, uid).await? {
                     self.state.drains.remove(uid.as_str());
+                    self.state.deleted_pods.insert(uid.clone());
                     self.record_event(false, reason, why).await;
                 }
             }

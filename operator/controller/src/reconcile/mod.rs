@@ -7,7 +7,7 @@ mod peers;
 mod registers;
 mod run;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ struct NetworkState {
     written_status: Option<WrittenStatus>,
     /// By uid of the pod: the last answers of peers that were told to drain.
     drains: HashMap<Box<str>, ObservedDrain>,
+    /// uids of the pods that were deleted, until the watch shows it.
+    deleted_pods: HashSet<String>,
 }
 
 /// What all reconciles share.

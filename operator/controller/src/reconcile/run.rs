@@ -121,6 +121,13 @@ impl<'a> Reconcile<'a> {
             refused: if is_refused { self.state.refused.clone() } else { Vec::new() },
             registers: None,
         };
+        let were_deleted = std::mem::take(&mut self.state.deleted_pods);
+        for pod in observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut()) {
+            if !pod.is_terminating && were_deleted.contains(&pod.uid) {
+                pod.is_terminating = true;
+                self.state.deleted_pods.insert(pod.uid.clone());
+            }
+        }
         context.diagnostics.complete(&mut observed, validated, &network.classes()).await;
         self.call_peers(scope, &mut observed).await;
         Ok(observed)
