@@ -143,8 +143,13 @@ fn drain_or_replace(
         let problem = "does not answer, so that the transactions that only it holds are unknown";
         return stop(rollout, candidate, problem, done, total);
     };
-    // A single peer has no other to hand over to. Its volume keeps its transactions.
-    if report.outbox == 0 || total == 1 {
+    if total == 1 {
+        rollout
+            .steps
+            .extend(replace(candidate, "it is the only peer, and its volume keeps its transactions"));
+        return;
+    }
+    if report.outbox == 0 {
         let because = "the other peers are healthy and hold all its transactions";
         rollout.steps.extend(replace(candidate, because));
         return;

@@ -123,6 +123,7 @@ fn a_single_peer_is_replaced_though_nobody_else_holds_what_it_holds() {
     change(&mut cluster, "replicas: 1\nimage: sorcha-peer:2");
     cluster.run(4);
     assert_eq!(cluster.replaced, ["net-peers-0"]);
+    assert!(cluster.transcript().contains("it is the only peer"), "{}", cluster.transcript());
     assert_eq!(cluster.condition("Ready").0, "True");
 }
 
