@@ -96,9 +96,11 @@ fn a_collector_hears_from_every_peer_by_whom_a_transaction_came() -> anyhow::Res
     ensure!(others.iter().all(is_known), "each came by one of them: {spans:?}");
 
     let first = network.endpoints()?.into_iter().next().context("a peer")?;
-    let sent = plain::metric(&first.admin, "sorcha_peer_trace_spans_total{outcome=\"sent\"}");
-    ensure!(sent >= Some(1), "{sent:?}");
-    Ok(())
+    // The peer counts them after the collector's answer.
+    wait::until("the sent spans are counted", SOON, || {
+        let sent = plain::metric(&first.admin, "sorcha_peer_trace_spans_total{outcome=\"sent\"}");
+        (sent >= Some(1)).then_some(())
+    })
 }
 
 #[test]

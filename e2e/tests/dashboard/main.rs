@@ -139,7 +139,8 @@ fn what_happens_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
         SHOWN,
         &format!("{body} === {}", serde_json::json!(HOSTILE)),
     )?;
-    bob.cli(&["submit", "--text", "x", "--register", "orders"])?.ok()?;
+    // A search is not repeated, so alice must hold the transaction by then.
+    bob.cli(&["submit", "--text", "x", "--register", "orders", "--ack", "1"])?.ok()?;
     let search = |register: &str, found: &str| {
         let register = serde_json::json!(register);
         browser.run(&format!("document.getElementById('search-register').value = {register}"))?;

@@ -228,6 +228,7 @@ fn fields_of_others_are_left_alone() -> anyhow::Result<()> {
         space.network("a", &spec(1))?;
         let operator = space.operator()?;
         space.await_ready("a")?;
+        space.await_silence("a")?;
         space.await_rest()?;
         let since = Timestamp::now();
         let mine = json!({ "metadata": {
@@ -355,6 +356,7 @@ fn equal_names_in_two_namespaces_do_not_touch() -> anyhow::Result<()> {
             let held = rest.get(&beyond("sorchapeernetworks", "a")).ok()??;
             (condition(&held, "Ready")?["status"] == "True").then_some(())
         })?;
+        space.await_silence("a")?;
         space.await_rest()?;
         let authority = |held: Option<Value>| held.map(|held| held["data"]["tls.crt"].clone());
         let theirs = authority(rest.get(&beyond("secrets", "a-ca"))?);

@@ -64,6 +64,10 @@ fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
         ensure!(refused.code == Some(4), "{}", refused.err);
         run(space, &mut told, &["unban", "2"])?.ok()?;
         ensure!(bans()? == json!(["192.0.2.7"]), "{}", bans()?);
+        wait::until("peer 0 has the manifest's bans", SOON, || {
+            let text = programs::run(&mut command(space, &["bans", "--peer", "0"])).ok()?.text();
+            (text.contains("192.0.2.7") && !text.contains("a-peers-2")).then_some(())
+        })?;
         run(space, &mut told, &["ban", "2", "--for", "1h", "--reason", "maintenance"])?.ok()?;
         run(space, &mut told, &["bans", "--peer", "0"])?.ok()?;
         run(space, &mut told, &["unban", "2"])?.ok()?;

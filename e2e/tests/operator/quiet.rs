@@ -96,8 +96,10 @@ fn a_restarted_operator_writes_nothing() -> anyhow::Result<()> {
     on_every_server("a_restarted_operator_writes_nothing", |space| {
         networks(space)?;
         let operator = space.operator()?;
-        space.await_ready("a")?;
-        space.await_ready("b")?;
+        for name in ["a", "b"] {
+            space.await_ready(name)?;
+            space.await_silence(name)?;
+        }
         space.await_rest()?;
         let status = operator.stop()?;
         anyhow::ensure!(status.success(), "it ends with {status}");
