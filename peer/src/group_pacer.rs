@@ -1,4 +1,4 @@
-//! Decides how long requests wait for others with which they share one signature or one commit. Pure.
+//! Decides how long requests wait for others with which they share one signature or one commit. The caller passes the time.
 //!
 //! A group costs hardly more than a single request, so under load it pays to wait. But a caller that sends its next request only when it
 //! has an answer cannot add to the group, and waiting would only slow it down. A group therefore starts as soon as it has as many requests
@@ -6,10 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-/// Requests per second from which groups are the longest interval apart; below it the interval is proportional (guess: then eight arrive
-/// within 40 ms).
+/// At this many requests per second or more a group waits the full `interval_max`, at fewer proportionally less (guess: at this rate eight
+/// arrive within 40 ms).
 const FULL_RATE: f64 = 200.0;
-/// Time constant of the exponential mean of the rate (guess: many groups).
+/// Time constant of the exponential mean of the rate (guess: long enough to span many groups).
 const RATE_WINDOW: Duration = Duration::from_millis(250);
 
 /// Paces the groups of one queue.
@@ -43,7 +43,7 @@ impl GroupPacer {
 
     fn deadline(&self) -> Option<Instant> {
         let interval = self.interval_max.mul_f64((self.rate / FULL_RATE).min(1.0));
-        // If a full group has not arrived in its usual time, the other callers are probably waiting for a later step of these requests.
+        // Never wait longer than a full group usually takes to arrive: the missing callers are probably waiting for their answers.
         let time_to_fill = Duration::from_secs_f64(self.size_enough as f64 / self.rate.max(1.0));
         Some(self.last_start? + interval.min(time_to_fill))
     }
@@ -51,7 +51,7 @@ impl GroupPacer {
     /// Notes that a group of this size starts.
     pub(crate) fn start_group(&mut self, size: usize, now: Instant) {
         if self.deadline().is_some_and(|deadline| deadline <= now) {
-            // Some callers may have gone. Only a part is forgotten, because the size of a group varies by chance.
+            // Some callers may have gone. Sizes vary by chance, so move the estimate only a quarter of the way down to this one.
             self.concurrency -= self.concurrency.saturating_sub(size.max(1)).div_ceil(4);
         }
         let since = self.last_start.map_or(RATE_WINDOW, |last| now.saturating_duration_since(last));

@@ -32,11 +32,11 @@ pub enum ValueKind {
     Proxy,
     /// `http://host:port` of an OpenTelemetry collector.
     Collector,
-    /// `http://host:port` of a service beside the program.
+    /// `http://host:port` of a service that the program calls.
     Service,
     /// `host:port` or `unix:/path` of a peer's local API.
     ApiAddress,
-    /// A list of `ID=PEER`: registers, each with the peer whose installation seals it.
+    /// A list of `ID=PEER`: for the bridge, each register with the peer beside the Sorcha node that writes it.
     RegisterHomes,
     /// A list of labels of open registers. With `allows_all`, `*` alone stands for all.
     RegisterLabels {

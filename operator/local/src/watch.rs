@@ -28,7 +28,9 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 pub(super) struct FileWatcher {
     path: PathBuf,
     interval: Duration,
+    /// The content or error text that was last reported.
     seen: Result<String, String>,
+    /// A different one that has been read only once.
     pending: Option<Result<String, String>>,
 }
 
@@ -38,8 +40,8 @@ impl FileWatcher {
         Self { path, interval: INTERVAL, seen: Ok(content), pending: None }
     }
 
-    /// Waits for new content, or for an error that is new. It must be the same in two reads, so that a half-written file is
-    /// ignored.
+    /// Waits for new content, or for an error that is new. A change is reported only after two identical reads, which skips most
+    /// half-written files.
     pub(super) async fn next_change(&mut self) -> Result<String, String> {
         loop {
             tokio::time::sleep(self.interval).await;

@@ -48,12 +48,16 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let members = Members::new(network, observed);
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
-    let health = requeue_after(&members, observed);
-    let pending_root = (!observed.pending_root.is_empty()).then_some(REQUEUE_UNHEALTHY);
-    let is_declaring = network.peers() > 0 && !network.spec.paused;
-    let registers =
-        observed.registers.as_ref().filter(|it| is_declaring && it.is_pending()).map(|_| REQUEUE_STARTING);
-    let requeue = [Some(health), issuing.requeue_after, pending_root, reload.requeue_after, registers];
+    let awaits_root = !observed.pending_root.is_empty();
+    let has_active_peers = network.peers() > 0 && !network.spec.paused;
+    let awaits_registers = has_active_peers && observed.registers.as_ref().is_some_and(|it| it.is_pending());
+    let requeue = [
+        Some(requeue_after(&members, observed)),
+        issuing.requeue_after,
+        reload.requeue_after,
+        awaits_root.then_some(REQUEUE_UNHEALTHY),
+        awaits_registers.then_some(REQUEUE_STARTING),
+    ];
     let mut plan = NetworkPlan {
         network: network.name.clone(),
         namespace: observed.namespace.clone(),
@@ -76,8 +80,10 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     plan.objects = Objects::build(network, observed, &Sizes { replicas, stopped });
     let resume = refresh::resume(&members, &rollout.steps);
     let prune = prune::decide(network, observed, &plan.objects);
+    let reload_steps = plan.steps;
+    // A step that fails ends the reconcile, so those that protect transactions come first.
     plan.steps =
-        [handover.steps, rollout.steps, resume, scale.steps, prune, plan.steps, volumes.steps].concat();
+        [handover.steps, rollout.steps, resume, scale.steps, prune, reload_steps, volumes.steps].concat();
     plan.findings.extend(rotation_finding);
     plan.findings.extend([rollout.findings, scale.findings, handover.findings, volumes.findings].concat());
     let requeue = [plan.requeue_after, rollout.requeue_after, scale.requeue_after];
@@ -89,7 +95,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
 fn requeue_after(members: &Members<'_>, observed: &ObservedNetwork) -> Duration {
     let unhealthy: Vec<_> =
         members.wanted().filter(|member| members.health_problem(member).is_some()).collect();
-    // Watches report pods that are created once an obstacle is gone.
+    // A pod that cannot be created needs no quick polls: a watch reports it when it appears.
     let is_blocked = |pool: &str| {
         let has_obstacle = !observed.foreign.is_empty() || !observed.refused.is_empty();
         has_obstacle || observed.pools.get(pool).is_some_and(|pool| pool.trouble.is_some())

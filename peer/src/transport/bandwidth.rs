@@ -10,7 +10,7 @@ use tokio::time::Sleep;
 
 use super::limits::RateLimit;
 
-/// Transferred at once, so that a slow limit delays an urgent frame little: 60 ms at 256 KiB a second.
+/// The largest single write, so that a slow limit delays an urgent frame little: 60 ms at 256 KiB a second.
 pub(super) const PART_BYTES_MAX: usize = 16 * 1024;
 /// Unused bandwidth that may be used later. Guess: no person notices the burst.
 const BURST: Duration = Duration::from_millis(100);
@@ -61,7 +61,7 @@ impl Throttle {
         }
     }
 
-    /// The bytes of a write that are sent at once.
+    /// The part of `bytes` that the next write may take.
     pub(super) fn part<'a>(&self, bytes: &'a [u8]) -> &'a [u8] {
         if self.rate.is_some() { &bytes[..bytes.len().min(PART_BYTES_MAX)] } else { bytes }
     }

@@ -34,7 +34,7 @@ pub(in crate::cli) struct JoinTokenArgs {
     #[arg(long, value_name = "NAME")]
     peer: String,
 
-    /// Namespace of the network [default: that of the kubeconfig's context].
+    /// Namespace of a network in a cluster [default: that of the kubeconfig's context].
     #[arg(short, long, value_name = "NS")]
     namespace: Option<String>,
 
@@ -53,7 +53,7 @@ pub(in crate::cli) struct JoinTokenArgs {
 /// Form of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Form {
-    /// The token alone; what to do with it is told beside it (standard error).
+    /// The token alone, with a hint on standard error.
     Table,
     /// One object.
     Json,
@@ -62,28 +62,28 @@ enum Form {
 const NOTES: &str = "\
 Needs the rights to get the network and its ConfigMap, and to create Secrets, in the one namespace. At the peer:
   sorcha-peer enrol --server HOST:7460 --token-file FILE
-To withdraw it: kubectl delete secrets -l sorcha.org/join=NETWORK";
+To withdraw all unused tokens of a network: kubectl delete secrets -n NS -l sorcha.org/join=NETWORK";
 
 /// Runs the verb.
 pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
     let now = Timestamp::now();
     let until = expiry(args.valid_for, now);
-    let printed =
+    let print_token =
         |token, server: Option<&str>| print(&token, until, server, args.output).map_err(Failure::failed);
     if let Some(file) = &args.file {
         let state = args.state_dir.as_deref();
         let (token, server) =
             sorcha_operator_local::join_token(file, state, &args.peer, args.valid_for, now)?;
-        return printed(token, Some(&server));
+        return print_token(token, Some(&server));
     }
     let token = block_on(async {
         let (client, default_namespace) = args.cluster.connect().await?;
         let namespace = args.namespace.clone().unwrap_or(default_namespace);
         let network = args.network.as_deref().unwrap_or_default();
-        let place = NetworkRef::new(&namespace, network).map_err(Failure::usage)?;
-        join_token::create(&client, &place, &args.peer, args.valid_for, now).await.map_err(Failure::from)
+        let network = NetworkRef::new(&namespace, network).map_err(Failure::usage)?;
+        join_token::create(&client, &network, &args.peer, args.valid_for, now).await.map_err(Failure::from)
     })?;
-    printed(token, None)
+    print_token(token, None)
 }
 
 fn print(token: &JoinToken, until: Timestamp, server: Option<&str>, form: Form) -> std::io::Result<()> {

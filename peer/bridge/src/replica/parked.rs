@@ -1,10 +1,10 @@
-//! Dockets that arrived before the next one that is to be written.
+//! Dockets, the numbered blocks of a Sorcha register, that have arrived early and wait for those with lower numbers.
 
 use std::collections::BTreeMap;
 
 use crate::docket::Docket;
 
-/// Bytes that are kept; beyond them the last dockets are dropped, and the home is asked for them later.
+/// Bytes that are kept; beyond them the highest-numbered dockets are dropped, and requested from their sender again later.
 const BYTES_MAX: usize = 64 << 20;
 
 /// Dockets by number.
@@ -19,7 +19,7 @@ impl ParkedDockets {
         self.dockets.is_empty()
     }
 
-    /// Keeps a docket, unless it is before `next`.
+    /// Keeps a docket, unless its number is below `next`, the one to be written next.
     pub(super) fn add(&mut self, docket: Docket, bytes: usize, next: u64) {
         if docket.number < next {
             return;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::types::{LinkId, Time};
 
-/// Callers that can wait at the same time; one more evicts the oldest. Guess: people type pings, so few wait at once.
+/// Callers that can wait at the same time; one more evicts the oldest. Guess: people send these pings by hand, so few wait at once.
 const WAITING_MAX: usize = 256;
 
 #[derive(Debug)]
