@@ -8,6 +8,7 @@ use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
 use crate::model::observed::ObservedNetwork;
+use crate::model::registers::RegistersState;
 use crate::model::step::{AuthorityPlan, CertificatePlan, Step};
 
 /// Everything that is done for a network in a cluster, until it is observed again.
@@ -50,7 +51,8 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let reload = refresh::reload(network, observed, &members);
     let awaits_root = !observed.pending_root.is_empty();
     let has_active_peers = network.peers() > 0 && !network.spec.paused;
-    let awaits_registers = has_active_peers && observed.registers.as_ref().is_some_and(|it| it.is_pending());
+    let awaits_registers =
+        has_active_peers && observed.registers.as_ref().is_some_and(RegistersState::is_pending);
     let requeue = [
         Some(requeue_after(&members, observed)),
         issuing.requeue_after,
