@@ -1,4 +1,4 @@
-//! Decides how long requests wait for others with which they share one signature or one commit. The caller passes the time.
+//! Decides how long requests wait for others with which they share one signature or one commit. The current time is a parameter.
 //!
 //! A group costs hardly more than a single request, so under load it pays to wait. But a caller that sends its next request only when it
 //! has an answer cannot add to the group, and waiting would only slow it down. A group therefore starts as soon as it has as many requests
@@ -26,7 +26,7 @@ pub(crate) struct GroupPacer {
 }
 
 impl GroupPacer {
-    /// Groups start at most `interval_max` apart, and at once with `size_enough` requests.
+    /// A group waits at most until `interval_max` after the start of the previous one, and not at all with `size_enough` requests.
     pub(crate) fn new(interval_max: Duration, size_enough: usize) -> Self {
         Self { interval_max, size_enough, concurrency: 1, rate: 0.0, last_start: None }
     }

@@ -11,7 +11,7 @@ use crate::model::observed::ObservedNetwork;
 use crate::model::registers::RegistersState;
 use crate::model::step::{AuthorityPlan, CertificatePlan, Step};
 
-/// Everything that is done for a network in a cluster, until it is observed again.
+/// What one reconcile must do for a network in a cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NetworkPlan {
     /// `metadata.name`.
@@ -20,7 +20,7 @@ pub struct NetworkPlan {
     pub namespace: String,
     /// The objects, to be applied as they are.
     pub objects: Objects,
-    /// What is done to the Secret with the root's key.
+    /// What is done to the Secret with the private key of the root certificate authority.
     pub authority: AuthorityPlan,
     /// What the pools' Secrets must hold. Empty while no certificate can be issued.
     pub certificates: Vec<CertificatePlan>,
@@ -39,8 +39,8 @@ const REQUEUE_HEALTHY: Duration = Duration::from_secs(60);
 /// A pod younger than this is starting, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
 
-/// Plans everything for a network. The same input gives the same plan. A manifest that local mode accepts may be refused here, if it asks
-/// for more than a cluster can hold.
+/// Plans everything for a network. The same input gives the same plan. A manifest that runs without Kubernetes may be refused here, if it
+/// asks for more than a cluster can hold.
 pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPlan, Invalid> {
     let problems = certificates::find_oversized_pools(network, observed);
     if !problems.is_empty() {
@@ -49,6 +49,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let members = Members::new(network, observed);
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
+    // The manifest's issuer has yet to sign a root certificate, or the peers to accept its private registers.
     let awaits_root = !observed.pending_root.is_empty();
     let has_active_peers = network.peers() > 0 && !network.spec.paused;
     let awaits_registers =
@@ -83,7 +84,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let resume = refresh::resume(&members, &rollout.steps);
     let prune = prune::decide(network, observed, &plan.objects);
     let reload_steps = plan.steps;
-    // A step that fails ends the reconcile, so those that protect transactions come first.
+    // A step that fails ends the reconcile, so the hand-over comes first: it records which volumes may hold the only copy of a transaction.
     plan.steps =
         [handover.steps, rollout.steps, resume, scale.steps, prune, reload_steps, volumes.steps].concat();
     plan.findings.extend(rotation_finding);
@@ -97,7 +98,8 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
 fn requeue_after(members: &Members<'_>, observed: &ObservedNetwork) -> Duration {
     let unhealthy: Vec<_> =
         members.wanted().filter(|member| members.health_problem(member).is_some()).collect();
-    // A pod that cannot be created needs no quick polls: a watch reports it when it appears.
+    // A pod cannot be created while another owner has an object's name, or the API server refuses an object. That needs no quick polls:
+    // a watch reports the pod when it appears.
     let is_blocked = |pool: &str| {
         let has_obstacle = !observed.foreign.is_empty() || !observed.refused.is_empty();
         has_obstacle || observed.pools.get(pool).is_some_and(|pool| pool.trouble.is_some())

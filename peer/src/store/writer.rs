@@ -33,7 +33,7 @@ const COMPACT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// How long after a group the database is synced (guess). Groups are durable in the journal, except those with only the records of
 /// other peers.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
-/// The same once the journal is half full, so that no group has to wait for room in it (guess).
+/// The same once the journal is half full, so that groups rarely find it full (guess).
 const SYNC_SOON_AFTER: Duration = Duration::from_secs(1);
 /// How often the writer checks whether the system has written its cache back (guess: a small part of [`SYNC_SOON_AFTER`]).
 const WRITE_BACK_CHECK_INTERVAL: Duration = Duration::from_millis(20);

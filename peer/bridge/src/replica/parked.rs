@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::docket::Docket;
 
-/// Bytes that are kept; beyond them the highest-numbered dockets are dropped, and requested from their sender again later.
+/// Maximum total size; beyond it the highest-numbered dockets are dropped, and requested from their sender again later.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Dockets by number.
+/// Dockets by number, each with its size in bytes.
 #[derive(Debug, Default)]
 pub(super) struct ParkedDockets {
     dockets: BTreeMap<u64, (usize, Docket)>,

@@ -12,8 +12,9 @@
 //! - `READ_AHEAD_MAX` further positions have been read, or
 //! - more than `WAITING_MAX` transactions wait.
 //!
-//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while reconciliation brings older transactions. When the wait ends, the missing
-//! sequences are reported as a gap. Those that still arrive are delivered and marked as late, so nothing is lost.
+//! `PREDECESSOR_WAIT` and `READ_AHEAD_MAX` are extended while *reconciliation*, the periodic fetch of missed transactions from other peers,
+//! brings older ones. When the wait ends, the missing sequences are reported as a gap. Those that still arrive are delivered and marked as
+//! late, so nothing is lost.
 //!
 //! The next sequence of a stream is unknown before its first transaction, and after positions that retention has removed. The stream
 //! then begins with the lowest sequence at hand.
@@ -25,8 +26,7 @@ use crate::envelope::Header;
 use crate::register::RegisterId;
 use crate::types::{PeerId, Time};
 
-/// How long a transaction waits for its predecessors after its arrival. Reconciliation, which brings what pushes and announcements have
-/// lost, runs every 10 s.
+/// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
 /// Positions read after a waiting transaction before its predecessors are given up. Guess: reordering in the store is local.
 const READ_AHEAD_MAX: u64 = 4096;
@@ -79,7 +79,7 @@ enum Series {
 /// An origin and one of its series.
 type Stream = (PeerId, Series);
 
-/// The stream of a transaction and its number there. `None`: its origin does not number within open registers.
+/// The stream of a transaction and its number there. `None` if its origin has set no sequence for its register: it is delivered unordered.
 fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
     let (series, sequence) = match header.private {
         Some(id) => (Series::Private(id), header.sequence),
@@ -94,7 +94,7 @@ fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
 #[derive(Debug)]
 struct Waiting {
     position: u64,
-    /// `READ_AHEAD_MAX` counts from here: the position, plus positions skipped since because they were never assigned.
+    /// `READ_AHEAD_MAX` counts from here: the position, plus later positions that the log skipped at a restart.
     counted_from: u64,
     until: Time,
 }
@@ -102,7 +102,7 @@ struct Waiting {
 /// One stream.
 #[derive(Debug, Default)]
 struct StreamQueue {
-    /// What its gaps name.
+    /// The register that [`FeedItem::Gap`] reports.
     register: Option<String>,
     incarnation: u64,
     /// Sequence to deliver next.
@@ -179,7 +179,7 @@ impl StreamOrder {
         self.is_by_register = true;
     }
 
-    /// Takes a transaction that was delivered or acknowledged before this subscription. Returns those that waited for it.
+    /// Records a transaction that was delivered or acknowledged before this subscription. Returns those that waited for it.
     pub(super) fn mark_delivered(&mut self, header: &Header, position: u64) -> Vec<FeedItem> {
         let mut items = Vec::new();
         let Some((stream, (incarnation, sequence))) = locate(header, self.is_by_register) else {
@@ -194,7 +194,7 @@ impl StreamOrder {
         items
     }
 
-    /// Takes a transaction that will be read later, of a stream that may have none before it.
+    /// Records a transaction that is not read yet, so that a new stream starts at its lowest sequence.
     pub(super) fn note_upcoming(&mut self, header: &Header) {
         let Some((stream, number)) = locate(header, self.is_by_register) else { return };
         let lowest = self.upcoming.entry(stream).or_insert(number);
@@ -231,8 +231,11 @@ impl StreamOrder {
         self.reconciled_to = self.reconciled_to.saturating_add(count);
     }
 
-    /// Takes a transaction that was read. `is_from_first`: every sequence of its incarnation lies after the start of the subscription.
-    /// `following`: transactions read in the same batch after it.
+    /// Adds a transaction that was read, and returns what can be delivered now.
+    ///
+    /// - `is_from_first`: the subscription began before its incarnation did, so it will see sequence 1.
+    /// - `until`: the deadline of its wait for predecessors.
+    /// - `following`: transactions read in the same batch after it.
     pub(super) fn accept<'a>(
         &mut self,
         header: &Header,
