@@ -169,14 +169,23 @@ fn private_transactions_are_marked(program: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a proxy in front of `api` whose first answer ends after one byte of its body. Returns the proxy's address.
-fn cut_first_answer(api: String) -> anyhow::Result<String> {
+/// Where a proxy closes its first connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cut {
+    AtOnce,
+    InBody,
+}
+
+/// Starts a proxy in front of `api` that cuts its first connection. Returns the proxy's address.
+fn cut_first_connection(api: String, cut: Cut) -> anyhow::Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?.to_string();
     std::thread::spawn(move || -> std::io::Result<()> {
         let (mut first, _) = listener.accept()?;
-        let _request = first.read(&mut [0; 4096])?;
-        first.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n{")?;
+        if cut == Cut::InBody {
+            let _request = first.read(&mut [0; 4096])?;
+            first.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 100\r\n\r\n{")?;
+        }
         first.shutdown(Shutdown::Write)?;
         loop {
             let (client, peer) = (listener.accept()?.0, TcpStream::connect(&api)?);
@@ -191,10 +200,13 @@ fn cut_first_answer(api: String) -> anyhow::Result<String> {
 fn answers_that_end_early_are_requested_again(program: &[String]) -> anyhow::Result<()> {
     let (peer, directory) = (Solo::prepare("cut")?, tempfile::tempdir()?);
     let (_running, state) = (peer.start()?, directory.path().join("publisher").display().to_string());
-    programs::run(&mut command(program, &["publish", &cut_first_answer(peer.api())?, &state, "1"]))?.ok()?;
-    let mut list = command(program, &["list", &cut_first_answer(peer.api())?, "listing", "1"]);
-    let listed = programs::run(&mut list)?.ok()?.text();
-    ensure!(listed == "events false\n", "{listed}");
+    let proxy = cut_first_connection(peer.api(), Cut::InBody)?;
+    programs::run(&mut command(program, &["publish", &proxy, &state, "1"]))?.ok()?;
+    for (cut, cursor) in [(Cut::InBody, "in-body"), (Cut::AtOnce, "at-once")] {
+        let proxy = cut_first_connection(peer.api(), cut)?;
+        let listed = programs::run(&mut command(program, &["list", &proxy, cursor, "1"]))?.ok()?.text();
+        ensure!(listed == "events false\n", "{cursor}: {listed}");
+    }
     Ok(())
 }
 

@@ -43,8 +43,11 @@ export class Connection {
 
   /** Returns the answer if the peer accepts the request. */
   async send(path: string, request: RequestInit & { duplex?: "half" } = {}, waitMs = 0): Promise<Response> {
-    const timeout = AbortSignal.timeout(ANSWER_MS + waitMs);
-    const signal = request.signal ? AbortSignal.any([request.signal, timeout]) : timeout;
+    // Unlike `AbortSignal.timeout`, this timer keeps the process alive. Node.js 20 does not notice that its first connection was closed at
+    // once, and would exit silently while it waits for the answer.
+    const timeout = new AbortController();
+    const timer = setTimeout(() => timeout.abort(new Error("the request timed out")), ANSWER_MS + waitMs);
+    const signal = request.signal ? AbortSignal.any([request.signal, timeout.signal]) : timeout.signal;
     const headers = { ...this.#headers, ...(request.headers as Record<string, string> | undefined) };
     let answer: Response;
     let reason: string;
@@ -57,6 +60,9 @@ export class Connection {
     } catch (error) {
       request.signal?.throwIfAborted();
       throw new Unavailable(`the peer does not answer: ${causeOf(error)}`, 0);
+    } finally {
+      // It still limits the time to read the body.
+      timer.unref();
     }
     if (TEMPORARY.has(answer.status)) {
       throw new Unavailable(reason, 1000 * Number(answer.headers.get("Retry-After") ?? 0));
