@@ -29,9 +29,7 @@ fn rule(meets: Meets, percent: u32, fault: Fault) -> Rule {
 #[test]
 fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
     on_newest_server("a_network_comes_up_through_every_fault", |space| {
-        let proxy = space.proxy()?;
-        let mut setup = space.setup();
-        setup.url = proxy.url();
+        let (proxy, setup) = space.setup_behind_proxy()?;
         let operator = operator_from(&setup)?;
         let refuse = |code, retry_after| Fault::Refuse { code, retry_after };
         let faults: [(&str, Vec<Rule>); 8] = [
@@ -86,9 +84,7 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
 fn an_object_that_is_removed_before_the_answer_to_its_write_is_put_back() -> anyhow::Result<()> {
     on_newest_server("an_object_that_is_removed_before_the_answer", |space| {
         let rest = &space.world.rest;
-        let proxy = space.proxy()?;
-        let mut setup = space.setup();
-        setup.url = proxy.url();
+        let (proxy, setup) = space.setup_behind_proxy()?;
         proxy.faults(&[rule(Meets::Writes, 100, Fault::DelayAnswer(Duration::from_millis(500)))]);
         space.network("a", &json!({ "replicas": 0 }))?;
         let operator = operator_from(&setup)?;
@@ -109,9 +105,7 @@ fn an_object_that_is_removed_before_the_answer_to_its_write_is_put_back() -> any
 #[test]
 fn a_network_is_not_ready_while_its_new_template_cannot_be_written() -> anyhow::Result<()> {
     on_newest_server("not_ready_while_a_template_cannot_be_written", |space| {
-        let proxy = space.proxy()?;
-        let mut setup = space.setup();
-        setup.url = proxy.url();
+        let (proxy, setup) = space.setup_behind_proxy()?;
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = operator_from(&setup)?;
         space.await_ready("a")?;
@@ -130,9 +124,7 @@ fn a_network_is_not_ready_while_its_new_template_cannot_be_written() -> anyhow::
 #[test]
 fn an_outage_is_made_good_afterwards() -> anyhow::Result<()> {
     on_newest_server("an_outage_is_made_good_afterwards", |space| {
-        let proxy = space.proxy()?;
-        let mut setup = space.setup();
-        setup.url = proxy.url();
+        let (proxy, setup) = space.setup_behind_proxy()?;
         space.network("a", &json!({ "replicas": 1 }))?;
         let mut operator = operator_from(&setup)?;
         space.await_ready("a")?;

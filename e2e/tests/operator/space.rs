@@ -232,6 +232,13 @@ impl<'a> Space<'a> {
         }
     }
 
+    /// Starts a proxy, and returns it with the setup of an operator that reaches the server through it.
+    pub(crate) fn setup_behind_proxy(&self) -> anyhow::Result<(Proxy, Setup)> {
+        let proxy = self.proxy()?;
+        let setup = Setup { url: proxy.url(), ..self.setup() };
+        Ok((proxy, setup))
+    }
+
     /// Starts an operator and waits until it is ready.
     pub(crate) fn operator(&self) -> anyhow::Result<Operator> {
         operator_from(&self.setup())
