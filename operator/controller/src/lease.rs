@@ -139,7 +139,7 @@ impl LeaderElector {
             let renewal = async {
                 tokio::time::sleep(jittered(wait)).await;
                 let asked = Instant::now();
-                (asked, self.renew(&held.lease, |_| ()).await)
+                (asked, self.update_if_held(&held.lease, |_| ()).await)
             };
             let Ok((asked, outcome)) = tokio::time::timeout_at(stop_at, renewal).await else {
                 let seconds = self.settings.stop_after().as_secs_f32();
@@ -164,17 +164,21 @@ impl LeaderElector {
         }
     }
 
-    /// Renews the Lease with a change, and returns it; none if another replica holds it. It tries once more after a concurrent write,
-    /// which may be an earlier renewal whose answer was lost.
-    async fn renew(&self, lease: &Lease, change: fn(&mut LeaseSpec)) -> Result<Option<Lease>, ApiError> {
-        let renewed = |lease: &Lease| {
+    /// Writes the Lease with the current time and a change, and returns it; none if another replica holds it or it was deleted. It tries
+    /// once more after a concurrent write, which may be an earlier renewal whose answer was lost.
+    async fn update_if_held(
+        &self,
+        lease: &Lease,
+        change: fn(&mut LeaseSpec),
+    ) -> Result<Option<Lease>, ApiError> {
+        let updated = |lease: &Lease| {
             let mut lease = lease.clone();
             let spec = lease.spec.get_or_insert_default();
             spec.renew_time = Some(MicroTime(Timestamp::now()));
             change(spec);
             lease
         };
-        match self.replace(&renewed(lease)).await {
+        match self.replace(&updated(lease)).await {
             Err(ApiError::Answered { code: 404 | 409, .. }) => {
                 // It was changed, taken or deleted meanwhile.
                 let Some(live) = self.get().await? else { return Ok(None) };
@@ -182,7 +186,7 @@ impl LeaderElector {
                 if holder != Some(&self.settings.identity) {
                     return Ok(None);
                 }
-                self.replace(&renewed(&live)).await.map(Some)
+                self.replace(&updated(&live)).await.map(Some)
             }
             outcome => outcome.map(Some),
         }
@@ -194,8 +198,9 @@ impl LeaderElector {
             spec.holder_identity = Some(String::new());
             spec.lease_duration_seconds = Some(1);
         };
-        match self.renew(&held.lease, release).await {
-            Ok(_) => info!("the Lease is released"),
+        match self.update_if_held(&held.lease, release).await {
+            Ok(Some(_)) => info!("the Lease is released"),
+            Ok(None) => {}
             Err(error) => warn!("{}", self.sentence(&error)),
         }
     }
