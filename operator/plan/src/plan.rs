@@ -49,9 +49,10 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let members = Members::new(network, observed);
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
-    // The manifest's issuer has yet to sign a root certificate, or the peers to accept its private registers.
+    // The issuer that the manifest names has not signed the next root certificate yet.
     let awaits_root = !observed.pending_root.is_empty();
     let has_active_peers = network.peers() > 0 && !network.spec.paused;
+    // The declaration of a private register in `spec.registers` has not reached the peers yet.
     let awaits_registers =
         has_active_peers && observed.registers.as_ref().is_some_and(RegistersState::is_pending);
     let requeue = [
