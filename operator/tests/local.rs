@@ -406,3 +406,22 @@ fn bad_input_is_one_sentence_with_its_exit_code() {
     assert!(stderr.contains("network.yaml cannot be read: No such file"), "{stderr}");
     assert_eq!(stderr.lines().count(), 1, "{stderr}");
 }
+
+#[cfg(feature = "cluster")]
+#[test]
+fn a_join_token_is_refused_for_another_namespace_than_that_of_the_manifest() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let manifest = directory.path().join("network.yaml");
+    fs::write(&manifest, sorcha_crds::EVERYTHING).expect("written");
+    let refusal = |namespace: &str| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sorcha-operator"));
+        command.args(["join-token", "--peer", "guest", "-n", namespace, "-f"]).arg(&manifest);
+        let output = command.arg("--state-dir").arg(directory.path()).output().expect("it starts");
+        assert_eq!(output.status.code(), Some(2));
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    };
+    let other = refusal("other");
+    assert!(other.contains("--namespace other contradicts metadata.namespace"), "{other}");
+    let same = refusal("ledger");
+    assert!(same.contains("does not run from"), "{same}");
+}

@@ -34,6 +34,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use sorcha_operator_services::enrolment::JoinError;
+use sorcha_operator_services::manifest::check_namespace;
 use sorcha_pki::enrolment::JoinToken;
 
 pub use options::Options;
@@ -43,9 +44,10 @@ pub use supervise::run;
 const NAMESPACE: &str = "local";
 
 /// Creates a join token for a network that runs on this machine from this manifest. Also returns the address of its enrolment
-/// server.
+/// server. `namespace` must not contradict the manifest.
 pub fn join_token(
     manifest: &Path,
+    namespace: Option<&str>,
     state_directory: Option<&Path>,
     peer: &str,
     validity: Duration,
@@ -54,6 +56,7 @@ pub fn join_token(
     let failed = JoinError::NoNetwork;
     let text = sorcha_text::read_text_input(manifest).map_err(|error| failed(error.to_string()))?;
     let network = load::LocalManifest::parse(&text).map_err(failed)?;
+    check_namespace(namespace, network.network.namespace.as_deref()).map_err(failed)?;
     let base = state::find_base(state_directory).map_err(|error| failed(error.to_string()))?;
     enrolment::create_token(&base.join(network.name()), &network.network, peer, validity, now)
 }

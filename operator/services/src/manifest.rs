@@ -25,6 +25,16 @@ pub fn validate_for_enrolment(manifest: &SorchaPeerNetwork) -> Option<Validated>
     Some(network)
 }
 
+/// Refuses a `--namespace` that differs from the namespace which the manifest names.
+pub fn check_namespace(flag: Option<&str>, of_manifest: Option<&str>) -> Result<(), String> {
+    match (flag, of_manifest) {
+        (Some(flag), Some(named)) if flag != named => Err(format!(
+            "--namespace {flag} contradicts metadata.namespace of the manifest, {named}: remove one of them."
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Peers parse all roots together, so that a single bad one would prevent every renewal.
 fn federated_problems(roots: &[String]) -> Vec<Problem> {
     let problem = |(index, pem): (usize, &String)| {

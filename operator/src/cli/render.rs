@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::plan;
 use sorcha_operator_plan::{ObservedNetwork, render};
-use sorcha_operator_services::manifest::validate;
+use sorcha_operator_services::manifest::{check_namespace, validate};
 
 use super::Failure;
 
@@ -74,13 +74,10 @@ fn rendered(manifest: &str, args: &RenderArgs) -> Result<Rendered, Failure> {
     for object in other_objects {
         let _ = writeln!(std::io::stderr().lock(), "{name}: {object} is no SorchaPeerNetwork and is ignored");
     }
-    if let Some(namespace) = &args.namespace {
-        let named = manifest.metadata.namespace.get_or_insert_with(|| namespace.clone());
-        if named != namespace {
-            return Err(Failure::Usage(format!(
-                "--namespace {namespace} contradicts metadata.namespace of the manifest, {named}: remove one of them."
-            )));
-        }
+    check_namespace(args.namespace.as_deref(), manifest.metadata.namespace.as_deref())
+        .map_err(Failure::Usage)?;
+    if manifest.metadata.namespace.is_none() {
+        manifest.metadata.namespace.clone_from(&args.namespace);
     }
     if let (None, Some(image)) = (&manifest.spec.image, &args.image) {
         manifest.spec.image = Some(image.clone());

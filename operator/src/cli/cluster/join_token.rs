@@ -34,7 +34,7 @@ pub(in crate::cli) struct JoinTokenArgs {
     #[arg(long, value_name = "NAME")]
     peer: String,
 
-    /// Namespace of a network in a cluster [default: that of the kubeconfig's context].
+    /// Namespace of the network; with `--file` it must not contradict the manifest [default: that of the kubeconfig's context].
     #[arg(short, long, value_name = "NS")]
     namespace: Option<String>,
 
@@ -71,9 +71,9 @@ pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
     let print_token =
         |token, server: Option<&str>| print(&token, until, server, args.output).map_err(Failure::failed);
     if let Some(file) = &args.file {
-        let state = args.state_dir.as_deref();
+        let (namespace, state) = (args.namespace.as_deref(), args.state_dir.as_deref());
         let (token, server) =
-            sorcha_operator_local::join_token(file, state, &args.peer, args.valid_for, now)?;
+            sorcha_operator_local::join_token(file, namespace, state, &args.peer, args.valid_for, now)?;
         return print_token(token, Some(&server));
     }
     let token = block_on(async {
