@@ -1,5 +1,6 @@
 /** HTTP to the peer, and which of its refusals are temporary. */
 
+import { finished } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** Milliseconds that an answer may take beyond the time for which the peer was asked to wait. */
@@ -51,9 +52,11 @@ export class Connection {
     const headers = { ...this.#headers, ...(request.headers as Record<string, string> | undefined) };
     let answer: Response;
     let reason: string;
+    let unread: ReadableStream | null = null;
     try {
       answer = await fetch(this.#base + path, { ...request, headers, signal });
       if (answer.ok) {
+        unread = answer.body;
         return answer;
       }
       reason = describe(await answer.text());
@@ -61,8 +64,7 @@ export class Connection {
       request.signal?.throwIfAborted();
       throw new Unavailable(`the peer does not answer: ${causeOf(error)}`, 0);
     } finally {
-      // It still limits the time to read the body.
-      timer.unref();
+      clearAfter(unread, timer);
     }
     if (TEMPORARY.has(answer.status)) {
       throw new Unavailable(reason, 1000 * Number(answer.headers.get("Retry-After") ?? 0));
@@ -80,6 +82,18 @@ export class Connection {
       throw new Unavailable(`the peer's answer cannot be read: ${causeOf(error)}`, 0);
     }
   }
+}
+
+/** Clears the timer once the body has been read, has failed or is cancelled. Until then it limits the time to read it. */
+function clearAfter(body: ReadableStream | null, timer: NodeJS.Timeout): void {
+  const clear = () => clearTimeout(timer);
+  if (body === null) {
+    clear();
+    return;
+  }
+  timer.unref();
+  // Node.js 20 accepts a web stream here, although its types do not say so.
+  finished(body as unknown as NodeJS.ReadableStream).then(clear, clear);
 }
 
 function causeOf(error: unknown): string {

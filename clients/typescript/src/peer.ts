@@ -190,7 +190,7 @@ export class Peer {
       if (delivery?.name) {
         // What is not processed goes to another consumer at once, instead of after the lease.
         await this.#connection
-          .send(`${path}&max=0${done(delivery)}`, { method: "POST" })
+          .json(`${path}&max=0${done(delivery)}`, { method: "POST" }, 0)
           .catch(() => undefined);
       }
     }
