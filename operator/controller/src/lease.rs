@@ -17,7 +17,7 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta};
 use kube::api::PostParams;
 use kube::{Api, Client};
-use sorcha_operator_kube::{ApiError, DEADLINE, ask};
+use sorcha_operator_kube::{ApiError, DEADLINE, ask, none_if_status};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -110,6 +110,7 @@ impl LeaderElector {
         }
     }
 
+    /// None if another replica holds the Lease, or was faster.
     async fn try_acquire(&self, seen: &mut Option<ObservedRecord>) -> Result<Option<Lease>, ApiError> {
         let Some(lease) = self.get().await? else {
             let lease = Lease {
@@ -117,7 +118,7 @@ impl LeaderElector {
                 spec: Some(self.record(None)),
             };
             let params = PostParams::default();
-            return unless_conflict(self.within("create", self.leases.create(&params, &lease)).await);
+            return none_if_status(409, self.within("create", self.leases.create(&params, &lease)).await);
         };
         let now = Instant::now();
         let version = lease.metadata.resource_version.clone();
@@ -128,7 +129,7 @@ impl LeaderElector {
             return Ok(None);
         }
         let taken = Lease { spec: Some(self.record(lease.spec.as_ref())), metadata: lease.metadata };
-        unless_conflict(self.replace(&taken).await)
+        none_if_status(409, self.replace(&taken).await)
     }
 
     /// Renews until the Lease is lost. Returns before another replica may write.
@@ -249,15 +250,6 @@ impl LeaderElector {
             ),
             _ => error.to_string(),
         }
-    }
-}
-
-/// None if another replica was faster.
-fn unless_conflict(outcome: Result<Lease, ApiError>) -> Result<Option<Lease>, ApiError> {
-    match outcome {
-        Ok(lease) => Ok(Some(lease)),
-        Err(ApiError::Answered { code: 409, .. }) => Ok(None),
-        Err(error) => Err(error),
     }
 }
 

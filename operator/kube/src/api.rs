@@ -135,6 +135,15 @@ pub async fn ask<T>(
     }
 }
 
+/// Turns an error with this status code, which the caller expects, into `None`: 404 for an object that does not exist, 409 for one
+/// that another writer has changed or created first.
+pub fn none_if_status<T>(code: u16, answer: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+    match answer {
+        Err(error) if error.code() == Some(code) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
 /// Single objects at the API server.
 #[derive(Clone)]
 pub struct Objects {
@@ -150,10 +159,7 @@ impl Objects {
     /// An object; none if it does not exist.
     pub async fn get(&self, kind: Kind, namespace: &str, name: &str) -> Result<Option<Value>, ApiError> {
         let request = Request::new(kind.collection(namespace)).get(name, &GetParams::default());
-        match self.ask("get", kind, name, request).await {
-            Err(ApiError::Answered { code: 404, .. }) => Ok(None),
-            outcome => outcome.map(Some),
-        }
+        none_if_status(404, self.ask("get", kind, name, request).await)
     }
 
     /// Server-side apply, which takes ownership of the fields. Returns the resulting object.
@@ -224,11 +230,8 @@ impl Objects {
         params: &DeleteParams,
     ) -> Result<bool, ApiError> {
         let request = Request::new(kind.collection(namespace)).delete(name, params);
-        match self.ask::<Value>("delete", kind, name, request).await {
-            Ok(_) => Ok(true),
-            Err(ApiError::Answered { code: 404, .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
+        let deleted = none_if_status(404, self.ask::<Value>("delete", kind, name, request).await)?;
+        Ok(deleted.is_some())
     }
 
     /// Sends any request with a JSON response. `verb`, `kind` and `name` are for the error.

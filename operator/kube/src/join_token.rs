@@ -15,7 +15,7 @@ use sorcha_operator_services::enrolment::{
 use sorcha_pki::TrustBundle;
 use sorcha_pki::enrolment::{JoinToken, NetworkRef};
 
-use crate::{ApiError, Kind, Objects, StoredManifest};
+use crate::{ApiError, Kind, Objects, StoredManifest, none_if_status};
 
 /// Label of these Secrets, with the network's name. They have no other label of the network, because its plan does not own them.
 const LABEL: &str = "sorcha.org/join";
@@ -124,9 +124,6 @@ pub async fn redeem(
     let change = json!({
         "metadata": { "resourceVersion": secret["metadata"]["resourceVersion"] }, "data": { "used": used },
     });
-    match objects.merge(Kind::Secret, &place.namespace, &name, &change).await {
-        Ok(_) => Ok(()),
-        Err(error) if error.code() == Some(409) => Err(Refusal::JoinUsed(now)),
-        Err(error) => Err(error.into()),
-    }
+    let merged = objects.merge(Kind::Secret, &place.namespace, &name, &change).await;
+    none_if_status(409, merged)?.map(drop).ok_or(Refusal::JoinUsed(now))
 }

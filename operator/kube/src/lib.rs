@@ -8,6 +8,6 @@ mod kind;
 mod rate_limit;
 mod stored;
 
-pub use api::{ApiError, DEADLINE, ErrorClass, Objects, REQUEST_DEADLINE, ask, name_of};
+pub use api::{ApiError, DEADLINE, ErrorClass, Objects, REQUEST_DEADLINE, ask, name_of, none_if_status};
 pub use kind::{Kind, peers_of};
 pub use stored::StoredManifest;

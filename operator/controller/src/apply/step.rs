@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube::api::{DeleteParams, Preconditions};
 use serde_json::Value;
-use sorcha_operator_kube::{ApiError, Kind};
+use sorcha_operator_kube::{Kind, none_if_status};
 use sorcha_operator_plan::observed::ObjectName;
 use tokio::time::Instant;
 use tracing::info;
@@ -61,14 +61,11 @@ impl Executor<'_> {
     ) -> Result<(), ApplyError> {
         info!(network = %self.key, claim, %change, "{verb}");
         let namespace = &self.key.namespace;
-        match self.objects.merge(Kind::PersistentVolumeClaim, namespace, claim, change).await {
-            Err(error) if error.code() == Some(404) => Ok(()),
-            changed => {
-                changed?;
-                self.cache.change_claim(self.key, claim, record);
-                Ok(())
-            }
+        let changed = self.objects.merge(Kind::PersistentVolumeClaim, namespace, claim, change).await;
+        if none_if_status(404, changed)?.is_some() {
+            self.cache.change_claim(self.key, claim, record);
         }
+        Ok(())
     }
 
     /// Deletes an object that the manifest no longer asks for.
@@ -88,10 +85,8 @@ impl Executor<'_> {
     /// Deletes the object only if it has this uid. Returns whether it existed.
     pub(crate) async fn delete(&self, kind: Kind, name: &str, uid: &str) -> Result<bool, ApplyError> {
         let params = DeleteParams::background().preconditions(has_uid(uid));
-        match self.objects.delete(kind, &self.key.namespace, name, &params).await {
-            Err(ApiError::Answered { code: 409, .. }) => Ok(false),
-            existed => Ok(existed?),
-        }
+        let existed = self.objects.delete(kind, &self.key.namespace, name, &params).await;
+        Ok(none_if_status(409, existed)?.unwrap_or(false))
     }
 }
 

@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
-use sorcha_operator_kube::{ApiError, REQUEST_DEADLINE, ask};
+use sorcha_operator_kube::{ApiError, REQUEST_DEADLINE, ask, none_if_status};
 use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};
 use zeroize::Zeroize;
 
@@ -166,11 +166,7 @@ impl Secrets {
         let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
         let created = ask(what, REQUEST_DEADLINE, api.create(&params, &secret)).await;
         drop(StoredSecret::from(secret));
-        match created.map(StoredSecret::from) {
-            Ok(_) => Ok(true),
-            Err(ApiError::Answered { code: 409, .. }) => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(none_if_status(409, created.map(StoredSecret::from))?.is_some())
     }
 
     /// Patches a Secret, if it has not changed since it was read.

@@ -3,17 +3,15 @@
 use std::time::Duration;
 
 use kube::Client;
-use sorcha_operator_kube::{ApiError, DEADLINE, ask};
+use sorcha_operator_kube::{ApiError, DEADLINE, ask, none_if_status};
 
 use crate::backoff::jittered;
 
 /// Whether the cluster knows a resource.
 pub(super) async fn knows(client: &Client, group: &str, resource: &str) -> Result<bool, ApiError> {
     let what = format!("list resources of {group}");
-    match ask(what, DEADLINE, client.list_api_group_resources(group)).await {
-        Err(ApiError::Answered { code: 404, .. }) => Ok(false),
-        list => Ok(list?.resources.iter().any(|it| it.name == resource)),
-    }
+    let list = none_if_status(404, ask(what, DEADLINE, client.list_api_group_resources(group)).await)?;
+    Ok(list.is_some_and(|list| list.resources.iter().any(|it| it.name == resource)))
 }
 
 /// A resource of OpenShift, which assigns user and group ids to each namespace and refuses pods that name others.
