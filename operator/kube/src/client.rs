@@ -15,6 +15,7 @@ use tower::util::BoxService;
 use tower::{BoxError, Layer, Service, ServiceExt as _, service_fn};
 
 use crate::api::DEADLINE;
+use crate::kind::Kind;
 use crate::rate_limit::AdaptiveRateLimiter;
 
 /// Timeout of a connection attempt (a guess: across regions a handshake takes 300 ms).
@@ -208,23 +209,12 @@ fn within_version(path: &str) -> Vec<&str> {
     }
 }
 
-/// The resources that appear as metric labels. The list bounds the number of series.
-const RESOURCES: [&str; 17] = [
+/// The resources that appear as metric labels beside those of [`Kind`]. The list bounds the number of series.
+const OTHER_RESOURCES: [&str; 6] = [
     "certificaterequests",
-    "configmaps",
     "events",
     "leases",
-    "networkpolicies",
-    "persistentvolumeclaims",
-    "poddisruptionbudgets",
-    "podmonitors",
-    "pods",
-    "secrets",
-    "serviceaccounts",
-    "services",
-    "sorchapeernetworks",
     "sorchapeernetworks/status",
-    "statefulsets",
     "storageclasses",
     "tokenreviews",
 ];
@@ -235,7 +225,7 @@ fn resource(path: &str) -> &'static str {
         [plural, _, "status"] => format!("{plural}/status"),
         [plural, ..] => (*plural).to_owned(),
     };
-    RESOURCES.into_iter().find(|known| *known == name).unwrap_or("other")
+    Kind::all().map(Kind::plural).chain(OTHER_RESOURCES).find(|known| *known == name).unwrap_or("other")
 }
 
 #[cfg(test)]

@@ -45,6 +45,11 @@ impl Kind {
         Self::StatefulSet,
     ];
 
+    /// Every kind.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::APPLIED.into_iter().chain([Self::Pod, Self::PersistentVolumeClaim, Self::SorchaPeerNetwork])
+    }
+
     /// `kind` in manifests.
     pub const fn name(self) -> &'static str {
         self.place().2

@@ -60,12 +60,8 @@ impl Watches {
     pub(crate) fn new(client: Client, namespaces: &[String]) -> Self {
         let scopes: Vec<Option<String>> =
             if namespaces.is_empty() { vec![None] } else { namespaces.iter().cloned().map(Some).collect() };
-        let kinds = Kind::APPLIED.into_iter().chain([
-            Kind::Pod,
-            Kind::PersistentVolumeClaim,
-            Kind::SorchaPeerNetwork,
-        ]);
-        let ids = kinds.flat_map(|kind| scopes.iter().cloned().map(move |scope| WatchId { kind, scope }));
+        let ids =
+            Kind::all().flat_map(|kind| scopes.iter().cloned().map(move |scope| WatchId { kind, scope }));
         let sources = Arc::new(WatchStates::new(ids));
         Self { client, cache: Arc::default(), queue: Arc::default(), sources }
     }
