@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use sorcha_operator_plan::processes::{PeerProcess, ProcessPlan};
+use sorcha_proto::v1::DrainResponse;
 use tokio::sync::{mpsc, watch};
 
 use super::endpoints::{Endpoint, Endpoints};
@@ -13,7 +14,7 @@ use super::event::{Event, UnlinkedPeer};
 use super::log;
 use super::peer::{self, NetworkTarget, PeerCommand, PeerContext, PeerMessage, PeerUpdate};
 use super::state::PeerFolder;
-use super::status::{Handover, PeerStatus};
+use super::status::PeerStatus;
 
 /// Log lines shown of a failing peer. A guess: the cause is usually in the last few.
 const LOG_LINES: usize = 10;
@@ -47,7 +48,7 @@ struct Member {
     ended: Option<Instant>,
     removal: Option<Removal>,
     /// The progress of a slow handover.
-    handover: Option<Handover>,
+    handover: Option<DrainResponse>,
 }
 
 /// How a peer that is no longer planned is removed.
@@ -234,7 +235,7 @@ impl Fleet {
                 }
             }
             PeerUpdate::HandingOver(handover) => {
-                let Handover { remaining, reason, .. } = handover.clone();
+                let DrainResponse { remaining, reason, .. } = handover.clone();
                 member.handover = Some(handover);
                 events.push(Event::HandingOver { peer, remaining, reason });
             }
@@ -446,8 +447,8 @@ impl Member {
 }
 
 /// Continues the sentence "has not left yet".
-fn handover_suffix(handover: &Handover) -> String {
-    let Handover { remaining, reason, .. } = handover;
+fn handover_suffix(handover: &DrainResponse) -> String {
+    let DrainResponse { remaining, reason, .. } = handover;
     let reason = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     format!(" and hands over {remaining} transactions{reason}")
 }

@@ -12,13 +12,14 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rustix::process::Signal;
 use sorcha_operator_plan::processes::PeerProcess;
+use sorcha_proto::v1::DrainResponse;
 use tokio::sync::{mpsc, watch};
 
 use super::backoff::Backoff;
 use super::log;
 use super::process::{ChildProcess, exit_reason, spawn};
 use super::state::PeerFolder;
-use super::status::{Handover, PeerStatus, StatusClient};
+use super::status::{PeerStatus, StatusClient};
 
 /// How often a running peer is polled while it joins.
 const JOINING_INTERVAL: Duration = Duration::from_millis(60);
@@ -63,7 +64,7 @@ pub(super) enum PeerUpdate {
         crash_loop: Option<u32>,
     },
     /// The handover is slow.
-    HandingOver(Handover),
+    HandingOver(DrainResponse),
     /// Process and task have ended as commanded.
     Stopped {
         /// The process did not exit in time and was killed.
@@ -244,7 +245,7 @@ impl Peer {
             let leaving = Arc::clone(&self.context.network.borrow().leaving);
             let poll = async {
                 let handover = client.hand_over(api, leaving.to_vec()).await;
-                if handover.as_ref().is_none_or(|it| !it.is_done) {
+                if handover.as_ref().is_none_or(|it| !it.drained) {
                     tokio::time::sleep(HANDOVER_INTERVAL).await;
                 }
                 handover
@@ -265,12 +266,12 @@ impl Peer {
                 },
                 handover = poll => handover,
             };
-            let handover = handover.unwrap_or_else(|| Handover {
-                is_done: false,
+            let handover = handover.unwrap_or_else(|| DrainResponse {
+                drained: false,
                 remaining: 0,
                 reason: "the peer does not answer".to_owned(),
             });
-            if handover.is_done {
+            if handover.drained {
                 // Finish only if the set of leaving peers is unchanged: a peer that received the data may now be leaving too.
                 if *self.context.network.borrow().leaving == *leaving {
                     return Some(Interruption::HandedOver);

@@ -9,8 +9,8 @@ use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use serde::Deserialize;
 use sorcha_operator_plan::GRID_PEERS_MIN;
-use sorcha_proto::v1::DrainRequest;
 use sorcha_proto::v1::node_client::NodeClient;
+use sorcha_proto::v1::{DrainRequest, DrainResponse};
 use tonic::transport::Endpoint;
 
 /// Timeout of a call on the same machine. A guess.
@@ -28,17 +28,6 @@ pub(super) struct PeerStatus {
     pub(super) state: String,
     pub(super) peers_known: u32,
     pub(super) peers_linked: u32,
-}
-
-/// The progress of a peer that hands over its transactions before it leaves.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Handover {
-    /// The remaining peers hold everything.
-    pub(super) is_done: bool,
-    /// Transactions that no remaining peer is known to hold.
-    pub(super) remaining: u64,
-    /// Why it is stuck; empty while it makes progress.
-    pub(super) reason: String,
 }
 
 impl PeerStatus {
@@ -78,13 +67,12 @@ impl StatusClient {
 
     /// Makes the peer drain: it accepts no submissions and copies what it holds to the remaining peers, which are all but
     /// `leaving` (SPIFFE URIs). None if it does not answer.
-    pub(super) async fn hand_over(&self, api: u16, leaving: Vec<String>) -> Option<Handover> {
+    pub(super) async fn hand_over(&self, api: u16, leaving: Vec<String>) -> Option<DrainResponse> {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{api}")).ok()?;
         let endpoint = endpoint.connect_timeout(DEADLINE).timeout(DEADLINE + DRAIN_WAIT);
         let mut node = NodeClient::new(endpoint.connect().await.ok()?);
         let request = DrainRequest { wait_ms: DRAIN_WAIT.as_millis() as u32, leaving, leave: false };
-        let response = node.drain(request).await.ok()?.into_inner();
-        Some(Handover { is_done: response.drained, remaining: response.remaining, reason: response.reason })
+        Some(node.drain(request).await.ok()?.into_inner())
     }
 
     /// Cancels a drain. False if the peer does not confirm.

@@ -34,17 +34,6 @@ const DRAIN_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Maximum response size. A report has about 500 bytes.
 const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
-/// The progress of a drain.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DrainProgress {
-    /// Peers that stay hold all its transactions, and it accepts no more.
-    pub is_drained: bool,
-    /// Transactions that no staying peer holds yet.
-    pub remaining: u64,
-    /// Why the drain is stuck; empty while it makes progress.
-    pub reason: String,
-}
-
 /// Calls the peers of all networks.
 pub(crate) struct Peers {
     /// Declares private registers, over connections of its own.
@@ -108,7 +97,7 @@ impl Peers {
         leaving: &[String],
         leave: bool,
         wait: Duration,
-    ) -> Result<DrainProgress, PeerError> {
+    ) -> Result<DrainResponse, PeerError> {
         let wait = wait.min(DRAIN_WAIT_MAX);
         let request = DrainRequest {
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
@@ -118,8 +107,8 @@ impl Peers {
         let answer = self.call(scope, peer, &self.drains, wait + CALL_TIMEOUT, async |mut client| {
             client.drain(Request::new(request)).await
         });
-        let DrainResponse { drained, remaining, reason } = answer.await?;
-        Ok(DrainProgress { is_drained: drained, remaining, reason: printable(&reason) })
+        let answer: DrainResponse = answer.await?;
+        Ok(DrainResponse { reason: printable(&answer.reason), ..answer })
     }
 
     /// Cancels the drain of a peer.

@@ -169,7 +169,7 @@ async fn a_peer_is_asked_again_on_the_same_connection() {
     }
     let leaving = [address.uri.clone()];
     let drain = peers.drain(&scope, &address, &leaving, true, Duration::from_millis(20)).await.unwrap();
-    assert_eq!((drain.is_drained, drain.remaining), (true, 21));
+    assert_eq!((drain.drained, drain.remaining), (true, 21));
     assert_eq!((connections.load(Ordering::Relaxed), peers.connections()), (1, 1));
 }
 

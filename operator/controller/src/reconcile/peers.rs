@@ -46,7 +46,7 @@ impl Reconcile<'_> {
         let drain = ObservedDrain {
             since_unix_ms: before.map_or_else(|| Timestamp::now().as_millisecond(), |it| it.since_unix_ms),
             is_leaving: leave,
-            is_drained: answer.is_drained,
+            is_drained: answer.drained,
             remaining: answer.remaining,
             reason: answer.reason,
         };
