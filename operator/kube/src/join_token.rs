@@ -10,7 +10,7 @@ use kube::Client;
 use serde_json::{Value, json};
 use sorcha_operator_plan::{Validated, names};
 use sorcha_operator_services::enrolment::{
-    JoinError, Refusal, check_token, expiry, new_join_token, token_record,
+    Failure, Refusal, check_token, expiry, new_join_token, token_record,
 };
 use sorcha_pki::TrustBundle;
 use sorcha_pki::enrolment::{JoinToken, NetworkRef};
@@ -29,12 +29,10 @@ pub async fn create(
     peer: &str,
     validity: Duration,
     now: Timestamp,
-) -> Result<JoinToken, JoinError> {
+) -> Result<JoinToken, Failure> {
     let objects = Objects::new(client.clone());
     let network = network(&objects, place).await?.ok_or_else(|| {
-        JoinError::NoNetwork(format!(
-            "there is no network {place}: `kubectl get spn --all-namespaces` lists them"
-        ))
+        Failure::Usage(format!("there is no network {place}: `kubectl get spn --all-namespaces` lists them"))
     })?;
     let trust = names::trust_bundle(&network.name);
     let trust = objects.get(Kind::ConfigMap, &place.namespace, &trust).await?;
@@ -42,7 +40,7 @@ pub async fn create(
     let root = root.and_then(|pem| TrustBundle::from_pem(pem.as_bytes()).ok());
     let root = root.as_ref().and_then(|bundle| bundle.roots().next()).ok_or_else(|| {
         let sentence = "has no certificate authority yet: `kubectl describe spn` says why";
-        JoinError::Refused(format!("the network {place} {sentence}"))
+        Failure::Refused(format!("the network {place} {sentence}"))
     })?;
     let token = new_join_token(&network, peer, place, root.der())?;
     let secret = secret(&network, &token, expiry(validity, now));
@@ -51,7 +49,7 @@ pub async fn create(
     Ok(token)
 }
 
-impl From<ApiError> for JoinError {
+impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         let sentence = error.to_string();
         if error.code().is_none() { Self::Unreachable(sentence) } else { Self::Refused(sentence) }

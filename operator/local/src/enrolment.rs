@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
+use sorcha_cli::Failure;
 use sorcha_operator_plan::Validated;
 use sorcha_operator_services::Signer;
 use sorcha_operator_services::enrolment::{
-    IdentitySource, JoinError, PodPeer, Refusal, VALIDITY_MAX, check_token, expiry, new_join_token,
-    token_record,
+    IdentitySource, PodPeer, Refusal, VALIDITY_MAX, check_token, expiry, new_join_token, token_record,
 };
 use sorcha_pki::enrolment::{EnrolmentSource, JoinToken, NetworkRef};
 use sorcha_pki::files::{read, read_authority, write};
@@ -106,10 +106,10 @@ pub(crate) fn create_token(
     peer: &str,
     validity: Duration,
     now: Timestamp,
-) -> Result<(JoinToken, String), JoinError> {
+) -> Result<(JoinToken, String), Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         let name = &network.name;
-        JoinError::NoNetwork(format!("the network {name} does not run from {}: {error}", root.display()))
+        Failure::Usage(format!("the network {name} does not run from {}: {error}", root.display()))
     };
     let source = read(&root.join(SOURCE)).map_err(|error| failed(&error))?;
     let source: EnrolmentSource = String::from_utf8_lossy(&source).parse().map_err(|error| failed(&error))?;
@@ -172,6 +172,7 @@ mod tests {
         let (late, _) = made("laptop").unwrap();
         let after = source.use_token(&late, now + SignedDuration::from_hours(2));
         assert!(matches!(after, Err(Refusal::JoinExpired(_))));
-        assert!(matches!(made("quickstart-peers-1"), Err(JoinError::Taken(_))));
+        let taken = made("quickstart-peers-1");
+        assert!(matches!(taken, Err(Failure::Usage(why)) if why.contains("the network's own peers")));
     }
 }

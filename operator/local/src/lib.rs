@@ -33,7 +33,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sorcha_operator_services::enrolment::JoinError;
+use sorcha_cli::Failure;
 use sorcha_operator_services::manifest::check_namespace;
 use sorcha_pki::enrolment::JoinToken;
 
@@ -52,11 +52,10 @@ pub fn join_token(
     peer: &str,
     validity: Duration,
     now: Timestamp,
-) -> Result<(JoinToken, String), JoinError> {
-    let failed = JoinError::NoNetwork;
-    let text = sorcha_text::read_text_input(manifest).map_err(|error| failed(error.to_string()))?;
-    let network = load::LocalManifest::parse(&text).map_err(failed)?;
-    check_namespace(namespace, network.network.namespace.as_deref()).map_err(failed)?;
-    let base = state::find_base(state_directory).map_err(|error| failed(error.to_string()))?;
+) -> Result<(JoinToken, String), Failure> {
+    let text = sorcha_text::read_text_input(manifest).map_err(Failure::usage)?;
+    let network = load::LocalManifest::parse(&text).map_err(Failure::Usage)?;
+    check_namespace(namespace, network.network.namespace.as_deref()).map_err(Failure::Usage)?;
+    let base = state::find_base(state_directory)?;
     enrolment::create_token(&base.join(network.name()), &network.network, peer, validity, now)
 }

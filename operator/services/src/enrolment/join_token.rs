@@ -8,41 +8,13 @@ use sha2::{Digest as _, Sha256};
 use sorcha_cli::Failure;
 use sorcha_crds::Pool;
 use sorcha_operator_plan::{Validated, names};
+use sorcha_pki::SpiffeId;
 use sorcha_pki::enrolment::{JoinToken, NetworkRef, OPERATOR};
-use sorcha_pki::{SpiffeError, SpiffeId};
 
 use super::Refusal;
 
 /// Longest validity, to limit the harm of a leaked token.
 pub const VALIDITY_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-
-/// Why no join token was created.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub enum JoinError {
-    /// The API server did not answer.
-    Unreachable(String),
-    /// The API server refused, or the network has no authority yet.
-    Refused(String),
-    /// There is no such network, or it does not run on this machine.
-    NoNetwork(String),
-    /// The peer's name does not fit a SPIFFE URI.
-    #[error(transparent)]
-    Name(#[from] SpiffeError),
-    /// The network itself uses this name.
-    #[error("{0} is a name of the network's own peers or of its operator: choose another, such as laptop-1")]
-    Taken(String),
-}
-
-impl From<JoinError> for Failure {
-    fn from(error: JoinError) -> Self {
-        match error {
-            JoinError::Unreachable(sentence) => Self::Unreachable(sentence),
-            JoinError::Refused(sentence) => Self::Refused(sentence),
-            JoinError::NoNetwork(_) | JoinError::Name(_) | JoinError::Taken(_) => Self::usage(error),
-        }
-    }
-}
 
 /// Creates a token for a peer that the operator does not run. `root` (DER) is the network's root, by which the peer recognises
 /// the enrolment server.
@@ -51,12 +23,15 @@ pub fn new_join_token(
     peer: &str,
     place: &NetworkRef,
     root: &[u8],
-) -> Result<JoinToken, JoinError> {
+) -> Result<JoinToken, Failure> {
     if peer == OPERATOR || pool_of(network, peer).is_some() {
-        return Err(JoinError::Taken(peer.to_owned()));
+        return Err(Failure::Usage(format!(
+            "{peer} is a name of the network's own peers or of its operator: choose another, such as laptop-1"
+        )));
     }
     Ok(JoinToken {
-        uri: SpiffeId::new(&network.spec.tls.trust_domain, &network.network_id, peer)?,
+        uri: SpiffeId::new(&network.spec.tls.trust_domain, &network.network_id, peer)
+            .map_err(Failure::usage)?,
         place: place.clone(),
         root_sha256: Sha256::digest(root).into(),
         id: format!("{:016x}", rand::rng().random::<u64>()),

@@ -14,8 +14,9 @@ mod source;
 
 use issuer::CertificateIssuer;
 pub use join_token::{
-    JoinError, VALIDITY_MAX, check_token, enrol_hint, expiry, new_join_token, parse_validity, token_record,
+    VALIDITY_MAX, check_token, enrol_hint, expiry, new_join_token, parse_validity, token_record,
 };
 pub use refusal::Refusal;
 pub use server::serve;
+pub use sorcha_cli::Failure;
 pub use source::{IdentitySource, PodPeer};

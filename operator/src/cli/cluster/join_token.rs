@@ -81,7 +81,7 @@ pub(super) fn run(args: &JoinTokenArgs) -> Result<(), Failure> {
         let namespace = args.namespace.clone().unwrap_or(default_namespace);
         let network = args.network.as_deref().unwrap_or_default();
         let network = NetworkRef::new(&namespace, network).map_err(Failure::usage)?;
-        join_token::create(&client, &network, &args.peer, args.valid_for, now).await.map_err(Failure::from)
+        join_token::create(&client, &network, &args.peer, args.valid_for, now).await
     })?;
     print_token(token, None)
 }
