@@ -73,7 +73,7 @@ impl State {
         }
         let authority = read_authority(&running.authority).map_err(|error| error.to_string())?;
         let identity = Signer::new(authority).issue_identity(&running.trust_domain, &running.network_id, now);
-        Ok(Arc::clone(self.identity.insert(Arc::new(identity.map_err(|error| error.to_string())?))))
+        Ok(Arc::clone(self.identity.insert(Arc::new(identity?))))
     }
 }
 

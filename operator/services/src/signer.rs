@@ -1,5 +1,6 @@
 //! A network's certificate authority, ready to sign.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
@@ -8,7 +9,7 @@ use sorcha_operator_plan::observed;
 use sorcha_pki::{Authority, IssueRequest, SpiffeId};
 use sorcha_registers::operator_uri;
 
-use crate::peers::{Identity, IdentityError};
+use crate::peers::Identity;
 use crate::tls;
 
 /// Validity of the operator's own certificate, which is renewed after half of it. A guess: short enough to limit the use of a
@@ -45,14 +46,17 @@ impl Signer {
         trust_domain: &str,
         network_id: &str,
         now: Timestamp,
-    ) -> Result<Identity, IdentityError> {
-        let uri: SpiffeId = operator_uri(trust_domain, network_id).parse()?;
+    ) -> Result<Identity, String> {
+        let failed =
+            |what: &str, error: &dyn Display| format!("the operator's own certificate {what}: {error}");
+        let uri = operator_uri(trust_domain, network_id).parse::<SpiffeId>();
+        let uri = uri.map_err(|error| failed("cannot be named", &error))?;
         let request =
             IssueRequest { not_after: now + OPERATOR_VALIDITY, ..IssueRequest::new(uri.clone(), now) };
-        let issued = self.authority.issue(&request)?;
+        let issued = self.authority.issue(&request).map_err(|error| failed("was not issued", &error))?;
         let (bundle_pem, retired_pem) = (self.seen.bundle.clone(), self.seen.retired.clone());
         let client = tls::client_config(&issued, &bundle_pem);
-        let client = Arc::new(client.map_err(|error| IdentityError::Tls(error.to_string()))?);
+        let client = Arc::new(client.map_err(|error| failed("cannot be used for TLS", &error))?);
         Ok(Identity { uri, issued, bundle_pem, retired_pem, renew_at: now + OPERATOR_VALIDITY / 2, client })
     }
 }

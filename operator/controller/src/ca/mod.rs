@@ -267,7 +267,7 @@ impl Authorities {
         }
         let signer = self.signer(scope, now).await?;
         let identity = signer.issue_identity(&scope.trust_domain, &scope.network_id, now);
-        let identity = Arc::new(identity.map_err(|error| CaError::NotIssued(error.to_string()))?);
+        let identity = Arc::new(identity.map_err(CaError::NotIssued)?);
         self.cache.keep_identity(cache_key, Arc::clone(&identity));
         Ok(identity)
     }

@@ -4,19 +4,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use rustls::ClientConfig;
-use sorcha_pki::{AuthorityError, IssuedCertificate, SpiffeError, SpiffeId};
-
-/// Why the operator has no certificate of its own.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages explain the variants")]
-pub enum IdentityError {
-    #[error("the operator's own certificate cannot be named: {0}")]
-    Name(#[from] SpiffeError),
-    #[error("the operator's own certificate was not issued: {0}")]
-    Issue(#[from] AuthorityError),
-    #[error("the operator's own certificate cannot be used for TLS: {0}")]
-    Tls(String),
-}
+use sorcha_pki::{IssuedCertificate, SpiffeId};
 
 /// `spiffe://<trust domain>/<network id>/operator` with its key, held in memory only.
 pub struct Identity {

@@ -6,4 +6,4 @@ mod identity;
 
 pub use connection::Connections;
 pub use error::{PeerError, TEXT_CHARACTERS_MAX, printable};
-pub use identity::{Identity, IdentityError};
+pub use identity::Identity;
