@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kube::Client;
 use sorcha_operator_kube::Objects;
+use sorcha_operator_plan::names::PORT_PEER;
 use sorcha_operator_services::error_chain;
 use sorcha_pki::enrolment::NetworkRef;
 use tokio::task::JoinSet;
@@ -110,7 +111,7 @@ impl Replica {
             cache: Arc::clone(&watches.cache),
             sources: Arc::clone(&watches.sources),
             diagnostics: Diagnostics::new(client()),
-            peers: Peers::new(Arc::clone(&authorities)),
+            peers: Peers::new(Arc::clone(&authorities), PORT_PEER),
             authorities,
             reporter: Reporter::new(client(), &self.identity),
             options: Arc::clone(&self.options),

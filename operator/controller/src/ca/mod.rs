@@ -224,7 +224,7 @@ impl Authorities {
             if plan.issue.is_empty() && self.cache.holds_exactly(&pool_key, &root_key, plan) {
                 continue;
             }
-            match self.ensure_pool(scope, root_secret, plan, now).await {
+            match self.ensure_pool(scope, plan, now).await {
                 Ok(secret) => written.extend(secret),
                 Err(error) => {
                     failed = Some(error);
@@ -274,7 +274,11 @@ impl Authorities {
 
     /// Reads the root that signs, with its key.
     pub(crate) async fn signer(&self, scope: &CaScope, now: Timestamp) -> Result<Signer, CaError> {
-        self.read_signer(scope, &names::authority_secret(&scope.network), now).await
+        let secret = names::authority_secret(&scope.network);
+        let no_authority = |why: String| CaError::NoAuthority { secret: secret.clone(), why };
+        let stored = self.secrets.get(&scope.namespace, &secret).await?;
+        let stored = stored.ok_or_else(|| no_authority("it does not exist.".to_owned()))?;
+        authority::read(&stored, &scope.trust_domain, now).map_err(no_authority)
     }
 
     /// Removes a deleted network from all caches.
@@ -294,13 +298,6 @@ impl Authorities {
         let metadata = ObjectMeta { managed_fields: None, ..metadata };
         self.cache.keep_root(scope.key(secret), metadata, scope, &root);
         Ok(root)
-    }
-
-    async fn read_signer(&self, scope: &CaScope, secret: &str, now: Timestamp) -> Result<Signer, CaError> {
-        let no_authority = |why: String| CaError::NoAuthority { secret: secret.to_owned(), why };
-        let stored = self.secrets.get(&scope.namespace, secret).await?;
-        let stored = stored.ok_or_else(|| no_authority("it does not exist.".to_owned()))?;
-        authority::read(&stored, &scope.trust_domain, now).map_err(no_authority)
     }
 
     /// Executes a step of a rotation, if the Secret has not changed since it was planned.
@@ -332,7 +329,6 @@ impl Authorities {
     async fn ensure_pool(
         &self,
         scope: &CaScope,
-        root_secret: &str,
         plan: &CertificatePlan,
         now: Timestamp,
     ) -> Result<Option<WrittenSecret>, CaError> {
@@ -345,7 +341,7 @@ impl Authorities {
             self.cache.forget(&cache_key);
             return Err(CaError::Changed { secret: plan.secret.clone() });
         }
-        let signer = self.read_signer(scope, root_secret, now).await?;
+        let signer = self.signer(scope, now).await?;
         let before = stored.unwrap_or_default();
         let signing_root = signer.seen.clone();
         let (plan, scope_for_update) = (plan.clone(), scope.clone());

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sorcha_operator_plan::names::PORT_PEER;
 use sorcha_operator_plan::observed::ObservedPeer;
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::peers::{Connections, PeerError, printable};
@@ -46,12 +45,8 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// Authenticates to peers with certificates from these authorities.
-    pub(crate) fn new(authorities: Arc<Authorities>) -> Self {
-        Self::on_port(authorities, PORT_PEER)
-    }
-
-    pub(super) fn on_port(authorities: Arc<Authorities>, port: u16) -> Self {
+    /// Calls peers on this port, and authenticates with certificates from these authorities.
+    pub(crate) fn new(authorities: Arc<Authorities>, port: u16) -> Self {
         Self {
             declarer: Declarer::default(),
             authorities,

@@ -156,7 +156,7 @@ async fn setup(name: &str, behaviour: Behaviour) -> (Peers, CaScope, PeerAddress
         uri: "spiffe://example.org/net/ledger-peers-0".to_owned(),
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
-    (Peers::on_port(network.authorities, port), network.scope, address, connections)
+    (Peers::new(network.authorities, port), network.scope, address, connections)
 }
 
 #[tokio::test]
@@ -186,7 +186,7 @@ async fn a_peer_that_was_replaced_under_its_address_answers_at_once() {
     };
     let second = peer();
     let asked = Arc::clone(&second.connections);
-    let peers = Peers::on_port(Arc::clone(&network.authorities), port);
+    let peers = Peers::new(Arc::clone(&network.authorities), port);
     peers.report(&network.scope, &address).await.unwrap();
     first.abort();
     assert!(first.await.is_err(), "its connections end with it");
@@ -235,7 +235,7 @@ async fn who_does_not_trust_the_operator_says_so() {
         uri: "spiffe://example.org/net/ledger-peers-0".to_owned(),
         address: IpAddr::V4(Ipv4Addr::LOCALHOST),
     };
-    let peers = Peers::on_port(ours.authorities, port);
+    let peers = Peers::new(ours.authorities, port);
     let error = peers.report(&ours.scope, &address).await.unwrap_err().to_string();
     assert!(error.contains("presents a certificate that is refused"), "{error}");
 }

@@ -7,7 +7,7 @@ use sorcha_crds::{Delivery, SorchaPeerNetworkStatus};
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, StoredManifest};
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::observed::{
-    ForeignObject, ObjectName, ObservedAuthority, ObservedNetwork, RefusedObject, RootChange, RootSecret,
+    ForeignObject, ObjectName, ObservedNetwork, RefusedObject, RootChange, RootSecret,
 };
 use sorcha_operator_plan::status::{self, Note};
 use sorcha_operator_plan::{Invalid, NetworkPlan, Validated, delivery, plan};
@@ -114,7 +114,7 @@ impl<'a> Reconcile<'a> {
             architectures: options.peer_architectures(),
             pools: network.pools(executor.uid),
             claims: network.claims(),
-            authority: self.observe_authority(network, scope).await?,
+            authority: context.authorities.observe(scope, &network.secrets(), Timestamp::now()).await?,
             pending_root: String::new(),
             foreign: executor.still_foreign(&self.state.foreign).await?,
             owned: network.owned(executor.uid),
@@ -133,14 +133,6 @@ impl<'a> Reconcile<'a> {
         Ok(observed)
     }
 
-    async fn observe_authority(
-        &self,
-        network: &Network,
-        scope: &CaScope,
-    ) -> Result<ObservedAuthority, ReconcileError> {
-        Ok(self.context.authorities.observe(scope, &network.secrets(), Timestamp::now()).await?)
-    }
-
     /// Plans and writes the certificate Secrets. The other objects depend on them, so it plans again until the Secrets match the plan.
     async fn plan(
         &mut self,
@@ -156,7 +148,8 @@ impl<'a> Reconcile<'a> {
             if secrets == Secrets::Unchanged {
                 break;
             }
-            observed.authority = self.observe_authority(network, scope).await?;
+            observed.authority =
+                self.context.authorities.observe(scope, &network.secrets(), Timestamp::now()).await?;
             planned = sorcha_operator_plan::plan(validated, observed);
             if secrets == Secrets::Refused {
                 break;
