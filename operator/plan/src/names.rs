@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+
 /// The pool that `spec.replicas` counts.
 pub const POOL: &str = "peers";
 /// Value of `app.kubernetes.io/managed-by`, and the field manager of server-side apply.
@@ -136,4 +138,16 @@ pub fn pool_labels(network: &str, pool: &str) -> BTreeMap<String, String> {
     let mut labels = labels(network);
     labels.insert(LABEL_POOL.to_owned(), pool.to_owned());
     labels
+}
+
+/// The reference that makes the manifest with this UID the controller of an object.
+pub fn owner_reference(network: &str, uid: &str) -> OwnerReference {
+    OwnerReference {
+        api_version: sorcha_crds::API_VERSION.to_owned(),
+        kind: sorcha_crds::KIND.to_owned(),
+        name: network.to_owned(),
+        uid: uid.to_owned(),
+        controller: Some(true),
+        block_owner_deletion: Some(true),
+    }
 }

@@ -117,11 +117,7 @@ pub fn declares_registers(config: &ConfigFile) -> bool {
 
 /// Plans every process of a network: names, ports, folders and complete configuration files.
 pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<ProcessPlan, PlanError> {
-    let wanted: Vec<(&str, u32)> = network
-        .pools
-        .iter()
-        .flat_map(|pool| (0..pool.peers()).map(|ordinal| (pool.name.as_str(), ordinal)))
-        .collect();
+    let wanted: Vec<(&str, u32)> = network.wanted_peers().collect();
     let stays: BTreeSet<(&str, u32)> = wanted.iter().copied().collect();
     let leaving = machine.leaving.iter().filter_map(|name| member(&network.name, name));
     let members: Vec<(&str, u32)> =

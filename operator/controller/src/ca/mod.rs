@@ -68,7 +68,7 @@ impl CaScope {
         (self.namespace.as_str().into(), secret.into())
     }
 
-    fn peer_uri(&self, peer: &str) -> String {
+    pub(crate) fn peer_uri(&self, peer: &str) -> String {
         names::peer_uri(&self.trust_domain, &self.network_id, peer)
     }
 }
@@ -156,10 +156,7 @@ impl Authorities {
             Some(root) => root,
             None => self.read_root(scope, &name, now).await?,
         };
-        let signing_root = match &root {
-            RootSecret::Usable(signing_root) => Some(&**signing_root),
-            RootSecret::Absent | RootSecret::Unusable(_) => None,
-        };
+        let signing_root = root.usable();
         let root_fingerprint = signing_root.map_or("", |it| &it.root);
         let mut observed =
             ObservedAuthority { certificates: std::collections::BTreeMap::new(), root: RootSecret::Absent };

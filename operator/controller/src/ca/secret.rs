@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use sorcha_operator_kube::{ApiError, REQUEST_DEADLINE, ask, none_if_status};
-use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};
+use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER, owner_reference};
 use zeroize::Zeroize;
 
 use super::{CaError, CaScope};
@@ -87,15 +87,7 @@ pub(super) fn owner_of(stored: &StoredSecret) -> String {
 
 /// The owner reference to the manifest, so that Kubernetes deletes the Secret with it.
 pub(super) fn owner(scope: &CaScope) -> Option<Vec<OwnerReference>> {
-    let uid = scope.uid.clone()?;
-    Some(vec![OwnerReference {
-        api_version: sorcha_crds::API_VERSION.to_owned(),
-        kind: sorcha_crds::KIND.to_owned(),
-        name: scope.network.clone(),
-        uid,
-        controller: Some(true),
-        block_owner_deletion: Some(true),
-    }])
+    Some(vec![owner_reference(&scope.network, scope.uid.as_ref()?)])
 }
 
 /// A merge patch of some values of a Secret (RFC 7396). It is wiped when it is dropped.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::{ObservedDrain, ObservedNetwork, ObservedPod};
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::error_chain;
@@ -23,7 +22,8 @@ impl Reconcile<'_> {
         let mut pods: Vec<&mut ObservedPod> =
             observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut()).collect();
         pods.retain(|pod| pod.address.is_some() && pod.has_started && !pod.is_terminating);
-        let peers: Vec<PeerAddress> = pods.iter().filter_map(|pod| address(scope, pod)).collect();
+        let peers: Vec<PeerAddress> =
+            pods.iter().filter_map(|pod| PeerAddress::of(pod, scope.peer_uri(&pod.name))).collect();
         let peers_of_all = &self.context.peers;
         let answers =
             futures::future::join_all(peers.iter().map(|peer| peers_of_all.report(scope, peer))).await;
@@ -53,13 +53,4 @@ impl Reconcile<'_> {
         self.state.drains.insert(peer.pod_uid.as_str().into(), drain);
         Ok(())
     }
-}
-
-fn address(scope: &CaScope, pod: &ObservedPod) -> Option<PeerAddress> {
-    Some(PeerAddress {
-        pod: pod.name.clone(),
-        pod_uid: pod.uid.clone(),
-        uri: names::peer_uri(&scope.trust_domain, &scope.network_id, &pod.name),
-        address: pod.address?,
-    })
 }

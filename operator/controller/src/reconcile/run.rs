@@ -6,9 +6,7 @@ use jiff::Timestamp;
 use sorcha_crds::{Delivery, SorchaPeerNetworkStatus};
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, StoredManifest};
 use sorcha_operator_plan::check::check_network;
-use sorcha_operator_plan::observed::{
-    ForeignObject, ObjectName, ObservedNetwork, RefusedObject, RootChange, RootSecret,
-};
+use sorcha_operator_plan::observed::{ForeignObject, ObjectName, ObservedNetwork, RefusedObject, RootChange};
 use sorcha_operator_plan::status::{self, Note};
 use sorcha_operator_plan::{Invalid, NetworkPlan, Validated, delivery, plan};
 use sorcha_pki::enrolment::NetworkRef;
@@ -297,10 +295,7 @@ fn metrics(
     status: &SorchaPeerNetworkStatus,
 ) -> NetworkMetrics {
     let pods = observed.pools.values().flat_map(|pool| pool.pods.values());
-    let root = match &observed.authority.root {
-        RootSecret::Usable(root) => Some(root),
-        RootSecret::Absent | RootSecret::Unusable(_) => None,
-    };
+    let root = observed.authority.root.usable();
     // The certificates of peers that enrol themselves are in no Secret, but in their reports.
     let reports = pods.clone().filter_map(|pod| pod.peer.as_ref()?.as_ref().ok());
     let reported = reports.map(|report| report.certificate_not_after_unix_ms);

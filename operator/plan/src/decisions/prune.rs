@@ -7,7 +7,7 @@ use crate::decisions::certificates::needs_secret;
 use crate::decisions::handover::keeps_config_map;
 use crate::kubernetes::{Objects, name_of};
 use crate::model::network::Validated;
-use crate::model::observed::{ObjectName, ObservedNetwork, RootSecret};
+use crate::model::observed::{ObjectName, ObservedNetwork};
 use crate::model::step::Step;
 use crate::names;
 
@@ -42,7 +42,7 @@ fn is_kept(network: &Validated, observed: &ObservedNetwork, object: &ObjectName)
         ("Secret", Some(pool)) => needs_secret(network, observed, &pool.name),
         // The last trust bundle stays published while the authority cannot be read.
         ("ConfigMap", _) if name == names::trust_bundle(&network.name) => {
-            !matches!(observed.authority.root, RootSecret::Usable { .. })
+            observed.authority.root.usable().is_none()
         }
         ("ConfigMap", _) if keeps_config_map(network, observed, name) => true,
         ("ConfigMap" | "Secret" | "Service", _) => observed.pools.iter().any(|(pool, current)| {

@@ -10,7 +10,7 @@ use crate::model::delivery;
 use crate::model::finding::FindingKind;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
-use crate::model::observed::{ObservedNetwork, RootSecret};
+use crate::model::observed::ObservedNetwork;
 use crate::model::step::Step;
 use crate::wording::{count_peers, without_full_stop};
 use crate::{denied, sha256};
@@ -26,10 +26,8 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     let mut decision = Decision::default();
     let denied = denied::text(network);
     let denied_digest = sha256(&denied);
-    let bundle_digest = match &observed.authority.root {
-        RootSecret::Usable(authority) => Some(sha256(authority.trusted_with(&network.federated_roots()))),
-        RootSecret::Absent | RootSecret::Unusable(_) => None,
-    };
+    let root = observed.authority.root.usable();
+    let bundle_digest = root.map(|root| sha256(root.trusted_with(&network.federated_roots())));
     let (mut refused, mut not_renewed) = (Vec::new(), Vec::new());
     for member in &members.all {
         let Some(report) = member.report() else { continue };

@@ -144,14 +144,7 @@ fn metadata(name: &str, network: &Validated, observed: &ObservedNetwork) -> Valu
         "labels": names::labels(&network.name),
     });
     if let Some(uid) = &network.uid {
-        metadata["ownerReferences"] = json!([{
-            "apiVersion": sorcha_crds::API_VERSION,
-            "kind": sorcha_crds::KIND,
-            "name": network.name,
-            "uid": uid,
-            "controller": true,
-            "blockOwnerDeletion": true,
-        }]);
+        metadata["ownerReferences"] = json!([names::owner_reference(&network.name, uid)]);
     }
     metadata
 }

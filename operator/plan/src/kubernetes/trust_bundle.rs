@@ -7,7 +7,7 @@ use sorcha_crds::Delivery;
 use super::metadata;
 use crate::model::delivery;
 use crate::model::network::Validated;
-use crate::model::observed::{ObservedNetwork, RootSecret};
+use crate::model::observed::ObservedNetwork;
 use crate::names;
 
 /// ConfigMap key of all roots that peers trust, including those of other organisations.
@@ -19,7 +19,7 @@ pub(super) const ENROLMENT: &str = "enrolment";
 
 /// None until the network has an authority.
 pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<Value> {
-    let RootSecret::Usable(authority) = &observed.authority.root else { return None };
+    let authority = observed.authority.root.usable()?;
     let mut data = json!({"ca.crt": authority.bundle});
     if delivery::of(network, observed) == Delivery::Enrol {
         let ObservedNetwork { enrolment_server, namespace, .. } = observed;

@@ -185,12 +185,7 @@ impl<'a> Member<'a> {
     /// The address at which the operator calls the peer; `None` while its pod has no address or is being deleted.
     pub(crate) fn address(&self) -> Option<PeerAddress> {
         let pod = self.pod.filter(|pod| !pod.is_terminating)?;
-        Some(PeerAddress {
-            pod: pod.name.clone(),
-            pod_uid: pod.uid.clone(),
-            uri: self.uri.clone(),
-            address: pod.address?,
-        })
+        PeerAddress::of(pod, self.uri.clone())
     }
 
     /// Its own report, if it answers.

@@ -85,6 +85,11 @@ impl Validated {
     pub fn peers(&self) -> u32 {
         self.pools.iter().map(Pool::peers).sum()
     }
+
+    /// Pool and ordinal of every peer that the manifest asks for, in its order.
+    pub(crate) fn wanted_peers(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.pools.iter().flat_map(|pool| (0..pool.peers()).map(|ordinal| (pool.name.as_str(), ordinal)))
+    }
 }
 
 /// Everything that is wrong with a manifest.

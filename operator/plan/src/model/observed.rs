@@ -282,6 +282,13 @@ pub enum RootSecret {
     Unusable(String),
 }
 
+impl RootSecret {
+    /// The root, if it can sign.
+    pub fn usable(&self) -> Option<&SigningRoot> {
+        if let Self::Usable(root) = self { Some(root) } else { None }
+    }
+}
+
 /// The root that signs certificates now, and the state of its rotation.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct SigningRoot {

@@ -4,7 +4,7 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use crate::model::observed::ObjectName;
+use crate::model::observed::{ObjectName, ObservedPod};
 
 /// One step. Steps are executed in the plan's order, each at most once per plan. A step that fails ends the reconcile, and
 /// the next one plans again.
@@ -114,6 +114,13 @@ pub struct PeerAddress {
     pub uri: String,
     /// Its pod's address.
     pub address: IpAddr,
+}
+
+impl PeerAddress {
+    /// The peer with this URI in a pod; none while the pod has no address.
+    pub fn of(pod: &ObservedPod, uri: String) -> Option<Self> {
+        Some(Self { pod: pod.name.clone(), pod_uid: pod.uid.clone(), uri, address: pod.address? })
+    }
 }
 
 /// What is done to the Secret with the root's key.

@@ -72,11 +72,8 @@ pub(crate) fn problems(network: &Validated) -> Vec<Problem> {
         return problems;
     }
     let (domain, own_name) = (&network.spec.tls.trust_domain, &network.name);
-    let mut planned = Vec::new();
-    for pool in &network.pools {
-        let peers = (0..pool.peers()).map(|ordinal| names::peer(own_name, &pool.name, ordinal));
-        planned.extend(peers.map(|peer| network.peer_uri(&peer)));
-    }
+    let peers = network.wanted_peers().map(|(pool, ordinal)| names::peer(own_name, pool, ordinal));
+    let planned: Vec<String> = peers.map(|peer| network.peer_uri(&peer)).collect();
     let mut seen = BTreeSet::new();
     for (index, given) in network.spec.registers.iter().enumerate() {
         let mut wrong = |field: &str, message: String| {

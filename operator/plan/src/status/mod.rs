@@ -13,7 +13,7 @@ use crate::model::delivery;
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
-use crate::model::observed::{ObservedNetwork, RootSecret};
+use crate::model::observed::ObservedNetwork;
 use crate::names;
 use crate::plan::NetworkPlan;
 use crate::wording::{count_peers, without_full_stop};
@@ -187,7 +187,7 @@ impl Report<'_> {
             let certificate = authority.certificates.get(&member.name);
             certificate.is_some_and(|it| it.is_usable && it.not_after_unix_ms > self.observed.now_unix_ms)
         };
-        if !matches!(authority.root, RootSecret::Usable(_)) {
+        if authority.root.usable().is_none() {
             no("Issuing", "The certificate authority is being created.")
         } else if !self.members.wanted().all(is_valid) {
             no("Issuing", "Certificates are being issued.")

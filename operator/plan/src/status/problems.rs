@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members, SCHEDULING_MS, SILENT_MS};
 use crate::model::network::Validated;
-use crate::model::observed::{FailureReason, ObservedNetwork, RefusedObject, RootChange, RootSecret};
+use crate::model::observed::{FailureReason, ObservedNetwork, RefusedObject, RootChange};
 use crate::wording::{count_peers, without_full_stop};
 
 /// A pod that is not ready for this long is reported even without a known reason, in milliseconds (a guess).
@@ -176,8 +176,7 @@ fn find_quarantined(
     observed: &ObservedNetwork,
     members: &Members<'_>,
 ) -> Option<Finding> {
-    if !matches!(&observed.authority.root, RootSecret::Usable(authority) if authority.change == RootChange::None)
-    {
+    if observed.authority.root.usable()?.change != RootChange::None {
         return None;
     }
     let own = network.peer_uri("");
