@@ -45,6 +45,13 @@ pub struct SorchaPeerNetworkStatus {
     pub conditions: Vec<Condition>,
 }
 
+impl SorchaPeerNetworkStatus {
+    /// The condition of this type, such as `Ready`.
+    pub fn condition(&self, type_: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| condition.type_ == type_)
+    }
+}
+
 /// The last known state of one pool.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]

@@ -1,6 +1,5 @@
 //! `status`: lists the networks of a namespace, or shows one with each of its peers.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt as _;
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
@@ -54,12 +53,8 @@ pub(super) async fn status(
     console.table(&["NETWORK", "READY", "PEERS", "MESSAGE"], all.iter().map(row))
 }
 
-fn condition<'a>(status: &'a SorchaPeerNetworkStatus, kind: &str) -> Option<&'a Condition> {
-    status.conditions.iter().find(|condition| condition.type_ == kind)
-}
-
 fn ready(status: &SorchaPeerNetworkStatus) -> (String, Tone, String) {
-    match condition(status, "Ready") {
+    match status.condition("Ready") {
         Some(ready) if ready.status == "True" => ("yes".to_owned(), Tone::Good, ready.message.clone()),
         Some(ready) => ("no".to_owned(), Tone::Bad, format!("{}: {}", ready.reason, ready.message)),
         None => {
@@ -92,12 +87,12 @@ async fn one(
         ("CertificatesReady", "certificates", "True"),
         ("Linked", "links", "True"),
     ] {
-        if let Some(condition) = condition(&status, kind).filter(|condition| condition.status != usual) {
+        if let Some(condition) = status.condition(kind).filter(|condition| condition.status != usual) {
             let message = console.tone(Tone::Warning, &escape::text(&condition.message));
             writeln!(console.out, "{told:<13} {message}")?;
         }
     }
-    if let Some(declared) = condition(&status, "RegistersDeclared") {
+    if let Some(declared) = status.condition("RegistersDeclared") {
         let tone = if declared.reason == "AllDeclared" { Tone::Good } else { Tone::Warning };
         let message = console.tone(tone, &escape::text(&declared.message));
         writeln!(console.out, "{:<13} {message}", "registers")?;

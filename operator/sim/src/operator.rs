@@ -138,7 +138,7 @@ impl Operator {
             return Ok(());
         }
         let describe = |type_: &str| {
-            let found = after.conditions.iter().find(|condition| condition.type_ == type_);
+            let found = after.condition(type_);
             found.map_or_else(String::new, |it| format!("{type_}={} {}", it.status, it.reason))
         };
         let message = [describe("Ready"), describe("Progressing"), describe("Degraded")].join(", ");

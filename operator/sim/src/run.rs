@@ -170,11 +170,9 @@ impl World {
     /// Does what the condition `Degraded` advises. True if this changed the manifest temporarily.
     fn follow_advice(&mut self) -> bool {
         let status = self.cluster.manifest.as_ref().and_then(|manifest| manifest.status.clone());
-        let degraded = status.and_then(|status| {
-            let found = status.conditions.iter().find(|condition| condition.type_ == "Degraded");
-            found.filter(|condition| condition.status == "True").map(|condition| condition.message.clone())
-        });
-        let Some(message) = degraded else { return false };
+        let degraded = status.as_ref().and_then(|status| status.condition("Degraded"));
+        let Some(degraded) = degraded.filter(|it| it.status == "True") else { return false };
+        let message = &degraded.message;
         if message.contains("node.kubernetes.io/out-of-service") {
             self.note("a person says that the dead node is out of service");
             let (nodes, now_ms) = (&self.cluster.nodes, self.cluster.now_ms);
@@ -183,7 +181,7 @@ impl World {
                 .pods
                 .retain(|_, pod| !(is_gone(pod.node) && pod.ends_ms.is_some_and(|ends| ends < now_ms)));
         }
-        let mut missed = pools_to_restore(&message);
+        let mut missed = pools_to_restore(message);
         if message.contains("stopped before handing over") {
             let stopped = self.cluster.sets.values().filter(|set| set.stopped > set.replicas);
             missed.extend(stopped.map(|set| (set.pool.clone(), set.stopped as i32)));

@@ -26,11 +26,6 @@ pub(super) fn unknown(reason: &str, message: impl Into<String>) -> Verdict {
     Verdict { status: "Unknown", ..yes(reason, message) }
 }
 
-/// The condition of this type in a status.
-pub(super) fn find<'a>(status: Option<&'a SorchaPeerNetworkStatus>, type_: &str) -> Option<&'a Condition> {
-    status?.conditions.iter().find(|condition| condition.type_ == type_)
-}
-
 /// Builds a condition from each type and verdict. A condition whose status is the same in `before` keeps its transition time.
 pub(super) fn build(
     verdicts: Vec<(&str, Verdict)>,
@@ -41,7 +36,7 @@ pub(super) fn build(
     // Conditions have whole seconds.
     let now = Timestamp::from_second(now_unix_ms.div_euclid(1000)).unwrap_or(Timestamp::UNIX_EPOCH);
     let conditions = verdicts.into_iter().map(|(type_, Verdict { status, reason, mut message })| {
-        let same = find(before, type_).filter(|condition| condition.status == status);
+        let same = before.and_then(|it| it.condition(type_)).filter(|old| old.status == status);
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         Condition {
             type_: type_.to_owned(),

@@ -3,8 +3,6 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use sorcha_crds::SorchaPeerNetworkStatus;
 
-use super::conditions::find;
-
 /// An Event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
@@ -21,7 +19,7 @@ pub struct Note {
 pub fn events(before: Option<&SorchaPeerNetworkStatus>, after: &SorchaPeerNetworkStatus) -> Vec<Note> {
     let mut notes: Vec<Note> = Vec::new();
     for condition in &after.conditions {
-        let old = find(before, &condition.type_);
+        let old = before.and_then(|before| before.condition(&condition.type_));
         let same = old.is_some_and(|old| old.status == condition.status && old.reason == condition.reason);
         let Some(is_warning) = is_warning(condition, old).filter(|_| !same) else { continue };
         // Two conditions may report the same problem.

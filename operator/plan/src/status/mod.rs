@@ -77,7 +77,7 @@ pub fn status_invalid(
     ];
     let mut conditions = conditions::build(verdicts, before, generation, now_unix_ms);
     let kept = ["CertificatesReady", "Linked", "RegistersDeclared"].into_iter();
-    conditions.extend(kept.filter_map(|type_| conditions::find(before, type_).cloned()));
+    conditions.extend(kept.filter_map(|type_| before?.condition(type_).cloned()));
     SorchaPeerNetworkStatus {
         observed_generation: generation,
         conditions,

@@ -117,8 +117,7 @@ impl World {
     /// Status and reason of a condition of the live manifest.
     pub(crate) fn condition(&self, type_: &str) -> (&str, &str) {
         let status = self.cluster.manifest.as_ref().and_then(|manifest| manifest.status.as_deref());
-        let mut conditions = status.into_iter().flat_map(|status| &status.conditions);
-        let found = conditions.find(|condition| condition.type_ == type_);
+        let found = status.and_then(|status| status.condition(type_));
         found.map_or(("", ""), |condition| (&condition.status, &condition.reason))
     }
 

@@ -156,9 +156,7 @@ impl SmokeTest<'_> {
                     continue;
                 }
             };
-            let conditions = network.status.as_ref().map(|status| status.conditions.as_slice());
-            let conditions = conditions.unwrap_or_default();
-            let ready = conditions.iter().find(|condition| condition.type_ == "Ready");
+            let ready = network.status.as_ref().and_then(|status| status.condition("Ready"));
             let seen = ready.map_or_else(
                 || "It has no condition Ready: no operator looks after this namespace.".to_owned(),
                 |ready| format!("{}: {}", ready.reason, ready.message),
