@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use sorcha_settings::{NONE, Range, SettingDefinition, ValueKind};
-use sorcha_text::address::{is_host_name, is_lower_case_name};
+use sorcha_text::address::{is_dns_label, is_host_name, is_lower_case_name};
 use sorcha_text::{
     YamlNode, YamlValue, excerpt, parse_boolean, parse_duration, parse_host_port, parse_listen_address,
     parse_log_filter, parse_size,
@@ -209,7 +209,7 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
         ValueKind::Socket => Ok(CheckedValue::new(parse_listen_address(text)?)),
         ValueKind::LocalSocket => local_socket(text).map(CheckedValue::new),
         ValueKind::Label => text_if(
-            text.len() <= 63 && is_lower_case_name(text, "-"),
+            is_dns_label(text),
             "is not a network id: use a DNS label, 1-63 characters of a-z 0-9 -, beginning and ending with a letter or digit",
         ),
         ValueKind::PeerName => text_if(

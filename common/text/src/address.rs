@@ -137,6 +137,11 @@ pub fn is_lower_case_name(text: &str, between: &str) -> bool {
     text.starts_with(is_end) && text.ends_with(is_end) && text.chars().all(is_known)
 }
 
+/// Whether a text is a DNS label in lower case (RFC 1123, 2.1), as the name of a namespace or a network id must be.
+pub fn is_dns_label(text: &str) -> bool {
+    text.len() <= 63 && is_lower_case_name(text, "-")
+}
+
 /// Reads an IP address; one of IPv6 in brackets or without.
 pub fn parse_ip(text: &str) -> Result<IpAddr, ValueError> {
     let plain = plain_letters(text);

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use sorcha_crds::{Problem, RevokedPeer, SorchaPeerNetworkSpec};
 use sorcha_peer_core::ban::Network;
-use sorcha_text::address::is_lower_case_name;
+use sorcha_text::address::{is_dns_label, is_lower_case_name};
 use sorcha_text::{format_time, looks_like_address, parse_time};
 
 use crate::model::network::Validated;
@@ -75,7 +75,7 @@ fn not_a_peer(text: &str) -> Option<String> {
     let is_peer = match text.strip_prefix("spiffe://").map(|rest| rest.split('/').collect::<Vec<_>>()) {
         None => is_peer_name(text),
         Some(parts) => matches!(parts.as_slice(), [domain, network, peer]
-            if !domain.is_empty() && domain.len() <= 255 && is_lower_case_name(network, "-") && network.len() <= 63
+            if !domain.is_empty() && domain.len() <= 255 && is_dns_label(network)
                 && is_peer_name(peer)),
     };
     (!is_peer || looks_like_address(text)).then(|| {

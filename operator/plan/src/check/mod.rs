@@ -30,11 +30,3 @@ impl Inconsistency {
         Self { what: what.into(), message: message.into() }
     }
 }
-
-/// A DNS label: 1 to 63 lower-case letters, digits and inner hyphens (RFC 1123, 2.1).
-fn is_dns_label(text: &str) -> bool {
-    (1..=63).contains(&text.len())
-        && text.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'))
-        && !text.starts_with('-')
-        && !text.ends_with('-')
-}

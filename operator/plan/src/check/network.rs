@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use sorcha_text::address::is_dns_label;
 
 use super::json::{list, name, text};
-use super::{Inconsistency, Rule, is_dns_label, pods};
+use super::{Inconsistency, Rule, pods};
 use crate::model::network::Validated;
 use crate::plan::NetworkPlan;
 

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Inconsistency, is_dns_label};
+use sorcha_text::address::is_dns_label;
+
+use super::Inconsistency;
 use crate::model::network::Validated;
 use crate::processes::{ObservedMachine, PeerProcess, ProcessPlan};
 

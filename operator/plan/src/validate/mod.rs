@@ -8,7 +8,7 @@ mod rules;
 use sorcha_crds::bounds::violations;
 use sorcha_crds::{NAME_CHARACTERS_MAX, Problem, SorchaPeerNetwork};
 use sorcha_settings::setting;
-use sorcha_text::address::is_lower_case_name;
+use sorcha_text::address::{is_dns_label, is_lower_case_name};
 
 use crate::model::network::{Invalid, Validated, pool_path, pools};
 use crate::model::wanted_register;
@@ -110,6 +110,5 @@ fn namespace_problem(namespace: &str) -> Option<Problem> {
         "'{namespace}' is no namespace: use 1 to 63 lower-case letters, digits and hyphens, and begin and end \
          with a letter or digit."
     );
-    let is_namespace = namespace.len() <= 63 && is_lower_case_name(namespace, "-");
-    (!is_namespace).then(|| Problem::new("metadata.namespace", message))
+    (!is_dns_label(namespace)).then(|| Problem::new("metadata.namespace", message))
 }

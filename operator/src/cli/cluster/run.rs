@@ -4,6 +4,7 @@ use clap::Args;
 use sorcha_cli::runtime::block_on;
 use sorcha_operator_controller::{Options, RunError};
 use sorcha_operator_services::error_chain;
+use sorcha_text::address::is_dns_label;
 
 use super::Failure;
 use super::log::{self, LogFormat};
@@ -42,12 +43,12 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
     sorcha_cli::limits::raise_open_files();
     log::init(&args.log_level, args.log_format)?;
     let options = &args.options;
-    if let Some(namespace) = options.namespaces().iter().find(|name| !is_label(name)) {
+    if let Some(namespace) = options.namespaces().iter().find(|name| !is_dns_label(name)) {
         return Err(Failure::Usage(format!(
             "--namespace {namespace:?} is no namespace: use lower-case letters, digits and hyphens."
         )));
     }
-    if let Some(wrong) = options.peer_architectures().iter().find(|name| !is_label(name)) {
+    if let Some(wrong) = options.peer_architectures().iter().find(|name| !is_dns_label(name)) {
         return Err(Failure::Usage(format!(
             "--peer-architectures {wrong:?} is no architecture: write names such as amd64,arm64, or any."
         )));
@@ -65,15 +66,6 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
         RunError::Listen { .. } | RunError::Serve(_) => Failure::Failed(error_chain(&error)),
         RunError::Interrupted => Failure::Interrupted(error_chain(&error)),
     })
-}
-
-fn is_label(text: &str) -> bool {
-    let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    !text.is_empty()
-        && text.len() <= 63
-        && text.bytes().all(inner)
-        && !text.starts_with('-')
-        && !text.ends_with('-')
 }
 
 #[cfg(test)]
