@@ -5,12 +5,8 @@ use sorcha_text::environment::read_variable;
 
 /// Makes a command ignore blank variables, and spaces, line ends and quotes around a value: `docker run --env-file` keeps the quotes of
 /// the file.
-pub fn clean(mut command: Command) -> Command {
-    let names: Vec<String> = command.get_subcommands().map(|it| it.get_name().to_owned()).collect();
-    for name in names {
-        command = command.mut_subcommand(name, clean);
-    }
-    command.mut_args(|arg| {
+pub fn clean(command: Command) -> Command {
+    command.mut_subcommands(clean).mut_args(|arg| {
         let Some(name) = arg.get_env().map(|name| name.to_string_lossy().into_owned()) else { return arg };
         let raw = std::env::var(&name).ok();
         match read_variable(&name) {

@@ -20,11 +20,17 @@ pub async fn shown<T>(what: &str, work: impl Future<Output = T>) -> T {
     if let Ok(done) = tokio::time::timeout(AFTER, &mut work).await {
         return done;
     }
+    let bar = spinner(what);
+    let done = work.await;
+    bar.finish_and_clear();
+    done
+}
+
+/// Starts a line with a spinner, `what` and the time that has passed.
+pub fn spinner(what: &str) -> ProgressBar {
     // indicatif draws on standard error, and only if that is a terminal.
     let bar = ProgressBar::new_spinner().with_message(crate::escape::text(what));
     bar.set_style(ProgressStyle::with_template("{spinner} {msg} ({elapsed})").expect("a fixed template"));
     bar.enable_steady_tick(TICK);
-    let done = work.await;
-    bar.finish_and_clear();
-    done
+    bar
 }

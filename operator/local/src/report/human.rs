@@ -2,15 +2,13 @@
 
 use std::io::{self, IsTerminal as _, Write};
 use std::path::Path;
-use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use sorcha_cli::console::is_dumb_terminal;
 use sorcha_cli::escape::shell_word;
+use sorcha_cli::progress::spinner;
 
 use crate::event::{Event, UnlinkedPeer};
-
-const TICK: Duration = Duration::from_millis(120);
 
 /// Writes the block to stdout, and everything else to stderr.
 pub(super) struct HumanOutput {
@@ -58,13 +56,7 @@ impl HumanOutput {
         if !self.terminal {
             return writeln!(io::stderr().lock(), "{text}");
         }
-        let bar = self.moving.get_or_insert_with(|| {
-            let bar = ProgressBar::new_spinner();
-            let style = ProgressStyle::with_template("{spinner} {msg} ({elapsed})");
-            bar.set_style(style.expect("the template is well-formed"));
-            bar.enable_steady_tick(TICK);
-            bar
-        });
+        let bar = self.moving.get_or_insert_with(|| spinner(text));
         bar.set_message(text.to_owned());
         Ok(())
     }
