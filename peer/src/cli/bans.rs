@@ -47,15 +47,8 @@ struct PeerBans {
     bans: Bans,
 }
 
-/// `bans`; with `all` those of every peer of the local network.
-pub(super) async fn list(
-    options: &GlobalOptions,
-    all: bool,
-    console: &mut Console<'_>,
-) -> Result<(), Failure> {
-    if !all {
-        return bans::list(options, console).await;
-    }
+/// `bans --all`: the bans of every peer of the local network.
+pub(super) async fn list_all(options: &GlobalOptions, console: &mut Console<'_>) -> Result<(), Failure> {
     let mut peers = Vec::new();
     for (peer, options) in options.for_each_peer()? {
         peers.push(PeerBans { peer, bans: bans::of(&options).await? });

@@ -237,11 +237,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Members => block_on(members::members(&options, console)),
         Command::Remove(args) => membership::remove(&args, console),
         Command::Promote(args) => membership::promote(&args, console),
-        Command::Run(args) => {
-            let (loaded, sha256) =
-                config_file::load_with_digest(&args.config, args.name.as_deref(), sorcha_config::Mode::Run)?;
-            crate::run::run(&args.config, loaded, sha256)
-        }
+        Command::Run(args) => run_peer(&args.config, args.name.as_deref()),
         Command::Submit(args) => block_on(submit::submit(&options, &args, console)),
         Command::Tail(args) => block_on(tail::tail(&options, &args, console)),
         Command::Get(args) => block_on(get::get(&options, &args, console)),
@@ -256,11 +252,13 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Quarantine { retry } => block_on(outbox::quarantine(&options, retry, console)),
         Command::Cursors(command) => block_on(cursors::cursors(&options, &command, console)),
         Command::Register(command) => block_on(registers::register(&options, command, console)),
-        Command::Status { all } => block_on(status::status(&options, all, console)),
+        Command::Status { all: true } => block_on(status::of_all(&options, console)),
+        Command::Status { all: false } => block_on(sorcha_client::status::status(&options, console)),
         Command::Peers => block_on(links::peers(&options, console)),
         Command::Links => block_on(links::links(&options, console)),
         Command::Ping(args) => block_on(ping::ping(&options, &args, console)),
-        Command::Bans { all } => block_on(bans::list(&options, all, console)),
+        Command::Bans { all: true } => block_on(bans::list_all(&options, console)),
+        Command::Bans { all: false } => block_on(sorcha_client::bans::list(&options, console)),
         Command::Ban(args) => block_on(bans::ban(&options, &args, console)),
         Command::Unban(args) => block_on(bans::unban(&options, &args, console)),
         Command::Drain(args) => block_on(drain::drain(&options, &args, console)),
@@ -311,7 +309,10 @@ fn metrics(format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
 
 /// Runs the peer with this configuration, if there is one.
 fn start(config: Option<PathBuf>) -> Result<(), Failure> {
-    let Some(config) = config else { return Ok(()) };
-    let (loaded, sha256) = config_file::load_with_digest(&config, None, sorcha_config::Mode::Run)?;
-    crate::run::run(&config, loaded, sha256)
+    config.map_or(Ok(()), |config| run_peer(&config, None))
+}
+
+fn run_peer(config: &Path, name: Option<&str>) -> Result<(), Failure> {
+    let (loaded, sha256) = config_file::load_with_digest(config, name, sorcha_config::Mode::Run)?;
+    crate::run::run(config, loaded, sha256)
 }
