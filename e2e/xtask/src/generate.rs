@@ -21,14 +21,14 @@ type MakeText = fn(&str) -> Result<String>;
 
 /// Each file, the commands that print what it is made of, and what makes the file's text of that.
 const FROM_PROGRAMS: [(&str, &[&str], MakeText); 9] = [
-    ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd"], as_printed),
+    ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd"], AS_PRINTED),
     ("charts/sorcha-operator/templates/crds.yaml", &["sorcha-operator crd"], template::definition),
-    ("docs/reference/configuration.md", &["sorcha-peer config reference"], as_printed),
-    ("docs/reference/cli.md", &["sorcha-peer reference"], as_printed),
-    ("docs/reference/bridge.md", &["sorcha-bridge config reference"], as_printed),
-    ("docs/reference/bridge-cli.md", &["sorcha-bridge reference"], as_printed),
-    ("docs/reference/operator-cli.md", &["sorcha-operator reference"], as_printed),
-    ("docs/reference/kubectl.md", &["kubectl-sorcha reference"], as_printed),
+    ("docs/reference/configuration.md", &["sorcha-peer config reference"], AS_PRINTED),
+    ("docs/reference/cli.md", &["sorcha-peer reference"], AS_PRINTED),
+    ("docs/reference/bridge.md", &["sorcha-bridge config reference"], AS_PRINTED),
+    ("docs/reference/bridge-cli.md", &["sorcha-bridge reference"], AS_PRINTED),
+    ("docs/reference/operator-cli.md", &["sorcha-operator reference"], AS_PRINTED),
+    ("docs/reference/kubectl.md", &["kubectl-sorcha reference"], AS_PRINTED),
     (
         "docs/reference/metrics.md",
         &[
@@ -44,10 +44,7 @@ const FROM_PROGRAMS: [(&str, &[&str], MakeText); 9] = [
 const VALUES: &str = "charts/sorcha-operator/values.yaml";
 const VALUES_REFERENCE: &str = "docs/reference/kubernetes-values.md";
 
-#[allow(clippy::unnecessary_wraps, reason = "one of several functions in a table")]
-fn as_printed(text: &str) -> Result<String> {
-    Ok(text.to_owned())
-}
+const AS_PRINTED: MakeText = |text| Ok(text.to_owned());
 
 /// Builds the programs, writes or checks the files, then the test vectors.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
