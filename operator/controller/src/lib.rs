@@ -21,5 +21,5 @@ mod report;
 mod serve;
 mod term;
 
-pub use operator::{RunError, run, wait_for_signal};
+pub use operator::{run, wait_for_signal};
 pub use options::{AddressOrOff, Options};

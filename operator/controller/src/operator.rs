@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use kube::Client;
 use rand::Rng as _;
+use sorcha_cli::Failure;
 use sorcha_cli::runtime::stop_signal;
-use sorcha_operator_kube::client::{self, ClientError, RequestObserver};
-use sorcha_operator_services::{dashboard, enrolment};
+use sorcha_operator_kube::client::{self, RequestObserver};
+use sorcha_operator_services::{dashboard, enrolment, error_chain};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -29,40 +30,30 @@ const ROUND_MAX: Duration = Duration::from_secs(90);
 /// enrolment needs six requests, so 900 peers enrol within a minute. That so many start together is a guess.
 const SERVICE_REQUESTS: u16 = 100;
 
-/// Why the operator exited.
+/// A port is taken.
 #[derive(Debug, thiserror::Error)]
-pub enum RunError {
-    /// The API server client could not be created.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// A port is taken.
-    #[error("{address} cannot be listened on: {source}. Name another address with {flag}.")]
-    Listen {
-        /// The address to listen on.
-        address: SocketAddr,
-        /// The command-line flag that sets the address.
-        flag: &'static str,
-        /// The underlying error.
-        source: std::io::Error,
-    },
-    /// The metrics and probes server stopped.
-    #[error(transparent)]
-    Serve(std::io::Error),
-    /// A second signal arrived during shutdown.
-    #[error("interrupted a second time")]
-    Interrupted,
+#[error("{address} cannot be listened on: {source}. Name another address with {flag}.")]
+struct ListenError {
+    /// The address to listen on.
+    address: SocketAddr,
+    /// The command-line flag that sets the address.
+    flag: &'static str,
+    /// The underlying error.
+    source: std::io::Error,
 }
 
 /// Runs until a signal.
-pub async fn run(options: Options) -> Result<(), RunError> {
+pub async fn run(options: Options) -> Result<(), Failure> {
     let metrics = Arc::new(Metrics::default());
-    let config = client::config(options.kubeconfig.as_ref(), options.context.as_deref()).await?;
+    let config = client::config(options.kubeconfig.as_ref(), options.context.as_deref()).await;
+    let config = config.map_err(Failure::usage)?;
     let observer: RequestObserver = {
         let metrics = Arc::clone(&metrics);
         Arc::new(move |sent| metrics.record_request(&sent))
     };
-    let client =
-        |requests_per_second| client::client(config.clone(), requests_per_second, Arc::clone(&observer));
+    let client = |requests_per_second| {
+        client::client(config.clone(), requests_per_second, Arc::clone(&observer)).map_err(Failure::usage)
+    };
     let service_client = client(SERVICE_REQUESTS.min(options.requests_per_second))?;
     let client = client(options.requests_per_second)?;
     let health = Arc::new(Health::new(ROUND_MAX));
@@ -82,16 +73,17 @@ pub async fn run(options: Options) -> Result<(), RunError> {
     let replica = Arc::new(Replica { options: Arc::new(options), identity, client, health, metrics });
     let stop = CancellationToken::new();
     tokio::select! {
-        outcome = serve::serve(listener, Arc::clone(&replica)) => outcome.map_err(RunError::Serve),
+        outcome = serve::serve(listener, Arc::clone(&replica)) => outcome.map_err(Failure::failed),
         // A server that panics ends the process.
         Some(Err(panic)) = servers.join_next() => std::panic::resume_unwind(panic.into_panic()),
         () = lead_in_turns(&replica, lease, &stop) => Ok(()),
-        () = handle_signals(&stop) => Err(RunError::Interrupted),
+        () = handle_signals(&stop) => Err(Failure::Interrupted("interrupted a second time".to_owned())),
     }
 }
 
-fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, RunError> {
-    sorcha_web::listen::listen(address).map_err(|source| RunError::Listen { address, flag, source })
+fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, Failure> {
+    sorcha_web::listen::listen(address)
+        .map_err(|source| Failure::Failed(error_chain(&ListenError { address, flag, source })))
 }
 
 /// Serves the enrolment, on every replica.
@@ -101,7 +93,7 @@ fn serve_enrolment(
     identity: &str,
     client: &Client,
     metrics: &Arc<Metrics>,
-) -> Result<(), RunError> {
+) -> Result<(), Failure> {
     let Some(address) = options.enrolment_address.0 else { return Ok(()) };
     let listener = listen(address, "--enrolment-address (or `off`)")?;
     // TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks.

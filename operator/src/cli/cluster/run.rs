@@ -2,8 +2,7 @@
 
 use clap::Args;
 use sorcha_cli::runtime::block_on;
-use sorcha_operator_controller::{Options, RunError};
-use sorcha_operator_services::error_chain;
+use sorcha_operator_controller::Options;
 use sorcha_text::address::is_dns_label;
 
 use super::Failure;
@@ -60,12 +59,7 @@ pub(super) fn run(args: &RunArgs) -> Result<(), Failure> {
             address.port()
         )));
     }
-    let outcome = block_on(async { Ok(sorcha_operator_controller::run(options.clone()).await) })?;
-    outcome.map_err(|error| match error {
-        RunError::Client(_) => Failure::Usage(error_chain(&error)),
-        RunError::Listen { .. } | RunError::Serve(_) => Failure::Failed(error_chain(&error)),
-        RunError::Interrupted => Failure::Interrupted(error_chain(&error)),
-    })
+    block_on(sorcha_operator_controller::run(options.clone()))
 }
 
 #[cfg(test)]
