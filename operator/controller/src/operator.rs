@@ -96,12 +96,7 @@ fn serve_enrolment(
 ) -> Result<(), Failure> {
     let Some(address) = options.enrolment_address.0 else { return Ok(()) };
     let listener = listen(address, "--enrolment-address (or `off`)")?;
-    // TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks.
-    let tokens = if options.namespaces().is_empty() {
-        TokenVerifier::Review(client.clone())
-    } else {
-        TokenVerifier::by_keys(client.clone())
-    };
+    let tokens = TokenVerifier::new(client.clone(), options.namespaces().is_empty());
     let source = ClusterSource::new(client.clone(), tokens, identity, Arc::clone(metrics));
     servers.spawn(enrolment::serve(listener, source));
     Ok(())

@@ -86,22 +86,19 @@ impl SecretCache {
         self.0.lock().roots.get(key).map(|found| found.metadata.clone())
     }
 
-    /// Adds the certificates of a pool if they are cached for this version and root. Returns whether they are.
+    /// The certificates of a pool, if they are cached for this version and root.
     pub(super) fn pool(
         &self,
         key: &SecretKey,
         version: Option<&str>,
         root_fingerprint: &str,
-        certificates: &mut BTreeMap<String, ObservedCertificate>,
-    ) -> bool {
+    ) -> Option<BTreeMap<String, ObservedCertificate>> {
         let inner = self.0.lock();
-        let Some(pool) = inner.pools.get(key) else { return false };
+        let pool = inner.pools.get(key)?;
         // Peers that enrol themselves have no such Secret. Its absence is cached too.
-        if version.unwrap_or_default() != &*pool.found.version || pool.root_fingerprint != root_fingerprint {
-            return false;
-        }
-        certificates.extend(pool.found.certificates.clone());
-        true
+        let is_same_version = version.unwrap_or_default() == &*pool.found.version;
+        (is_same_version && pool.root_fingerprint == root_fingerprint)
+            .then(|| pool.found.certificates.clone())
     }
 
     /// Caches a pool's Secret that was checked with this root.

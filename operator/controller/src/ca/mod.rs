@@ -162,7 +162,8 @@ impl Authorities {
             ObservedAuthority { certificates: std::collections::BTreeMap::new(), root: RootSecret::Absent };
         for secret in pool_secrets(scope, watched) {
             let cache_key = scope.key(&secret);
-            if self.cache.pool(&cache_key, version(&secret), root_fingerprint, &mut observed.certificates) {
+            if let Some(cached) = self.cache.pool(&cache_key, version(&secret), root_fingerprint) {
+                observed.certificates.extend(cached);
                 continue;
             }
             let found = match self.secrets.get(&scope.namespace, &secret).await? {

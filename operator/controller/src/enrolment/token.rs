@@ -27,9 +27,9 @@ pub(crate) enum TokenVerifier {
 }
 
 impl TokenVerifier {
-    /// A verifier that needs no special permissions.
-    pub(crate) fn by_keys(client: Client) -> Self {
-        Self::Keys(IssuerKeys::new(client))
+    /// TokenReview needs a cluster-wide permission, which an operator limited to some namespaces lacks. The keys need no special one.
+    pub(crate) fn new(client: Client, is_cluster_wide: bool) -> Self {
+        if is_cluster_wide { Self::Review(client) } else { Self::Keys(IssuerKeys::new(client)) }
     }
 
     pub(super) async fn pod_of(&self, token: &str, now: Timestamp) -> Result<TokenPod, Refusal> {
