@@ -311,13 +311,7 @@ impl Peer {
         tokio::select! {
             _ = running.child.wait() => true,
             () = tokio::time::sleep(deadline) => false,
-            () = self.wait_for_kill() => false,
-        }
-    }
-
-    async fn wait_for_kill(&mut self) {
-        if self.context.kill.wait_for(|kill| *kill).await.is_err() {
-            std::future::pending::<()>().await;
+            Ok(_) = self.context.kill.wait_for(|kill| *kill) => false,
         }
     }
 

@@ -514,12 +514,7 @@ impl Signals {
         tokio::select! {
             _ = self.interrupt.recv() => "interrupted",
             _ = self.terminate.recv() => "told to terminate",
-            () = async {
-                match &mut self.hang_up {
-                    Some(signal) => drop(signal.recv().await),
-                    None => std::future::pending().await,
-                }
-            } => "the terminal was closed",
+            Some(()) = async { self.hang_up.as_mut()?.recv().await } => "the terminal was closed",
         }
     }
 }
