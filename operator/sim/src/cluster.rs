@@ -114,14 +114,9 @@ impl Cluster {
         self.claims.values().filter(is_live).map(|claim| claim.volume)
     }
 
-    /// Live volumes other than this one.
-    pub(crate) fn other_live_volumes(&self, volume: VolumeId) -> impl Iterator<Item = VolumeId> {
-        self.live_volumes().filter(move |other| *other != volume)
-    }
-
     /// The transactions that only this volume holds.
     pub(crate) fn held_alone(&self, ledger: &crate::ledger::Ledger, volume: VolumeId) -> Transactions {
-        let elsewhere = ledger.held_by(self.other_live_volumes(volume));
+        let elsewhere = ledger.held_by(self.live_volumes().filter(|other| *other != volume));
         ledger.held(volume).without(&elsewhere).without(&ledger.given_up)
     }
 

@@ -311,7 +311,6 @@ impl Executor<'_> {
             is_leaving: leave,
             // The first drain call never completes, because submissions in flight are accepted first.
             is_drained: has_begun && remaining == 0,
-            remaining,
             reason: String::new(),
         };
         self.memory.drains.insert(peer.pod_uid.clone(), drain);

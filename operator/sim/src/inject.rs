@@ -16,11 +16,6 @@ pub enum InjectedBug {
     GuessDelivery,
 }
 
-impl InjectedBug {
-    /// All of them.
-    pub const ALL: [Self; 3] = [Self::SmallSet, Self::NoCertificate, Self::GuessDelivery];
-}
-
 /// The bug that is injected into a run, if any.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct BugInjection(pub(crate) Option<InjectedBug>);

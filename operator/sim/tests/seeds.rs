@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use clap::ValueEnum as _;
 use sorcha_operator_sim::cli::failures;
 use sorcha_operator_sim::{InjectedBug, run};
 
@@ -24,7 +25,7 @@ fn each_mistake_that_is_put_back_is_found() {
         (InjectedBug::NoCertificate, "converges"),
         (InjectedBug::GuessDelivery, "deliveryStays"),
     ];
-    assert_eq!(expected.len(), InjectedBug::ALL.len());
+    assert_eq!(expected.len(), InjectedBug::value_variants().len());
     for (inject, property) in expected {
         let (seed, outcome) = failures(0, FOUND_WITHIN, Some(inject), true).pop().expect("it is found");
         let violation = outcome.violation.expect("it is the reason");

@@ -263,7 +263,7 @@ mod tests {
         assert_ne!(roster.member("berlin").unwrap().certificate.as_ref().unwrap().key, berlin);
 
         let now = begin() + 2 * DAY;
-        let removed = roster.issuers().find(|issuer| issuer.peer == "paris").unwrap().clone();
+        let removed = roster.active_issuers().find(|issuer| issuer.peer == "paris").unwrap().clone();
         let keeps = |member: &Member| member.since < begin() + DAY && member.name != "paris";
         office.replace_issuer(&mut roster, &network_key, (&removed, NETWORK), keeps, now).unwrap();
         let keys = |name| roster.valid_certificate(name, now).map(|certificate| certificate.key.clone());

@@ -292,11 +292,6 @@ impl Roster {
         entries.max_by(|one, other| one.rank().cmp(&other.rank()))
     }
 
-    /// The issuers, with those that were removed.
-    pub fn issuers(&self) -> impl Iterator<Item = &IssuerEntry> {
-        self.issuers.values()
-    }
-
     /// The issuers whose certificates are valid.
     pub fn active_issuers(&self) -> impl Iterator<Item = &IssuerEntry> {
         self.issuers.values().filter(|issuer| !issuer.is_removed)

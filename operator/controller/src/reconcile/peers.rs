@@ -47,7 +47,6 @@ impl Reconcile<'_> {
             since_unix_ms: before.map_or_else(|| Timestamp::now().as_millisecond(), |it| it.since_unix_ms),
             is_leaving: leave,
             is_drained: answer.drained,
-            remaining: answer.remaining,
             reason: answer.reason,
         };
         self.state.drains.insert(peer.pod_uid.as_str().into(), drain);

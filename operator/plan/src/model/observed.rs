@@ -223,8 +223,6 @@ pub struct ObservedDrain {
     pub is_leaving: bool,
     /// Other peers hold all its transactions.
     pub is_drained: bool,
-    /// Transactions that no other peer holds yet.
-    pub remaining: u64,
     /// Why the drain is stuck; empty while it makes progress.
     pub reason: String,
 }

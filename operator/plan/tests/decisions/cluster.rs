@@ -307,18 +307,8 @@ impl Cluster {
         let began = it.drain.is_none();
         let since = it.drain.as_ref().map_or(now, |drain| drain.since_unix_ms);
         let done = !clings && !began;
-        let (remaining, reason) = match (clings, done) {
-            (true, _) => (7, "no staying peer is linked".to_owned()),
-            (false, true) => (0, String::new()),
-            (false, false) => (2, String::new()),
-        };
-        it.drain = Some(ObservedDrain {
-            since_unix_ms: since,
-            is_leaving: leave,
-            is_drained: done,
-            remaining,
-            reason,
-        });
+        let reason = if clings { "no staying peer is linked".to_owned() } else { String::new() };
+        it.drain = Some(ObservedDrain { since_unix_ms: since, is_leaving: leave, is_drained: done, reason });
         if began {
             let of = if leaving > 0 { format!(", {leaving} leave") } else { String::new() };
             self.say(&format!("  {pod} is drained{of}"));
