@@ -175,19 +175,21 @@ impl<'a> Console<'a> {
         format!("\x1b[{code}m{word}\x1b[0m")
     }
 
+    /// Writes a text to standard output as it is.
+    pub fn print(&mut self, text: &str) -> Result<(), Failure> {
+        Ok(self.out.write_all(text.as_bytes())?)
+    }
+
     /// Prints a value as JSON or YAML.
     pub fn value<T: Serialize>(&mut self, format: Format, value: &T) -> Result<(), Failure> {
         let text = match format {
             Format::Yaml => serde_saphyr::to_string(value)
                 .map_err(|error| Failure::Failed(format!("cannot write the answer as YAML: {error}")))?,
-            Format::Json | Format::Table => {
-                let mut text = serde_json::to_string_pretty(value)
-                    .map_err(|error| Failure::Failed(format!("cannot write the answer as JSON: {error}")))?;
-                text.push('\n');
-                text
-            }
+            Format::Json | Format::Table => serde_json::to_string_pretty(value)
+                .map(|json| json + "\n")
+                .map_err(|error| Failure::Failed(format!("cannot write the answer as JSON: {error}")))?,
         };
-        Ok(self.out.write_all(text.as_bytes())?)
+        self.print(&text)
     }
 
     /// Prints one value of a stream: JSON in a line, YAML as a document.
@@ -230,7 +232,7 @@ impl<'a> Console<'a> {
             }
             lines.push('\n');
         }
-        Ok(self.out.write_all(lines.as_bytes())?)
+        self.print(&lines)
     }
 }
 

@@ -57,7 +57,7 @@ pub(super) async fn ban(cluster: &Cluster, args: &BanArgs, console: &mut Console
         return ban_temporarily(cluster, args, &who, duration, console).await;
     }
     if args.print {
-        return Ok(console.out.write_all(format!("spec:\n  bans:\n  - {}\n", json!(who)).as_bytes())?);
+        return console.print(&format!("spec:\n  bans:\n  - {}\n", json!(who)));
     }
     let mut own = own_bans(&network);
     own.insert(who.clone());

@@ -179,16 +179,12 @@ pub fn main() -> ExitCode {
 fn run(args: Vec<OsString>, console: &mut Console<'_>) -> u8 {
     console.execute(args, |cli: Cli, console| match cli.verb {
         Verb::Completion { shell } => {
-            let script = completions::script(shell, Cli::command(), "kubectl-sorcha");
-            console.out.write_all(script.as_bytes()).map_err(Failure::from)
+            console.print(&completions::script(shell, Cli::command(), "kubectl-sorcha"))
         }
         Verb::Manual { directory } => {
             sorcha_cli::manual::write_pages(Cli::command(), &directory).map_err(Failure::from)
         }
-        Verb::Reference => {
-            let text = sorcha_cli::reference::markdown(PROGRAM, &Cli::command());
-            console.out.write_all(text.as_bytes()).map_err(Failure::from)
-        }
+        Verb::Reference => console.print(&sorcha_cli::reference::markdown(PROGRAM, &Cli::command())),
         verb => block_on(dispatch(&cli.global, verb, console)),
     })
 }

@@ -16,7 +16,5 @@ pub fn to_yaml(plan: &NetworkPlan) -> String {
 /// All objects as one JSON `List`, in the order in which they are applied.
 pub fn to_json(plan: &NetworkPlan) -> String {
     let list = json!({"apiVersion": "v1", "kind": "List", "items": plan.objects.to_json()});
-    let mut text = serde_json::to_string_pretty(&list).expect("objects are JSON");
-    text.push('\n');
-    text
+    serde_json::to_string_pretty(&list).expect("objects are JSON") + "\n"
 }

@@ -108,22 +108,21 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
             Ok(writeln!(console.out, "the configuration is valid")?)
         }
         Command::Config(ConfigCommand::Reference) => {
-            Ok(write!(console.out, "{}", sorcha_config::bridge_reference_markdown())?)
+            console.print(&sorcha_config::bridge_reference_markdown())
         }
         Command::Metrics => {
             let list = Metrics::default().list();
             match cli.output {
-                Format::Table => Ok(write!(console.out, "{}", sorcha_metrics::format_columns(&list))?),
+                Format::Table => console.print(&sorcha_metrics::format_columns(&list)),
                 format => console.value(format, &list),
             }
         }
         Command::Reference => {
-            let reference = sorcha_cli::reference::markdown("sorcha-bridge", &Cli::command());
-            Ok(write!(console.out, "{reference}")?)
+            console.print(&sorcha_cli::reference::markdown("sorcha-bridge", &Cli::command()))
         }
         Command::Manual { directory } => Ok(sorcha_cli::manual::write_pages(Cli::command(), &directory)?),
         Command::Completions { shell } => {
-            Ok(write!(console.out, "{}", completions::script(shell, Cli::command(), "sorcha-bridge"))?)
+            console.print(&completions::script(shell, Cli::command(), "sorcha-bridge"))
         }
     }
 }

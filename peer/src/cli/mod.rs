@@ -278,31 +278,25 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Config(ConfigCommand::Show { file }) => {
             config::show(file.as_deref().unwrap_or(Path::new(FILE_DEFAULT)), format, console)
         }
-        Command::Config(ConfigCommand::Reference) => print(&sorcha_config::reference_markdown(), console),
+        Command::Config(ConfigCommand::Reference) => console.print(&sorcha_config::reference_markdown()),
         Command::Metrics => metrics(format, console),
         Command::Store(StoreCommand::Check(args)) => store::check_store(&args.directory, format, console),
         Command::Store(StoreCommand::Stats(args)) => store::show_stats(&args.directory, format, console),
         Command::Store(StoreCommand::Repair(args)) => store::repair_store(&args.directory, format, console),
         Command::Cert(command) => block_on(cert::cert(&command, &options, console)),
         Command::Enrol(args) => block_on(enrol::enrol(&args, console)),
-        Command::Reference => {
-            print(&sorcha_cli::reference::markdown("sorcha-peer", &Cli::command()), console)
-        }
+        Command::Reference => console.print(&sorcha_cli::reference::markdown("sorcha-peer", &Cli::command())),
         Command::Manual { directory } => Ok(sorcha_cli::manual::write_pages(Cli::command(), &directory)?),
         Command::Completions { shell } => {
-            print(&completions::script(shell, Cli::command(), "sorcha-peer"), console)
+            console.print(&completions::script(shell, Cli::command(), "sorcha-peer"))
         }
     }
-}
-
-fn print(text: &str, console: &mut Console<'_>) -> Result<(), Failure> {
-    Ok(console.out.write_all(text.as_bytes())?)
 }
 
 fn metrics(format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     let list = crate::metrics::Metrics::default().list();
     match format {
-        Format::Table => print(&sorcha_metrics::format_columns(&list), console),
+        Format::Table => console.print(&sorcha_metrics::format_columns(&list)),
         Format::Json | Format::Yaml => console.value(format, &list),
     }
 }
