@@ -164,14 +164,10 @@ impl IssuedInvitation {
         let uri = next()?.parse().map_err(|_| JoinError::Invalid)?;
         let expires = next()?.parse().map_err(|_| JoinError::Invalid)?;
         let secret = hex::decode(next()?).ok().and_then(|secret| secret.try_into().ok());
+        let read_key = |text: &str| PublicKey::from_point(&hex::decode(text).ok()?);
         let used_by = match next()? {
             "" => None,
-            key => Some(
-                hex::decode(key)
-                    .ok()
-                    .and_then(|key| PublicKey::from_point(&key))
-                    .ok_or(JoinError::Invalid)?,
-            ),
+            key => Some(read_key(key).ok_or(JoinError::Invalid)?),
         };
         Ok(Self { uri, expires, secret: secret.ok_or(JoinError::Invalid)?, used_by })
     }

@@ -167,13 +167,10 @@ impl Issuer {
         changed.set_issuer(key, (&removed.peer, &removed.root), true, now)?;
         let known_there =
             roster.members().into_values().filter(|member| changed.member(&member.name).is_none()).cloned();
-        let entries: Vec<Member> = known_there
-            .map(
-                |member| {
-                    if keeps(&member) { member } else { Member { certificate: None, since: now, ..member } }
-                },
-            )
-            .collect();
+        let entry = |member: Member| {
+            if keeps(&member) { member } else { Member { certificate: None, since: now, ..member } }
+        };
+        let entries: Vec<Member> = known_there.map(entry).collect();
         self.change(&mut changed, now, entries)?;
         self.renew(&mut changed, network, now)?;
         *roster = changed;
