@@ -5,7 +5,7 @@ use sorcha_peer_core::types::WallTime;
 use sorcha_proto::v1::SubscribeOpen;
 
 use super::order::{Reader, cursor};
-use crate::api::testing::{PATIENCE, TestPeer, get, http};
+use crate::api::testing::{TestPeer, get, http};
 
 const END: &str = "end of what was held";
 
@@ -107,8 +107,7 @@ async fn one_cursor_more_than_are_kept_is_refused_with_the_way_out() {
         let asked = http(Method::GET, &peer.api, &path, &[], "");
         tokio::time::timeout(std::time::Duration::from_millis(500), asked).await.ok()
     };
-    let asked = http(Method::GET, &peer.api, "/v1/subscribe?cursor=one-more", &[], "");
-    let refused = tokio::time::timeout(PATIENCE, asked).await.expect("refused");
+    let refused = subscribe("one-more").await.expect("refused at once");
     assert_eq!(refused.code, 409, "{}", refused.text());
     assert!(refused.text().contains("sorcha-peer cursors delete NAME"), "{}", refused.text());
     assert!(!refused.text().contains("the store failed"), "{}", refused.text());
