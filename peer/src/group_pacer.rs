@@ -31,6 +31,11 @@ impl GroupPacer {
         Self { interval_max, size_enough, concurrency: 1, rate: 0.0, last_start: None }
     }
 
+    /// Changes with how many requests a group always starts.
+    pub(crate) fn set_size_enough(&mut self, size_enough: usize) {
+        (self.size_enough, self.concurrency) = (size_enough, self.concurrency.min(size_enough));
+    }
+
     /// Notes how many requests are unanswered now, those of groups that have started included.
     pub(crate) fn note_in_progress(&mut self, requests: usize) {
         self.concurrency = self.concurrency.max(requests.min(self.size_enough));

@@ -20,6 +20,8 @@ pub(super) struct CertificateArchive<'txn> {
     copies: Table<'txn, &'static [u8; 32], &'static [u8]>,
     times: Table<'txn, &'static [u8; 32], u64>,
     uses: Table<'txn, &'static [u8; 32], u64>,
+    /// The row of `times` that was used last: transactions of one signer arrive in runs.
+    last_time: Option<([u8; 32], u64)>,
 }
 
 impl<'txn> CertificateArchive<'txn> {
@@ -29,26 +31,33 @@ impl<'txn> CertificateArchive<'txn> {
             copies: txn.open_table(CERTIFICATE_COPIES)?,
             times: txn.open_table(CERTIFICATE_TIMES)?,
             uses: txn.open_table(CERTIFICATE_USES)?,
+            last_time: None,
         })
     }
 
     /// Adds the certificate of a transaction, and notes its use.
     pub(super) fn insert(&mut self, envelope: &Envelope) -> Result<(), StorageError> {
         let digest = envelope.certificate_digest().as_bytes();
+        let (is_private, published) =
+            (envelope.header().private.is_some(), envelope.key().published.as_unix_ms());
+        let covers = |last: u64| published <= last.saturating_add(CERTIFICATE_SLACK_MS);
+        if !is_private && self.last_time.is_some_and(|(signer, last)| signer == *digest && covers(last)) {
+            return Ok(());
+        }
         if self.certificates.get(digest)?.is_none() {
             self.certificates.insert(digest, envelope.certificate().as_ref())?;
             self.copies.insert(digest, envelope.certificate().as_ref())?;
         }
-        if envelope.header().private.is_some() {
+        if is_private {
             let uses = self.uses.get(digest)?.map_or(0, |uses| uses.value());
             self.uses.insert(digest, uses + 1)?;
             return Ok(());
         }
-        let published = envelope.key().published.as_unix_ms();
-        let last = self.times.get(digest)?.map(|last| last.value());
-        if last.is_none_or(|last| last.saturating_add(CERTIFICATE_SLACK_MS) < published) {
+        let last = self.times.get(digest)?.map(|last| last.value()).filter(|last| covers(*last));
+        if last.is_none() {
             self.times.insert(digest, published)?;
         }
+        self.last_time = Some((*digest, last.unwrap_or(published)));
         Ok(())
     }
 
@@ -75,6 +84,7 @@ impl<'txn> CertificateArchive<'txn> {
     /// Removes certificates whose transactions are all open and older than `floor`, ms. Looks at a bounded number of them from `begin` on,
     /// and continues at the first after the last. Returns where the next sweep begins.
     pub(super) fn sweep(&mut self, floor: u64, begin: u64) -> Result<u64, StorageError> {
+        self.last_time = None;
         let mut first = [0; 32];
         first[..8].copy_from_slice(&begin.to_be_bytes());
         let rows = self.times.range::<&[u8; 32]>(&first..)?.chain(self.times.range::<&[u8; 32]>(..&first)?);

@@ -12,7 +12,7 @@ struct ChecksumField {
 }
 
 /// The field's key and its eight bytes.
-const FIELD_BYTES: usize = 9;
+pub(super) const FIELD_BYTES: usize = 9;
 
 /// Appends the checksum to a row. `place` seeds it, so that a row copied to another place does not match.
 pub(super) fn append(row: &mut Vec<u8>, place: u64) {

@@ -109,7 +109,7 @@ impl<E: Into<redb::Error>> From<E> for DbError {
 }
 
 /// Whether the disk or the quota is full, or the file may not grow.
-fn is_disk_full(error: &io::Error) -> bool {
+pub(super) fn is_disk_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }

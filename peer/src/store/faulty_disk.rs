@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use redb::{Builder, Database, DatabaseError, StorageBackend};
+use redb::StorageBackend;
 
 use super::files::StoreFiles;
-use super::schema::JOURNAL_BYTES;
+use super::schema::JOURNAL_BLOCK_BYTES;
 
 /// Unit that a power failure keeps or loses.
 const SECTOR_BYTES: usize = 512;
@@ -24,6 +25,8 @@ const BLOCK_BYTES: u64 = 4096;
 pub(super) struct Faults {
     /// `sync_data` succeeds without syncing.
     pub(super) sync_is_omitted: bool,
+    /// A sync of the database does not return while this is set.
+    pub(super) database_sync_hangs: bool,
     /// The next syncs that fail: only the sectors that the seed picks become durable, and the rest is lost.
     pub(super) failing_syncs: u32,
     /// Seed of the next sync that fails; it increases with each.
@@ -177,6 +180,9 @@ impl StorageBackend for DiskFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        while self.1 == DATABASE && self.0.lock().faults.database_sync_hangs {
+            std::thread::sleep(Duration::from_millis(1));
+        }
         let mut state = self.begin_operation()?;
         let State { files, faults, syncs, .. } = &mut *state;
         let file = &mut files[self.1];
@@ -219,21 +225,18 @@ impl StorageBackend for DiskFile {
 }
 
 impl StoreFiles for FaultyDisk {
-    fn open_database(&self, builder: &Builder) -> Result<Database, DatabaseError> {
-        builder.create_with_backend(self.database_file())
+    fn open_database(&self) -> io::Result<Box<dyn StorageBackend>> {
+        Ok(Box::new(self.database_file()))
     }
 
     fn open_journal(&self) -> io::Result<Box<dyn StorageBackend>> {
         let file = DiskFile(self.clone(), JOURNAL);
-        if file.len()? < JOURNAL_BYTES {
-            file.set_len(JOURNAL_BYTES)?;
+        if file.len()? < JOURNAL_BLOCK_BYTES {
+            file.set_len(JOURNAL_BLOCK_BYTES)?;
             file.sync_data()?;
         }
         Ok(Box::new(file))
     }
-
-    /// Does nothing: the store must not depend on it.
-    fn write_back(&self) {}
 
     fn drop_cache(&self) {
         // Data of a failed sync is lost; data that was not synced yet is still there.

@@ -7,12 +7,12 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use redb::StorageBackend;
 use redb::backends::FileBackend;
-use redb::{Builder, Database, DatabaseError, StorageBackend};
 
 use super::error::OpenError;
 use super::journal::PAGE_BYTES;
-use super::schema::JOURNAL_BYTES;
+use super::schema::JOURNAL_BLOCK_BYTES;
 
 /// The database in a state directory.
 pub(super) const DATABASE_FILE: &str = "store.redb";
@@ -49,12 +49,9 @@ impl DiskSpace {
 
 /// The storage of an open store. Tests replace it by a disk that fails.
 pub(super) trait StoreFiles: Send + Sync + fmt::Debug {
-    fn open_database(&self, builder: &Builder) -> Result<Database, DatabaseError>;
-    /// Opens the journal, and creates it with [`JOURNAL_BYTES`] where it is missing.
+    fn open_database(&self) -> io::Result<Box<dyn StorageBackend>>;
+    /// Opens the journal, and creates it with one block where it is missing.
     fn open_journal(&self) -> io::Result<Box<dyn StorageBackend>>;
-    /// Makes the system write its cache of the database to the disk. An error is reported again to the database's own file, which was open
-    /// before (errseq_t, the kernel's Documentation/filesystems/vfs.rst).
-    fn write_back(&self);
     /// Drops the system's cache of both files.
     fn drop_cache(&self);
     /// Keeps the body of a damaged transaction that no other peer is known to hold. Returns its path, if that was possible.
@@ -73,9 +70,9 @@ pub(super) struct DirectoryFiles {
 }
 
 impl StoreFiles for DirectoryFiles {
-    fn open_database(&self, builder: &Builder) -> Result<Database, DatabaseError> {
+    fn open_database(&self) -> io::Result<Box<dyn StorageBackend>> {
         let file = OpenOptions::new().read(true).write(true).open(&self.database)?;
-        builder.create_with_backend(FileBackend::new(file)?)
+        Ok(Box::new(FileBackend::new(file).map_err(io::Error::other)?))
     }
 
     fn open_journal(&self) -> io::Result<Box<dyn StorageBackend>> {
@@ -84,21 +81,18 @@ impl StoreFiles for DirectoryFiles {
         // Read-ahead would cache the file in large units, and each sync of one page would then scan a whole unit.
         let _only_advice = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random);
         let length = file.metadata()?.len();
-        if length < JOURNAL_BYTES {
+        if length < JOURNAL_BLOCK_BYTES {
             // Written blocks spare each sync a change of the file's metadata; blocks that are only allocated do not.
-            for at in (length..JOURNAL_BYTES).step_by(PAGE_BYTES) {
-                file.write_all_at(&[0; PAGE_BYTES][..PAGE_BYTES.min((JOURNAL_BYTES - at) as usize)], at)?;
+            for at in (length..JOURNAL_BLOCK_BYTES).step_by(PAGE_BYTES) {
+                file.write_all_at(
+                    &[0; PAGE_BYTES][..PAGE_BYTES.min((JOURNAL_BLOCK_BYTES - at) as usize)],
+                    at,
+                )?;
             }
             file.sync_all()?;
             sync_directory(path.parent().unwrap_or(Path::new("")))?;
         }
         Ok(Box::new(FileBackend::new(file).map_err(io::Error::other)?))
-    }
-
-    fn write_back(&self) {
-        if let Err(error) = File::open(&self.database).and_then(|file| file.sync_data()) {
-            tracing::debug!(%error, "the system could not write its cache back");
-        }
     }
 
     fn drop_cache(&self) {

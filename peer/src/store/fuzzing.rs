@@ -52,8 +52,12 @@ pub fn journal(groups: &[(u64, &[u8])], more: &[u8]) {
     let database = fresh();
     let meta = database.begin_read().expect("readable").open_table(META).expect("there");
     let store = meta.get(META_STORE).expect("readable").expect("a store has a number").value();
-    let mut bytes: Vec<u8> =
-        groups.iter().flat_map(|(number, payload)| encode_frame(store, *number, payload)).collect();
+    let mut bytes: Vec<u8> = groups
+        .iter()
+        .flat_map(|(number, payload)| {
+            encode_frame(store, *number, payload.len(), |frame| frame.extend(*payload))
+        })
+        .collect();
     bytes.extend(more);
     let recover = || {
         let file = InMemoryBackend::new();

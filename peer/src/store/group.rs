@@ -110,6 +110,9 @@ struct Group<'txn, 'a> {
 
 impl Group<'_, '_> {
     fn apply(&mut self, operation: &Operation) -> Result<Result<Outcome, StoreFault>, DbError> {
+        if !matches!(operation, Operation::Persist { .. }) {
+            self.transactions.write_appended()?;
+        }
         let (applied, mut outcome) = (&mut self.applied, Outcome::default());
         match operation {
             Operation::Persist { envelope, body, source, received } => {
@@ -187,6 +190,7 @@ impl Group<'_, '_> {
     ) -> Result<Result<Outcome, StoreFault>, DbError> {
         let (id, applied) = (envelope.id(), &mut self.applied);
         let position = if let Some(position) = self.transactions.find(envelope)? {
+            self.transactions.write_appended()?;
             match self.transactions.replace(position, envelope) {
                 // The next reader finds the damage and has the transaction removed.
                 Err(DbError::DamagedTransaction(_)) => {}
@@ -203,17 +207,18 @@ impl Group<'_, '_> {
             if let Err(detail) = check_readable(envelope, body) {
                 return Ok(Err(StoreFault::Failed(detail)));
             }
-            let position = match self.damage.position_of(&id) {
+            let lost_at = self.damage.position_of(&id);
+            if lost_at.is_some() {
+                self.transactions.write_appended()?;
+            }
+            let position = match lost_at {
                 Some(position) if !self.transactions.is_occupied(position)? => {
                     applied.is_unrepeatable = true;
+                    self.transactions.insert(position, envelope, body, received)?;
                     position
                 }
-                _ => {
-                    self.transactions.state.head += 1;
-                    self.transactions.state.head
-                }
+                _ => self.transactions.append(envelope, body, received)?,
             };
-            self.transactions.insert(position, envelope, body, received)?;
             if let Source::Client(_) = source {
                 self.transactions.outbox.insert(&range_index::key_of(envelope.key()), ())?;
             }

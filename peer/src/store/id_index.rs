@@ -16,7 +16,7 @@ use sorcha_peer_core::types::TxId;
 
 use super::database_slot::commit_unsynced;
 use super::error::DbError;
-use super::schema::{GROUP_OPS_MAX, IDS, LOG, NEW_IDS, open_if_exists};
+use super::schema::{IDS, LOG, NEW_IDS, open_if_exists};
 
 /// Ids in the buffer, about 6 MB. At 5,000 transactions a second this is reached just when [`MEAN_WAIT`] is.
 const BUFFERED_MAX: usize = 100_000;
@@ -24,6 +24,8 @@ const BUFFERED_MAX: usize = 100_000;
 const MEAN_WAIT: Duration = Duration::from_secs(20);
 /// While [`IDS`] has fewer rows, new ids are written to it at once: it has hardly more pages than a group would change.
 pub(super) const BUFFERED_FROM_ROWS: u64 = 1024;
+/// Ids that one step of the sweep moves (guess: some 30 ms of work).
+const SWEEP_MAX: usize = 4096;
 /// Ids in a row of [`NEW_IDS`], so that it fits a page.
 const IDS_PER_ROW: usize = 120;
 
@@ -81,7 +83,7 @@ impl IdBuffer {
             return 0;
         }
         let share = (now - *state.swept_at.get_or_insert(now)).div_duration_f64(MEAN_WAIT);
-        ((len as f64 * share) as usize).max(len.saturating_sub(BUFFERED_MAX)).min(GROUP_OPS_MAX)
+        ((len as f64 * share) as usize).max(len.saturating_sub(BUFFERED_MAX)).min(SWEEP_MAX)
     }
 
     /// Moves the next `count` ids to [`IDS`], or the rest of the round. `head` is the last assigned position.

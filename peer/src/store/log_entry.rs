@@ -58,7 +58,9 @@ impl LogEntry {
 
     /// The row for this entry at `position`.
     pub(super) fn into_row(self, position: u64) -> Vec<u8> {
-        let mut row = Self { checksum: None, ..self }.encode_to_vec();
+        let entry = Self { checksum: None, ..self };
+        let mut row = Vec::with_capacity(entry.encoded_len() + checksum::FIELD_BYTES);
+        entry.encode(&mut row).expect("a vector has room");
         checksum::append(&mut row, position);
         row
     }
@@ -133,6 +135,9 @@ pub(super) fn check_readable(envelope: &Envelope, body: &Body) -> Result<(), Str
 
 /// The chunk tree of a body of several chunks, by (level, block). The root is left out: the header has it.
 pub(super) fn tree_rows(body: &Body) -> Vec<((u8, u32), Vec<u8>)> {
+    if body.leaves().len() == 1 {
+        return Vec::new();
+    }
     let mut levels = tree::levels(body.leaves().to_vec());
     levels.pop();
     let mut rows = Vec::new();

@@ -29,6 +29,7 @@ mod group;
 mod id_index;
 mod idempotency_keys;
 mod journal;
+mod journal_record;
 mod labels;
 mod log_entry;
 mod log_items;
@@ -56,6 +57,7 @@ mod transaction_reader;
 mod transaction_tables;
 mod types;
 mod validity;
+mod write_behind;
 mod writer;
 
 use std::path::Path;
@@ -159,7 +161,7 @@ impl Store {
     ) -> Result<(Self, RecoveredState), OpenError> {
         let open_error = |error: DbError| error.to_open_error(file);
         let database = catch_panic(|| Ok(open::open_database(&*files, options.cache_bytes_max)?));
-        let database = database.map_err(open_error)?;
+        let (database, database_file) = database.map_err(open_error)?;
         open::prepare_layout(&database, file)?;
         let journal = catch_panic(|| journal::Journal::recover(&database, files.open_journal()?));
         let mut journal = journal.map_err(open_error)?;
@@ -167,7 +169,7 @@ impl Store {
             catch_panic(|| open::begin_run(&database, begin, (options.own, options.idempotency_key_age)));
         let (recovered, stats, head) = run.map_err(open_error)?;
         // The start was committed with a sync, and the groups of the journal with it.
-        journal.restart();
+        journal.note_synced(journal.mark());
         let stats = StoreStats { bytes: files.bytes(), ..stats };
         let shared = Arc::new(Shared {
             own: options.own,
@@ -191,7 +193,7 @@ impl Store {
         let thread = std::thread::Builder::new().name("store".to_owned());
         let writer = thread.spawn({
             let shared = Arc::clone(&shared);
-            move || writer::run(shared, journal)
+            move || writer::run(shared, journal, database_file)
         });
         let writer = writer.map_err(|error| {
             OpenError::failed(file, &format_args!("its thread could not be started: {error}"))
@@ -435,10 +437,16 @@ impl Store {
 
     /// The transaction that was accepted under this idempotency key within the configured time.
     pub fn find_idempotency_key(&self, key: &str) -> Result<Option<TxId>, StoreFault> {
+        Ok(self.find_idempotency_keys(&[key])?.pop().flatten())
+    }
+
+    /// The same for several keys, in their order.
+    pub(crate) fn find_idempotency_keys(&self, keys: &[&str]) -> Result<Vec<Option<TxId>>, StoreFault> {
         let now = (self.shared.clock)();
         self.shared.read(|snapshot| {
             let key_age = LogState::read(&snapshot.open_table(META)?)?.key_age;
-            Ok(idempotency_keys::find(&snapshot.open_table(IDEMPOTENCY_KEYS)?, key, now, key_age)?)
+            let table = snapshot.open_table(IDEMPOTENCY_KEYS)?;
+            keys.iter().map(|key| Ok(idempotency_keys::find(&table, key, now, key_age)?)).collect()
         })
     }
 

@@ -28,6 +28,7 @@ use super::schema::{
 };
 use super::transaction_tables::TransactionTables;
 use super::types::{RecoveredState, StoreStats};
+use super::write_behind::WriteBehindFile;
 use super::{declarations, labels, migrate, outbox, peer_records, positions, range_index};
 use crate::clock::{is_steady, wall_now};
 use crate::random;
@@ -36,11 +37,15 @@ use crate::random;
 const TEMPORARY_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
 /// Opens a database. A small one is verified, a large one only after a crash.
-pub(super) fn open_database(files: &dyn StoreFiles, cache_bytes_max: u64) -> Result<Database, DatabaseError> {
+pub(super) fn open_database(
+    files: &dyn StoreFiles,
+    cache_bytes_max: u64,
+) -> Result<(Database, WriteBehindFile), DatabaseError> {
     let mut builder = Builder::new();
     builder.set_cache_size(usize::try_from(cache_bytes_max).unwrap_or(usize::MAX));
     builder.set_check_integrity_on_open(files.bytes() <= VERIFY_BYTES_MAX);
-    files.open_database(&builder)
+    let file = WriteBehindFile::new(files.open_database()?);
+    Ok((builder.create_with_backend(file.clone())?, file))
 }
 
 /// The database file of a state directory, created where it is missing.
@@ -73,7 +78,7 @@ pub(super) fn create_new_database(directory: &Path) -> Result<Database, OpenErro
     open_or_create(&file, true).map_err(|error| OpenError::of_directory(directory, &error))?;
     let files = DirectoryFiles { database: file.clone() };
     let database = open_database(&files, TEMPORARY_CACHE_BYTES as u64);
-    let database = database.map_err(|error| DbError::from(error).to_open_error(&file))?;
+    let (database, _) = database.map_err(|error| DbError::from(error).to_open_error(&file))?;
     prepare_layout(&database, &file)?;
     Ok(database)
 }

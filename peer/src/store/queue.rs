@@ -20,6 +20,9 @@ const INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// A group with this many awaited operations starts at once (measured with 256 clients at `ack=1`: a limit of 256 gives 15 % fewer answers a
 /// second).
 const GROUP_ENOUGH: usize = 128;
+/// The same while local clients write too, because their next operation soon starts a group anyway (measured with five peers at 6,000
+/// transactions a second: 7 % less processor time).
+const GROUP_ENOUGH_WITH_CLIENTS: usize = 256;
 
 /// An operation with the reply to its caller, if that waits for one.
 pub(super) type Request = (Operation, Option<Reply<Outcome>>);
@@ -40,6 +43,8 @@ struct State {
     awaited: usize,
     /// Operations of local clients. They start a group at once: their headers have waited for a common signature already.
     by_clients: usize,
+    /// When a group last had one.
+    last_by_client: Option<Instant>,
     /// Awaited operations of the group that the writer has taken last, until it is answered.
     committing: usize,
     /// When the oldest operation without a waiting caller arrived.
@@ -67,6 +72,7 @@ impl Default for WriteQueue {
             bytes: 0,
             awaited: 0,
             by_clients: 0,
+            last_by_client: None,
             committing: 0,
             unawaited_since: None,
             pacer: GroupPacer::new(INTERVAL_MAX, GROUP_ENOUGH),
@@ -196,7 +202,7 @@ impl State {
     }
 
     fn take(&mut self, now: Instant) -> NextGroup {
-        let (mut requests, mut taken) = (Vec::new(), 0);
+        let (mut requests, mut taken) = (Vec::with_capacity(self.requests.len().min(GROUP_OPS_MAX)), 0);
         while let Some((operation, _)) = self.requests.front() {
             let bytes = operation.bytes();
             let is_full = requests.len() >= GROUP_OPS_MAX || taken + bytes > GROUP_BYTES_MAX;
@@ -215,7 +221,15 @@ impl State {
         if self.requests.is_empty() {
             self.unawaited_since = None;
         }
-        self.by_clients -= requests.iter().filter(|(operation, _)| operation.is_by_client()).count();
+        let by_clients = requests.iter().filter(|(operation, _)| operation.is_by_client()).count();
+        self.by_clients -= by_clients;
+        let recent = self.last_by_client.filter(|last| now < *last + 2 * INTERVAL_MAX);
+        self.last_by_client = if by_clients > 0 { Some(now) } else { recent };
+        self.pacer.set_size_enough(if self.last_by_client.is_some() {
+            GROUP_ENOUGH_WITH_CLIENTS
+        } else {
+            GROUP_ENOUGH
+        });
         let is_last = self.is_closed && self.requests.is_empty();
         NextGroup { requests, reopen: self.reopen.take(), is_last }
     }
@@ -273,6 +287,23 @@ mod tests {
         assert!(!is_due(&queue));
         push_by_peer(&queue);
         assert!(is_due(&queue));
+    }
+
+    #[test]
+    fn while_clients_write_too_a_group_grows_larger() {
+        for (has_clients, enough) in [(false, GROUP_ENOUGH), (true, GROUP_ENOUGH_WITH_CLIENTS)] {
+            let queue = busy_queue();
+            if has_clients {
+                push_by_client(&queue);
+                assert_eq!(take(&queue), 1);
+            }
+            // As if a large group were being committed.
+            queue.state.lock().committing = 1000;
+            (1..enough).for_each(|_| push_by_peer(&queue));
+            assert!(!is_due(&queue));
+            push_by_peer(&queue);
+            assert!(is_due(&queue));
+        }
     }
 
     #[test]

@@ -7,8 +7,8 @@ use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Val
 
 /// Version of this layout. A store of a higher version is refused; one of a lower version is migrated when it is opened. Version 1 lacks
 /// [`META_HEAD`], [`META_FLOOR`], [`META_BYTES`] and [`CERTIFICATE_TIMES`], version 2 a journal, version 3 the tables of private registers,
-/// version 4 [`NEW_IDS`] .
-pub(super) const SCHEMA: u64 = 5;
+/// version 4 [`NEW_IDS`], version 5 a journal of several blocks.
+pub(super) const SCHEMA: u64 = 6;
 /// The first version with a journal.
 pub(super) const JOURNAL_SCHEMA: u64 = 3;
 /// The first version with private registers.
@@ -197,17 +197,17 @@ pub(super) const QUEUE_OPS_MAX: usize = 16_384;
 /// Bytes that wait for the writer; while they do, further operations are refused (guess). The size of the new operation does not count:
 /// a large body that is refused has to be fetched from other peers again.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Operations in one group (guess: some 30 ms of work).
-pub(super) const GROUP_OPS_MAX: usize = 4096;
+/// Operations in one group, so that a backlog of transactions with bodies of 1 KiB passes through the journal.
+pub(super) const GROUP_OPS_MAX: usize = 448;
 /// Bytes in one group, not counting one larger body (guess: within the smallest useful cache).
 pub(super) const GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Size of the journal's file, allocated in advance. With a longer one the sync of the database, during which no group starts, takes too long
-/// (measured: docs/internals/benchmarks.md). [`RESERVE_BYTES`] has room for the same data in the database.
-pub(super) const JOURNAL_BYTES: u64 = 1024 * 1024;
-/// Size of the journal of layouts 3 and 4.
-pub(super) const EARLIER_JOURNAL_BYTES: u64 = 2 * 1024 * 1024;
-/// Larger groups are written to the database at once: their cost is the bytes, which the journal would write a second time (guess).
-pub(super) const JOURNAL_GROUP_BYTES_MAX: usize = 256 * 1024;
+/// The unit in which the journal grows and is reused. The first block is allocated in advance.
+pub(super) const JOURNAL_BLOCK_BYTES: u64 = 1024 * 1024;
+/// Blocks of the journal. When all are in use, the next group waits for a sync of the database (guess: a second at 10,000 transactions a second).
+pub(super) const JOURNAL_BLOCKS_MAX: u64 = 16;
+/// A group with a larger operation is written to the database at once: its cost is the bytes, which the journal would write a second time
+/// (guess).
+pub(super) const JOURNAL_OPERATION_BYTES_MAX: usize = 256 * 1024;
 /// Bytes that stay free on the disk: for the repair of the database at the next start and the logs of other programs (guess).
 pub(super) const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
 /// Databases up to this size are verified at every start (measured: 0.3 s per 100 MB), larger ones only after a crash.

@@ -36,6 +36,8 @@ pub(super) struct TransactionTables<'txn> {
     pub(super) outbox: Table<'txn, &'static [u8; 40], ()>,
     ids: IdIndex<'txn>,
     log: Table<'txn, u64, &'static [u8]>,
+    /// Rows that [`Self::write_appended`] adds to the end of `log`, together because that is cheaper.
+    appended: Vec<(u64, Vec<u8>)>,
     segments: Table<'txn, (u64, u32), &'static [u8]>,
     trees: Table<'txn, (u64, u8, u32), &'static [u8]>,
     removed_labels: RemovedLabels<'txn>,
@@ -69,6 +71,7 @@ impl<'txn> TransactionTables<'txn> {
             outbox: txn.open_table(OUTBOX)?,
             ids: IdIndex::open(txn, ids)?,
             log: txn.open_table(LOG)?,
+            appended: Vec::new(),
             segments: txn.open_table(SEGMENTS)?,
             trees: txn.open_table(TREES)?,
             removed_labels: RemovedLabels::open(txn)?,
@@ -83,6 +86,7 @@ impl<'txn> TransactionTables<'txn> {
 
     /// Writes what changes with the transactions, once for all of them.
     pub(super) fn write_state(&mut self) -> Result<(), DbError> {
+        self.write_appended()?;
         self.index_inserted()?;
         self.ids.write_new()?;
         self.open_order.index_inserted()?;
@@ -156,6 +160,49 @@ impl<'txn> TransactionTables<'txn> {
         body: &Body,
         received: WallTime,
     ) -> Result<(), DbError> {
+        let row = self.insert_beside_log(position, envelope, body, received)?;
+        self.log.insert(position, row.as_slice())?;
+        Ok(())
+    }
+
+    /// Adds a new transaction at the next position, and returns that. Call [`Self::write_appended`] before any method but this one and
+    /// [`Self::find`].
+    pub(super) fn append(
+        &mut self,
+        envelope: &Envelope,
+        body: &Body,
+        received: WallTime,
+    ) -> Result<u64, DbError> {
+        self.state.head += 1;
+        let row = self.insert_beside_log(self.state.head, envelope, body, received)?;
+        self.appended.push((self.state.head, row));
+        Ok(self.state.head)
+    }
+
+    /// Writes the log entries of [`Self::append`].
+    pub(super) fn write_appended(&mut self) -> Result<(), DbError> {
+        // A cursor pays only for several rows.
+        if self.appended.len() <= 1 {
+            if let Some((position, row)) = self.appended.pop() {
+                self.log.insert(position, row.as_slice())?;
+            }
+            return Ok(());
+        }
+        let mut end = self.log.upper_bound_mut(Bound::<u64>::Unbounded)?;
+        for (position, row) in self.appended.drain(..) {
+            end.insert_before(position, row.as_slice())?;
+        }
+        Ok(end.close()?)
+    }
+
+    /// Writes body and indices of a new transaction, and returns its log entry.
+    fn insert_beside_log(
+        &mut self,
+        position: u64,
+        envelope: &Envelope,
+        body: &Body,
+        received: WallTime,
+    ) -> Result<Vec<u8>, DbError> {
         self.certificates.insert(envelope)?;
         let mut bytes = INDEX_BYTES;
         let is_inline = body.bytes().len() <= INLINE_BYTES_MAX;
@@ -171,10 +218,10 @@ impl<'txn> TransactionTables<'txn> {
         }
         let body = is_inline.then(|| body.bytes().clone());
         let row = LogEntry::encode_row(position, envelope, received.as_unix_ms(), body);
-        self.log.insert(position, row.as_slice())?;
         self.ids.insert(envelope.id(), position, position > self.head_before)?;
         self.state.count_bytes(bytes + row.len() as u64, 0, envelope.header().private.is_some());
-        self.add_to_orders(envelope)
+        self.add_to_orders(envelope)?;
+        Ok(row)
     }
 
     fn add_to_orders(&mut self, envelope: &Envelope) -> Result<(), DbError> {

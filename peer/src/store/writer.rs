@@ -1,9 +1,8 @@
-//! The writer thread. It takes groups of operations from the queue, commits and syncs them, and only then answers. After an error of the disk
-//! it reopens the database.
+//! The writer thread. It takes groups of operations from the queue, makes them durable, and only then answers. From time to time a checkpoint
+//! syncs the database, which frees the journal. After an error of the disk it reopens the database.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use redb::WriteTransaction;
@@ -12,12 +11,16 @@ use sorcha_peer_core::event::StoreFault;
 use super::error::{DbError, catch_panic};
 use super::group::{self, AppliedGroup};
 
-use super::journal::{self, Journal};
+use super::journal::{self, Journal, JournalMark};
 use super::open::open_database;
 use super::operation::{Operation, Outcome, Reply};
 use super::queue::{NextGroup, Request, refuse};
-use super::schema::{COMPACT_LIVE_BYTES_MAX, COMPACT_PART, QUICK_REPAIR_FROM_BYTES, RESERVE_BYTES};
+use super::schema::{
+    COMPACT_LIVE_BYTES_MAX, COMPACT_PART, JOURNAL_BLOCK_BYTES, JOURNAL_BLOCKS_MAX, QUICK_REPAIR_FROM_BYTES,
+    RESERVE_BYTES,
+};
 use super::shared::Shared;
+use super::write_behind::WriteBehindFile;
 
 /// First pause between attempts on a failing disk; it doubles until a commit succeeds (guess).
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -33,13 +36,16 @@ const COMPACT_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// How long after a group the database is synced (guess). Groups are durable in the journal, except those with only the records of
 /// other peers.
 const SYNC_AFTER: Duration = Duration::from_secs(30);
-/// The same once the journal is half full, so that groups rarely find it full (guess).
+/// The same once the journal has [`SYNC_SOON_FROM_BYTES`] that the database has not synced, so that it stays small (guess).
 const SYNC_SOON_AFTER: Duration = Duration::from_secs(1);
-/// How often the writer checks whether the system has written its cache back (guess: a small part of [`SYNC_SOON_AFTER`]).
-const WRITE_BACK_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+const SYNC_SOON_FROM_BYTES: u64 = JOURNAL_BLOCK_BYTES / 2;
+/// With this many a checkpoint starts at once (guess: the rest of the journal lasts until it ends).
+const SYNC_NOW_FROM_BYTES: u64 = JOURNAL_BLOCKS_MAX * JOURNAL_BLOCK_BYTES / 4;
+/// How often a writer without work checks whether the running checkpoint has ended (guess: about as long as one takes).
+const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs until the store is closed.
-pub(super) fn run(shared: Arc<Shared>, journal: Journal) {
+pub(super) fn run(shared: Arc<Shared>, journal: Journal, database_file: WriteBehindFile) {
     let mut writer = Writer {
         shared,
         retry_pause: RETRY_PAUSE_MIN,
@@ -47,10 +53,10 @@ pub(super) fn run(shared: Arc<Shared>, journal: Journal) {
         refuse_until: None,
         must_sync: false,
         journal: Some(journal),
-        has_unsynced_commits: false,
+        database_file,
         sync_at: None,
-        write_back: None,
-
+        checkpoint: None,
+        has_spare_space: true,
         compacted_at: None,
     };
     writer.run();
@@ -67,11 +73,13 @@ struct Writer {
     must_sync: bool,
     /// `None` while the database is closed.
     journal: Option<Journal>,
-    has_unsynced_commits: bool,
+    database_file: WriteBehindFile,
+    /// When the next checkpoint starts; `None` while no commit needs one. A checkpoint is a synced commit of the groups in the journal.
     sync_at: Option<Instant>,
-    /// A thread that makes the system write its cache back, so that little is left for the synced commit, which blocks all groups.
-    write_back: Option<JoinHandle<()>>,
-
+    /// The end of the groups that the running checkpoint syncs.
+    checkpoint: Option<JournalMark>,
+    /// The disk had room for a journal of full length, and for its groups in the database, before the last group.
+    has_spare_space: bool,
     compacted_at: Option<Instant>,
 }
 
@@ -80,9 +88,6 @@ impl Drop for Writer {
     fn drop(&mut self) {
         self.shared.queue.refuse_all();
         self.journal = None;
-        if let Some(write_back) = self.write_back.take() {
-            let _panicked = write_back.join();
-        }
         self.shared.close();
     }
 }
@@ -90,9 +95,10 @@ impl Drop for Writer {
 impl Writer {
     fn run(&mut self) {
         loop {
-            let deadline = self.reopen_at.as_ref().map(|(at, _)| *at).or(self.sync_at);
-
+            let poll_at = self.checkpoint.map(|_| Instant::now() + CHECKPOINT_POLL_INTERVAL);
+            let deadline = self.reopen_at.as_ref().map(|(at, _)| *at).or(poll_at).or(self.sync_at);
             let NextGroup { requests, reopen, is_last } = self.shared.queue.take(deadline);
+            self.finish_checkpoint();
             if reopen.is_some_and(|generation| generation == self.shared.database.generation()) {
                 self.close_database();
             }
@@ -103,11 +109,11 @@ impl Writer {
                     Err(fault) => self.refuse(requests.into_iter().map(|(_, reply)| reply), &fault),
                 }
             }
-            if is_last || (self.sync_at.is_some_and(|at| at <= Instant::now()) && self.is_written_back()) {
-                self.sync_database();
-            }
             if is_last {
-                return;
+                return self.start_checkpoint(false);
+            }
+            if self.checkpoint.is_none() && self.sync_at.is_some_and(|at| at <= Instant::now()) {
+                self.start_checkpoint(true);
             }
         }
     }
@@ -182,7 +188,7 @@ impl Writer {
         let shared = Arc::clone(&self.shared);
         let journal = self.journal.as_mut().ok_or(DbError::Closed)?;
 
-        let fits_journal = !self.must_sync && journal.accepts(operations);
+        let fits_journal = !self.must_sync && journal.accepts(operations, self.has_spare_space);
         let mut writes = shared.database.lock_writes();
         if !fits_journal {
             // So that readers need not wait for the sync.
@@ -208,7 +214,12 @@ impl Writer {
         if fits_journal && !group.is_unrepeatable {
             journal.append(operations, now, group.head_before)?;
             writes.keep(txn);
-            let time = if journal.is_half_full() { SYNC_SOON_AFTER } else { SYNC_AFTER };
+            let time = match journal.unsynced_bytes() {
+                _ if self.checkpoint.is_some() => SYNC_SOON_AFTER,
+                SYNC_NOW_FROM_BYTES.. => Duration::ZERO,
+                SYNC_SOON_FROM_BYTES.. => SYNC_SOON_AFTER,
+                _ => SYNC_AFTER,
+            };
             self.sync_within(time);
         } else {
             journal.skip_group();
@@ -218,65 +229,73 @@ impl Writer {
         Ok(group)
     }
 
-    /// Schedules the sync of the database after a commit without one.
+    /// Schedules a checkpoint after a commit without a sync.
     fn sync_within(&mut self, time: Duration) {
         let now = Instant::now();
         if self.sync_at.is_none_or(|at| at > now + 2 * time) {
             self.sync_at = Some(now + with_jitter(time));
         }
-        self.has_unsynced_commits = true;
     }
 
     /// Commits with a sync, which also makes all earlier commits durable.
-    fn commit_synced(&mut self, mut txn: WriteTransaction) -> Result<(), DbError> {
-        txn.set_quick_repair(self.shared.stats().bytes >= QUICK_REPAIR_FROM_BYTES);
-        txn.commit()?;
-        (self.must_sync, self.has_unsynced_commits) = (false, false);
-        (self.sync_at, self.write_back) = (None, None);
+    fn commit_synced(&mut self, txn: WriteTransaction) -> Result<(), DbError> {
+        self.prepare_sync(txn).commit()?;
+        (self.must_sync, self.sync_at, self.checkpoint) = (false, None, None);
         if let Some(journal) = &mut self.journal {
-            journal.restart();
+            journal.note_synced(journal.mark());
         }
         Ok(())
     }
 
-    /// Syncs the database. After an error nothing is lost that was answered, but transactions are refused until a sync succeeds.
-    fn sync_database(&mut self) {
-        self.sync_at = None;
-        if !self.has_unsynced_commits {
+    fn prepare_sync(&self, mut txn: WriteTransaction) -> WriteTransaction {
+        txn.set_quick_repair(self.shared.stats().bytes >= QUICK_REPAIR_FROM_BYTES);
+        txn
+    }
+
+    /// Syncs all groups in the database. With `may_defer` another thread does the writing, and later groups go on meanwhile.
+    fn start_checkpoint(&mut self, may_defer: bool) {
+        if self.sync_at.take().is_none() {
             return;
         }
         let shared = Arc::clone(&self.shared);
-        let synced = catch_panic(|| {
+        let started = catch_panic(|| {
             let mut writes = shared.database.lock_writes();
-            // In two steps, so that readers need not wait for the sync.
-            writes.commit()?;
             let txn = writes.take()?;
-            drop(writes);
-            self.commit_synced(txn)
+            if may_defer && !self.must_sync {
+                self.database_file.defer(|| self.prepare_sync(txn).commit())?;
+                self.checkpoint = self.journal.as_ref().map(Journal::mark);
+            } else {
+                self.commit_synced(txn)?;
+            }
+            writes.release_readers();
+            Ok(())
         });
-        if let Err(error) = synced {
-            let retry_at = self.next_retry();
-            self.refuse_until = Some((retry_at, error.to_fault(&self.shared.file)));
-            // Where it does not open, the next group is refused.
-            let _opened = self.reopen(&error);
-            self.sync_at = Some(retry_at);
+        if let Err(error) = started {
+            self.retry_checkpoint(&error);
         }
-        self.shared.update_size();
     }
 
-    /// Whether the system has written its cache back. Starts that where necessary, and sets when to check again.
-    fn is_written_back(&mut self) -> bool {
-        if !self.has_unsynced_commits || self.write_back.as_ref().is_some_and(JoinHandle::is_finished) {
-            return true;
+    /// Frees the journal's blocks if the running checkpoint has reached the disk.
+    fn finish_checkpoint(&mut self) {
+        let (Some(mark), Some(journal)) = (self.checkpoint, &mut self.journal) else { return };
+        match self.database_file.is_synced() {
+            Ok(false) => {}
+            Ok(true) => {
+                journal.note_synced(mark);
+                self.checkpoint = None;
+                self.shared.update_size();
+            }
+            Err(error) => self.retry_checkpoint(&error.into()),
         }
-        self.sync_at = Some(Instant::now() + WRITE_BACK_CHECK_INTERVAL);
-        if self.write_back.is_none() {
-            let shared = Arc::clone(&self.shared);
-            let thread = std::thread::Builder::new().name("store-writeback".to_owned());
-            self.write_back = thread.spawn(move || shared.files.write_back()).ok();
-        }
-        // Without a thread the synced commit writes everything.
-        self.write_back.is_none()
+    }
+
+    /// Handles a failed checkpoint. The journal has all that was answered, but transactions are refused until a sync succeeds.
+    fn retry_checkpoint(&mut self, error: &DbError) {
+        let retry_at = self.next_retry();
+        self.refuse_until = Some((retry_at, error.to_fault(&self.shared.file)));
+        // Where it does not open, the next group is refused.
+        let _opened = self.reopen(error);
+        self.sync_at = self.sync_at.and(Some(retry_at));
     }
 
     /// Returns space to the system after retention, where that is worth it, quick, and no caller waits. Other free pages are reused.
@@ -303,16 +322,18 @@ impl Writer {
     }
 
     /// Refuses a group before the disk is full: an error would close the session of the database.
-    fn check_space(&self, requests: &[Request]) -> Result<(), StoreFault> {
+    fn check_space(&mut self, requests: &[Request]) -> Result<(), StoreFault> {
         if let Some((until, fault)) = &self.refuse_until
             && Instant::now() < *until
         {
             return Err(fault.clone());
         }
         let Some(available) = self.shared.files.available_bytes() else { return Ok(()) };
+        self.has_spare_space = available >= RESERVE_BYTES + 3 * JOURNAL_BLOCKS_MAX * JOURNAL_BLOCK_BYTES;
         let bytes: usize = requests.iter().map(|(operation, _)| operation.bytes()).sum();
+        let unsynced = self.journal.as_ref().map_or(0, Journal::unsynced_bytes);
         // Pages are copied on write: about twice the bytes, and the indices.
-        let needed = RESERVE_BYTES + 2 * bytes as u64;
+        let needed = RESERVE_BYTES + 2 * (bytes as u64 + unsynced);
         // Pages that retention has freed are used before the file grows.
         let stats = self.shared.stats();
         let free_inside = stats.bytes.saturating_sub(stats.live_bytes * FILE_BYTES_PER_LIVE_BYTE);
@@ -340,7 +361,7 @@ impl Writer {
     }
 
     fn close_database(&mut self) {
-        self.journal = None;
+        (self.journal, self.checkpoint, self.sync_at) = (None, None, None);
         if let Err(error) = self.shared.database.close() {
             tracing::debug!(error = %error.to_fault(&self.shared.file), "closing the database after an error");
         }
@@ -359,17 +380,16 @@ impl Writer {
         }
         let files = &*self.shared.files;
         let opened = catch_panic(|| {
-            let database = open_database(files, self.shared.cache_bytes_max)?;
-            let journal = Journal::recover(&database, files.open_journal()?)?;
-            Ok((database, journal))
+            let (database, file) = open_database(files, self.shared.cache_bytes_max)?;
+            let journal = file.tolerate_full_disk(|| Journal::recover(&database, files.open_journal()?))?;
+            Ok((database, file, journal))
         });
         match opened {
-            Ok((database, journal)) => {
+            Ok((database, file, journal)) => {
                 self.reopen_at = None;
                 self.must_sync = true;
-                self.has_unsynced_commits = journal.has_unsynced_groups();
-                self.sync_at = self.has_unsynced_commits.then(|| Instant::now() + SYNC_SOON_AFTER);
-                self.journal = Some(journal);
+                self.sync_at = (journal.unsynced_bytes() > 0).then(|| Instant::now() + SYNC_SOON_AFTER);
+                (self.journal, self.database_file) = (Some(journal), file);
                 self.shared.ids.clear();
                 self.shared.database.put(database);
                 Ok(())

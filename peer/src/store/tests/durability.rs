@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::super::schema::JOURNAL_GROUP_BYTES_MAX;
+use super::super::schema::JOURNAL_OPERATION_BYTES_MAX;
 use super::*;
 
 /// Power failures that `no_power_failure_loses_a_durable_transaction` tries; `SORCHA_STORE_SEEDS` sets another number.
@@ -220,7 +220,7 @@ fn refuse(seed: u64, refused: &Transaction) -> bool {
 
 #[test]
 fn a_transaction_refused_for_a_failed_sync_is_complete_or_missing() {
-    let [small, large] = [10, JOURNAL_GROUP_BYTES_MAX].map(|size| transaction(9, 9, vec![9; size]));
+    let [small, large] = [10, JOURNAL_OPERATION_BYTES_MAX].map(|size| transaction(9, 9, vec![9; size]));
     for refused in [&small, &large] {
         let there = std::thread::scope(|scope| {
             let cases: Vec<_> = (0..16).map(|seed| scope.spawn(move || refuse(seed, refused))).collect();

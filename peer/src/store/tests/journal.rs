@@ -2,7 +2,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::super::schema::{JOURNAL_BYTES, JOURNAL_GROUP_BYTES_MAX};
+use super::super::schema::{JOURNAL_BLOCK_BYTES, JOURNAL_OPERATION_BYTES_MAX};
 use super::super::{CursorState, OpenError};
 use super::*;
 
@@ -55,9 +55,9 @@ fn frames_of_earlier_programs_are_read() {
 }
 
 #[test]
-fn the_longer_journal_of_earlier_layouts_is_read_to_its_end() {
+fn frames_are_found_in_every_block() {
     let [database, mut journal] = journaled(3);
-    journal.splice(..0, vec![0; JOURNAL_BYTES as usize]);
+    journal.splice(..0, vec![0; JOURNAL_BLOCK_BYTES as usize]);
     assert_eq!(held([database, journal]), 3);
 }
 
@@ -132,11 +132,11 @@ fn frames_of_another_store_are_ignored() {
 }
 
 #[test]
-fn a_half_full_journal_restarts_after_the_database_has_synced() {
+fn half_a_block_of_the_journal_is_reused_after_the_database_has_synced() {
     let disk = FaultyDisk::default();
     let (store, _) = open_on(&disk);
     for number in 1..=4 {
-        let eighth = vec![number as u8; JOURNAL_BYTES as usize / 8];
+        let eighth = vec![number as u8; JOURNAL_BLOCK_BYTES as usize / 8];
         assert_eq!(persist(&store, transaction(number, number, eighth)), Ok(number));
     }
     let begin = std::time::Instant::now();
@@ -176,21 +176,39 @@ fn an_operation_without_a_waiting_caller_causes_no_sync() {
 }
 
 #[test]
-fn large_groups_and_groups_that_do_not_fit_are_synced_in_the_database() {
+fn large_groups_are_synced_in_the_database() {
     let disk = FaultyDisk::default();
     let (store, _) = open_on(&disk);
-    let large = transaction(1, 1, vec![1; JOURNAL_GROUP_BYTES_MAX]);
+    let large = transaction(1, 1, vec![1; JOURNAL_OPERATION_BYTES_MAX]);
     assert_eq!(persist(&store, large), Ok(1));
     assert_eq!(frames(&disk.durable()[1]), [0; 0]);
-    let medium = JOURNAL_GROUP_BYTES_MAX / 2;
-    let number = JOURNAL_BYTES / medium as u64 + 2;
-    for number in 2..=number {
-        assert_eq!(persist(&store, transaction(number, number, vec![number as u8; medium])), Ok(number));
-    }
+    assert_eq!(persist(&store, small(2)), Ok(2));
+    assert_eq!(persist(&store, transaction(3, 3, vec![3; JOURNAL_OPERATION_BYTES_MAX])), Ok(3));
+    let [database, _] = disk.durable();
+    store.close();
+    assert_eq!(held([database, Vec::new()]), 3, "it has synced the groups before it too");
+}
+
+#[test]
+fn a_group_has_each_certificate_twice_at_most() {
+    let disk = FaultyDisk::default();
+    let (store, _) = open_on(&disk);
+    // The certificate depends on the number modulo 3.
+    let transactions = [3, 6, 9, 1, 4, 12, 7, 2].map(small);
+    let gathering = store.gather();
+    let answers = transactions.clone().map(|transaction| submit(&store, transaction, ""));
+    drop(gathering);
+    assert!(answers.iter().all(|answer| matches!(answer.recv_timeout(TIMEOUT), Ok(Ok(_)))));
     let image = disk.durable();
     store.close();
-    assert!(held([image[0].clone(), Vec::new()]) > 1, "the group that did not fit synced all before it");
-    assert_eq!(held(image), number);
+    let copies = image[1].windows(12).filter(|bytes| bytes == b"certificate ").count();
+    assert!(copies == 5 || frames(&image[1]).len() > 1, "{copies} copies");
+    let (store, _) = try_open(image).expect("opens");
+    for (envelope, _) in transactions {
+        let stored = store.transaction(&envelope.id()).expect("readable");
+        assert_eq!(stored.map(|stored| stored.envelope), Some(envelope));
+    }
+    store.close();
 }
 
 #[test]

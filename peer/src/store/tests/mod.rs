@@ -1,6 +1,7 @@
 //! Tests of the store through its interface. This file has what they share: transactions, stores, and waiting for replies.
 
 mod bench;
+mod checkpoints;
 mod damage;
 mod durability;
 mod id_buffer;

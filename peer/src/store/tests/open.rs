@@ -69,7 +69,7 @@ fn a_store_of_a_newer_version_is_refused_unchanged() {
     drop(database);
     let before = std::fs::read(&file).expect("readable");
     let said = refused(directory.path());
-    assert!(said.contains("has layout 7, this program reads layouts up to 5: run the newer"), "{said}");
+    assert!(said.contains("has layout 7, this program reads layouts up to 6: run the newer"), "{said}");
     assert!(check(directory.path()).expect_err("refused").to_string().contains("has layout 7"));
     let unchanged = std::fs::read(&file).expect("readable").len() == before.len();
     assert!(unchanged);
@@ -115,7 +115,7 @@ fn a_store_of_layout_1_is_migrated_with_all_its_data() {
     assert_eq!(retention::step(&store, 3, u64::MAX, u64::MAX).expect("durable").removed, 2);
     store.close();
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (5, 3, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (6, 3, vec![]));
 }
 
 #[test]
@@ -142,13 +142,14 @@ fn a_store_of_layout_2_gets_a_journal() {
     assert_eq!(persist(&store, small(2)), Ok(2));
     store.close();
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (5, 2, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (6, 2, vec![]));
 }
 
 #[test]
-fn stores_of_layouts_3_and_4_are_migrated_with_the_groups_in_their_journals() {
+fn stores_of_layouts_3_to_5_are_migrated_with_the_groups_in_their_journals() {
     migrate_with_journal(3);
     migrate_with_journal(4);
+    migrate_with_journal(5);
 }
 
 fn migrate_with_journal(layout: u64) {
@@ -163,7 +164,7 @@ fn migrate_with_journal(layout: u64) {
     std::fs::write(directory.path().join(DATABASE_FILE), database).expect("written");
     std::fs::write(directory.path().join(JOURNAL_FILE), journal).expect("written");
     super::repair::edit_database(directory.path(), |txn| {
-        assert!(txn.delete_table(NEW_IDS)?);
+        assert!(layout == 5 || txn.delete_table(NEW_IDS)?);
         if layout == 3 {
             assert!(
                 txn.delete_table(REGISTERS)?
@@ -180,7 +181,7 @@ fn migrate_with_journal(layout: u64) {
     assert_eq!((recovered.transactions, store.stats().open_transactions), (3, 3));
     store.close();
     let report = check(directory.path()).expect("checked");
-    assert_eq!((report.layout, report.transactions, report.faults), (5, 3, vec![]));
+    assert_eq!((report.layout, report.transactions, report.faults), (6, 3, vec![]));
 }
 
 #[test]

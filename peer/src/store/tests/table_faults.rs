@@ -218,7 +218,7 @@ fn a_report_is_written_as_json() {
     store.close();
     let report = serde_json::to_value(check(directory.path()).expect("checked")).expect("serialisable");
     for (field, expected) in
-        [("layout", 5), ("transactions", 1), ("bodyBytes", 6), ("certificates", 1), ("cursors", 0)]
+        [("layout", 6), ("transactions", 1), ("bodyBytes", 6), ("certificates", 1), ("cursors", 0)]
     {
         assert_eq!(report[field], expected, "{field}");
     }

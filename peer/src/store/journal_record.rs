@@ -1,0 +1,260 @@
+//! The payload of a frame of the journal: the operations of a group in Protocol Buffers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sorcha_peer_core::delivery::CursorState;
+use sorcha_peer_core::envelope::{Envelope, SyncKey};
+use sorcha_peer_core::tree::Body;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+
+use super::cursors::CursorFilter;
+use super::declarations::RegisterRecord;
+use super::error::DbError;
+use super::log_entry::{decode_header, published_again};
+use super::operation::Operation;
+use super::types::Source;
+use super::{checksum, peer_records};
+
+/// How often a group has a certificate, so that a repair finds one although the disk has damaged the other.
+const CERTIFICATE_COPIES: usize = 2;
+
+/// The payload of a frame.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct GroupRecord {
+    /// The clock that the group was applied with.
+    #[prost(uint64, tag = "1")]
+    pub(super) now_unix_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub(super) operations: Vec<OperationRecord>,
+    /// The last position assigned before the group; the first programs of this layout did not write it.
+    #[prost(uint64, optional, tag = "3")]
+    pub(super) head: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct OperationRecord {
+    #[prost(oneof = "OperationKind", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    kind: Option<OperationKind>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum OperationKind {
+    #[prost(message, tag = "1")]
+    Persist(PersistRecord),
+    #[prost(message, tag = "2")]
+    Acknowledge(AcknowledgeRecord),
+    /// Name of a cursor.
+    #[prost(string, tag = "3")]
+    DeleteCursor(String),
+    /// An encoded `SignedRecord`.
+    #[prost(bytes = "bytes", tag = "4")]
+    SaveRecord(Bytes),
+    /// Id of a peer.
+    #[prost(bytes = "bytes", tag = "5")]
+    DeleteRecord(Bytes),
+    /// Without a body.
+    #[prost(message, tag = "6")]
+    Replace(PersistRecord),
+    #[prost(message, tag = "7")]
+    RemoveFromOutbox(RemoveFromOutboxRecord),
+    #[prost(message, tag = "8")]
+    SaveRegister(SaveRegisterRecord),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct SaveRegisterRecord {
+    #[prost(message, optional, tag = "1")]
+    register: Option<RegisterRecord>,
+    /// Id of the store's peer.
+    #[prost(bytes = "bytes", tag = "2")]
+    own: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct PersistRecord {
+    #[prost(bytes = "bytes", tag = "1")]
+    signed: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    signature: Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    certificate: Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    body: Bytes,
+    #[prost(string, tag = "5")]
+    idempotency_key: String,
+    #[prost(uint64, tag = "6")]
+    received_unix_ms: u64,
+    /// Another peer sent it, not a client.
+    #[prost(bool, tag = "7")]
+    is_by_peer: bool,
+    /// When it was published again; 0: never.
+    #[prost(uint64, tag = "8")]
+    again_unix_ms: u64,
+    /// In place of `certificate`: it is the first one in the group with this checksum.
+    #[prost(fixed64, optional, tag = "9")]
+    certificate_checksum: Option<u64>,
+}
+
+impl PersistRecord {
+    fn new(envelope: &Envelope) -> Self {
+        Self {
+            signed: envelope.signed().clone(),
+            signature: envelope.signature().clone(),
+            certificate: envelope.certificate().clone(),
+            again_unix_ms: envelope.again().map_or(0, WallTime::as_unix_ms),
+            ..Self::default()
+        }
+    }
+
+    fn envelope(&self) -> Result<Arc<Envelope>, DbError> {
+        let (signed, signature) = (self.signed.clone(), self.signature.clone());
+        let (header, again) = (decode_header(&signed)?, published_again(self.again_unix_ms));
+        let certificate = self.certificate.clone();
+        Ok(Arc::new(Envelope::published_again(header, signed, again, signature, certificate)))
+    }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RemoveFromOutboxRecord {
+    /// Publication time of each transaction.
+    #[prost(uint64, repeated, tag = "1")]
+    published_unix_ms: Vec<u64>,
+    /// The ids, concatenated.
+    #[prost(bytes = "bytes", tag = "2")]
+    ids: Bytes,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct AcknowledgeRecord {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(uint64, tag = "2")]
+    position: u64,
+    /// First and last position of each run.
+    #[prost(uint64, repeated, tag = "3")]
+    ahead: Vec<u64>,
+    #[prost(message, optional, tag = "4")]
+    filter: Option<CursorFilter>,
+}
+
+/// The records of a group's operations. Only the first [`CERTIFICATE_COPIES`] transactions of a signer have its certificate.
+pub(super) fn record_operations(operations: &[Operation]) -> Vec<OperationRecord> {
+    let mut records: Vec<_> = operations.iter().filter_map(OperationRecord::new).collect();
+    let mut written: BTreeMap<u64, (Bytes, usize)> = BTreeMap::new();
+    for record in &mut records {
+        let Some(OperationKind::Persist(record)) = &mut record.kind else { continue };
+        let checksum = checksum::compute(&record.certificate, 0);
+        let (first, uses) = written.entry(checksum).or_insert_with(|| (record.certificate.clone(), 0));
+        // Another certificate may have the same checksum.
+        if *first == record.certificate {
+            *uses += 1;
+            if *uses > CERTIFICATE_COPIES {
+                (record.certificate, record.certificate_checksum) = (Bytes::new(), Some(checksum));
+            }
+        }
+    }
+    records
+}
+
+/// The reverse of [`record_operations`]. A certificate that is not found stays empty, so that its signature does not verify.
+pub(super) fn read_operations(
+    records: Vec<OperationRecord>,
+) -> impl Iterator<Item = Result<Operation, DbError>> {
+    let mut certificates: BTreeMap<u64, Bytes> = BTreeMap::new();
+    records.into_iter().map(move |mut record| {
+        if let Some(OperationKind::Persist(PersistRecord { certificate, certificate_checksum, .. })) =
+            &mut record.kind
+        {
+            if let Some(checksum) = certificate_checksum {
+                *certificate = certificates.get(checksum).cloned().unwrap_or_default();
+            } else {
+                certificates.entry(checksum::compute(certificate, 0)).or_insert_with(|| certificate.clone());
+            }
+        }
+        record.into_operation()
+    })
+}
+
+impl OperationRecord {
+    /// `None` for operations that groups in the journal do not have, and for those that change nothing.
+    fn new(operation: &Operation) -> Option<Self> {
+        let kind = match operation {
+            Operation::Persist { envelope, body, source, received } => {
+                OperationKind::Persist(PersistRecord {
+                    body: body.bytes().clone(),
+                    idempotency_key: source.idempotency_key().to_owned(),
+                    received_unix_ms: received.as_unix_ms(),
+                    is_by_peer: *source == Source::Peer,
+                    ..PersistRecord::new(envelope)
+                })
+            }
+            Operation::Replace(envelope) => OperationKind::Replace(PersistRecord::new(envelope)),
+            Operation::RemoveFromOutbox(keys) => OperationKind::RemoveFromOutbox(RemoveFromOutboxRecord {
+                published_unix_ms: keys.iter().map(|key| key.published.as_unix_ms()).collect(),
+                ids: keys.iter().flat_map(|key| *key.id.as_bytes()).collect(),
+            }),
+            Operation::Acknowledge { name, state, filter } => OperationKind::Acknowledge(AcknowledgeRecord {
+                name: name.clone(),
+                position: state.position,
+                ahead: state.ahead.iter().flat_map(|(from, to)| [*from, *to]).collect(),
+                filter: filter.clone(),
+            }),
+            Operation::DeleteCursor(name) => OperationKind::DeleteCursor(name.clone()),
+            Operation::SaveRecord(record) => {
+                OperationKind::SaveRecord(sorcha_peer_wire::encode_record_bytes(record))
+            }
+            Operation::DeleteRecord(peer) => {
+                OperationKind::DeleteRecord(Bytes::copy_from_slice(peer.as_bytes()))
+            }
+            Operation::SaveRegister { update, own } => OperationKind::SaveRegister(SaveRegisterRecord {
+                register: Some(RegisterRecord::new(update)),
+                own: Bytes::copy_from_slice(own.as_bytes()),
+            }),
+            Operation::ApplyRetention { .. }
+            | Operation::IndexOpenRegisters
+            | Operation::RemoveDamaged { .. }
+            | Operation::ListOutbox(_) => {
+                return None;
+            }
+        };
+        Some(Self { kind: Some(kind) })
+    }
+
+    fn into_operation(self) -> Result<Operation, DbError> {
+        let unknown = || DbError::Damaged("the journal has an operation of an unknown kind".to_owned());
+        Ok(match self.kind.ok_or_else(unknown)? {
+            OperationKind::Persist(record) => Operation::Persist {
+                envelope: record.envelope()?,
+                body: Arc::new(Body::new(record.body)),
+                source: if record.is_by_peer { Source::Peer } else { Source::Client(record.idempotency_key) },
+                received: WallTime::from_unix_ms(record.received_unix_ms),
+            },
+            OperationKind::Replace(record) => Operation::Replace(record.envelope()?),
+            OperationKind::RemoveFromOutbox(RemoveFromOutboxRecord { published_unix_ms, ids }) => {
+                let ids = ids.as_chunks().0.iter().map(|id| TxId::from_bytes(*id));
+                let key = |(published, id)| SyncKey { published: WallTime::from_unix_ms(published), id };
+                Operation::RemoveFromOutbox(published_unix_ms.into_iter().zip(ids).map(key).collect())
+            }
+            OperationKind::Acknowledge(AcknowledgeRecord { name, position, ahead, filter }) => {
+                let ahead = ahead.as_chunks().0.iter().map(|[from, to]| (*from, *to)).collect();
+                Operation::Acknowledge { name, state: CursorState { position, ahead }, filter }
+            }
+            OperationKind::SaveRegister(SaveRegisterRecord { register, own }) => {
+                let wrong = || DbError::Damaged("the journal has a register that cannot be read".to_owned());
+                let update = Arc::new(register.and_then(|register| register.to_update()).ok_or_else(wrong)?);
+                Operation::SaveRegister { update, own: PeerId::from_slice(&own).ok_or_else(wrong)? }
+            }
+            OperationKind::DeleteCursor(name) => Operation::DeleteCursor(name),
+            OperationKind::SaveRecord(record) => {
+                Operation::SaveRecord(Arc::new(peer_records::read(&record)?))
+            }
+            OperationKind::DeleteRecord(peer) => {
+                let wrong =
+                    || DbError::Damaged(format!("the journal has a peer id of {} bytes, not 32", peer.len()));
+                Operation::DeleteRecord(PeerId::from_slice(&peer).ok_or_else(wrong)?)
+            }
+        })
+    }
+}
