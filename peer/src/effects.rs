@@ -23,13 +23,14 @@ use crate::transport::Transport;
 use crate::verify::{HeaderSigner, SignaturePool};
 
 /// Transactions that one thread reads from one snapshot of the store (guess: with many transactions, parallel reads matter more).
-const LOADS_PER_READ: usize = 16;
+const LOADS_PER_READ: usize = 32;
 
 /// Operations that are cheaper when many of them start together.
 #[derive(Debug, Default)]
 pub struct Batch {
     loads: Vec<(OpId, TxId)>,
     lookups: Vec<(OpId, Vec<TxId>)>,
+    keys: Vec<(OpId, String)>,
     checks: Vec<(OpId, Verifiable)>,
 }
 
@@ -104,11 +105,9 @@ impl Effects {
                 let views = views.inspect_err(|error| log_failure(op, error));
                 Input::RangesSummarized { op, views: views.unwrap_or_default() }
             }),
-            Output::LookupIdempotencyKey { op, idempotency_key } => self.read(move |store| {
-                let result = store.find_idempotency_key(&idempotency_key);
-                let result = result.inspect_err(|error| log_failure(op, error));
-                Input::IdempotencyKeyLookedUp { op, result }
-            }),
+            Output::LookupIdempotencyKey { op, idempotency_key } => {
+                self.batch.keys.push((op, idempotency_key))
+            }
             Output::Expire { op, limits, private } => {
                 let reply = self.complete_or_log(op, move |result| Input::Expired { op, result });
                 self.store.apply_retention(limits, private, reply);
@@ -143,7 +142,7 @@ impl Effects {
         }
         // A store whose queue is full has answered on this thread.
         self.completions.wake();
-        let Batch { loads, lookups, checks } = std::mem::take(&mut self.batch);
+        let Batch { loads, lookups, keys, checks } = std::mem::take(&mut self.batch);
         if !checks.is_empty() {
             let completions = self.completions.clone();
             self.signatures.verify(checks, move |verdicts| {
@@ -154,6 +153,10 @@ impl Effects {
         if !lookups.is_empty() {
             let (store, completions) = (self.store.clone(), self.completions.clone());
             tokio::task::spawn_blocking(move || look_up(&store, lookups, &completions));
+        }
+        if !keys.is_empty() {
+            let (store, completions) = (self.store.clone(), self.completions.clone());
+            tokio::task::spawn_blocking(move || look_up_keys(&store, &keys, &completions));
         }
         for loads in loads.chunks(LOADS_PER_READ) {
             let (ops, ids): (Vec<OpId>, Vec<TxId>) = loads.iter().copied().unzip();
@@ -216,6 +219,18 @@ fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &Complet
     let answer =
         |(op, ids): (OpId, Vec<TxId>)| Input::LookedUp { op, held: held.by_ref().take(ids.len()).collect() };
     completions.send_all(lookups.into_iter().map(answer));
+}
+
+/// Answers all lookups of idempotency keys from one snapshot of the store.
+fn look_up_keys(store: &Store, lookups: &[(OpId, String)], completions: &Completions) {
+    let keys: Vec<&str> = lookups.iter().map(|(_, key)| key.as_str()).collect();
+    let found = store.find_idempotency_keys(&keys);
+    let found = found
+        .inspect_err(|error| tracing::warn!("looking up {} idempotency keys failed: {error}", keys.len()));
+    completions.send_all(lookups.iter().enumerate().map(|(index, (op, _))| {
+        let result = found.as_ref().map(|found| found[index]).map_err(StoreFault::clone);
+        Input::IdempotencyKeyLookedUp { op: *op, result }
+    }));
 }
 
 fn to_payload(bytes: Bytes, compresses: bool) -> Payload {
