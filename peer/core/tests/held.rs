@@ -2,12 +2,14 @@
 
 mod network;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use network::Network;
 use sorcha_peer_core::Input;
-use sorcha_peer_core::event::{Event, SubmitRefused, Verdict, Verifiable};
+use sorcha_peer_core::event::{Event, Submit, SubmitRefused, Verdict, Verifiable};
 use sorcha_peer_core::message::Message;
+use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::State;
 
@@ -330,6 +332,37 @@ fn a_caller_that_waits_alone_waits_for_one_round_trip_and_no_timer() {
             let took = network.run_until(SECOND, "it is told", |network| told(network, 1, token).is_some());
             assert_eq!(took, 2 * network.delay, "{peers} peers, {bytes} bytes, {wanted} holders");
         }
+    }
+}
+
+#[test]
+fn a_large_group_is_confirmed_in_one_round_trip_by_one_question_on_each_link() {
+    for count in [20, 200] {
+        let mut network = linked(5);
+        network.trace.clear();
+        for token in 0..count {
+            let body = Arc::new(Body::new(token.to_string().into()));
+            let submit = Submit {
+                token,
+                register: "r".into(),
+                body,
+                idempotency_key: String::new(),
+                holders_wanted: 2,
+            };
+            network.input(0, Input::Submit(submit));
+        }
+        network.input(0, Input::Tick);
+        for token in 0..count {
+            let id = network.accepted(0, token);
+            await_holders(&mut network, 0, token, id, 2, SECOND);
+        }
+        let are_told = |network: &Network| (0..count).all(|token| told(network, 0, token) == Some(2));
+        assert_eq!(network.run_until(SECOND, "all are told", are_told), 2 * network.delay);
+        let asked = network.trace.iter().filter_map(|(_, _, message)| match message {
+            Message::HoldsRequest { ids } => Some(ids.len()),
+            _ => None,
+        });
+        assert_eq!(asked.collect::<Vec<_>>(), [1; 4]);
     }
 }
 

@@ -3,7 +3,7 @@
 //! Works on ids, peers and times, not links. A peer counts once it has acknowledged the push of a whole body, has reported that it holds
 //! the transaction, or was found to hold it by a complete reconciliation round.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use crate::register::{Presence, RegisterId};
@@ -46,6 +46,15 @@ struct Wait {
     until: Time,
 }
 
+/// A transaction that was just accepted, and whose submitter is about to wait for holders.
+#[derive(Debug)]
+struct ExpectedWait {
+    id: TxId,
+    wanted: usize,
+    /// It is open and its push carries the body, so the acknowledgement of a push confirms a holder.
+    is_pushed_whole: bool,
+}
+
 /// The holders of one transaction. Peers are identified by the first bytes of their ids, which are hashes.
 #[derive(Debug, Default)]
 struct Entry {
@@ -70,18 +79,28 @@ impl Entry {
         self.ask_at = now + pause.max(round_trip);
         self.asked += 1;
     }
+
+    /// Notes a question before the submitter's wait has begun. Returns `false` if a caller waits already, which has its own questions.
+    fn ask_ahead(&mut self, is_busy: bool, round_trip: Duration, now: Time) -> bool {
+        if self.waits.is_empty() {
+            self.note_asked(is_busy, round_trip, now);
+            self.is_asked_ahead = true;
+        }
+        self.waits.is_empty()
+    }
 }
 
 /// Holder counts of all tracked transactions, and the callers that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Holders {
-    known: BTreeMap<TxId, Entry>,
+    // tidy: never iterated
+    known: HashMap<TxId, Entry>,
+    /// The keys of `known`.
     order: VecDeque<TxId>,
     waits: BTreeMap<u64, Wait>,
     ends: BTreeSet<(Time, u64)>,
     asks: BTreeSet<(Time, TxId)>,
-    /// Transactions that were just accepted, each with the number of holders that its submitter is about to wait for.
-    expected: Vec<(TxId, usize)>,
+    expected: Vec<ExpectedWait>,
     /// When the last wait ended with enough holders, and how long it took.
     last_confirmed: (Time, Duration),
 }
@@ -97,8 +116,27 @@ impl Holders {
 
     /// Notes that the submitter of a transaction is about to wait for holders. The next [`Self::due`] asks for them, so that the question
     /// travels right behind the push.
-    pub(crate) fn expect_wait(&mut self, id: TxId, wanted: u32) {
-        self.expected.push((id, (wanted as usize).min(HOLDERS_MAX)));
+    pub(crate) fn expect_wait(&mut self, id: TxId, wanted: u32, is_pushed_whole: bool) {
+        self.expected.push(ExpectedWait { id, wanted: (wanted as usize).min(HOLDERS_MAX), is_pushed_whole });
+    }
+
+    /// Leaves the first question about the expected waits to the acknowledgements of their pushes, if that concerns at least `count_min`
+    /// of them. Returns whether it did.
+    pub(crate) fn rely_on_acknowledgements(
+        &mut self,
+        count_min: usize,
+        round_trip: Duration,
+        now: Time,
+    ) -> bool {
+        if self.expected.iter().filter(|expected| expected.is_pushed_whole).count() < count_min {
+            return false;
+        }
+        for expected in self.expected.extract_if(.., |expected| expected.is_pushed_whole) {
+            if let Some(entry) = self.known.get_mut(&expected.id) {
+                entry.ask_ahead(true, round_trip, now);
+            }
+        }
+        true
     }
 
     /// Whether a tracked transaction is open or private; `None` if that is not known yet, or it is not tracked.
@@ -211,14 +249,11 @@ impl Holders {
         now: Time,
     ) -> Vec<HoldersAnswer> {
         let uncovered: BTreeSet<&TxId> = uncovered.iter().collect();
-        let covered: Vec<TxId> = self
-            .known
-            .iter()
-            .filter(|(id, entry)| {
-                entry.since < began && entry.presence.is_some_and(&is_compared) && !uncovered.contains(id)
-            })
-            .map(|(id, _)| *id)
-            .collect();
+        let is_covered = |id: &&TxId| {
+            let entry = &self.known[*id];
+            entry.since < began && entry.presence.is_some_and(&is_compared) && !uncovered.contains(id)
+        };
+        let covered: BTreeSet<TxId> = self.order.iter().filter(is_covered).copied().collect();
         covered.iter().flat_map(|id| self.confirmed(peer, id, now)).collect()
     }
 
@@ -233,15 +268,12 @@ impl Holders {
     pub(crate) fn due(&mut self, round_trip: Duration, now: Time) -> Vec<(TxId, usize)> {
         let due: Vec<(Time, TxId)> = self.asks.iter().take_while(|(at, _)| *at <= now).copied().collect();
         let is_busy = self.expected.len() + self.waits.len() > 1;
-        let mut questions = std::mem::take(&mut self.expected);
-        questions.retain(|(id, _)| {
-            let Some(entry) = self.known.get_mut(id).filter(|entry| entry.waits.is_empty()) else {
-                return false;
-            };
-            entry.note_asked(is_busy, round_trip, now);
-            entry.is_asked_ahead = true;
-            true
-        });
+        let mut questions = Vec::new();
+        for ExpectedWait { id, wanted, .. } in self.expected.drain(..) {
+            if self.known.get_mut(&id).is_some_and(|entry| entry.ask_ahead(is_busy, round_trip, now)) {
+                questions.push((id, wanted));
+            }
+        }
         for (at, id) in due {
             self.asks.remove(&(at, id));
             let Some(entry) = self.known.get_mut(&id) else { continue };
@@ -343,7 +375,7 @@ mod tests {
             let mut holders = Holders::default();
             for number in 0..submitters {
                 holders.accepted(id(number), None, at(0));
-                holders.expect_wait(id(number), 2);
+                holders.expect_wait(id(number), 2, true);
             }
             assert_eq!(holders.due(Duration::ZERO, at(0)).len() as u64, submitters);
             for number in 0..submitters {

@@ -26,12 +26,14 @@ use crate::message::Message;
 use crate::payload::Payload;
 use crate::register::{Presence, RegisterId, Scope};
 use crate::timers::Timer;
-use crate::types::bounds::IDS_PER_FRAME_MAX;
+use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 
 /// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
 /// enough to batch many.
 const TELL_AFTER: Duration = Duration::from_secs(1);
+/// Of a group with at least this many small transactions, only the last one on each link is asked about. Guess: with fewer, nothing is saved.
+const LARGE_GROUP_MIN: usize = 8;
 
 /// The purpose of a pending effect.
 #[derive(Debug)]
@@ -139,7 +141,9 @@ impl Durability {
         self.outbox.accepted(envelope.key(), private, ctx.now.time);
         self.holders.accepted(envelope.id(), private, ctx.now.time);
         if holders_wanted > 0 {
-            self.holders.expect_wait(envelope.id(), holders_wanted);
+            let is_pushed_whole =
+                private.is_none() && envelope.header().body_bytes <= PUSH_BODY_BYTES_MAX as u64;
+            self.holders.expect_wait(envelope.id(), holders_wanted, is_pushed_whole);
             ctx.wake_at(Timer::Holders, ctx.now.time);
         }
         self.wake_for_outbox(ctx);
@@ -282,6 +286,17 @@ impl Durability {
         answer_holders(self.holders.expired(ctx.now.time), ctx);
         let mut questions: BTreeMap<LinkId, Vec<TxId>> = BTreeMap::new();
         let round_trip = links.mean_delay() * 2;
+        if self.holders.rely_on_acknowledgements(
+            LARGE_GROUP_MIN.max(links.linked()),
+            round_trip,
+            ctx.now.time,
+        ) {
+            // The answer comes when the remote peer has stored the group, and its frame acknowledges the earlier pushes.
+            let is_open = |id: &TxId| self.holders.presence(id) == Some(Presence::Open);
+            for session in links.standing().filter(|session| session.keeps) {
+                questions.extend(session.last_unacknowledged_own(is_open).map(|id| (session.link, vec![id])));
+            }
+        }
         for (id, more) in self.holders.due(round_trip, ctx.now.time) {
             let private = match self.holders.presence(&id) {
                 Some(Presence::Open) => None,
@@ -315,6 +330,11 @@ impl Durability {
 
     /// Asks peers about the transactions in the outbox. A peer without durable storage is not asked: its answer would not count.
     pub(crate) fn ask_about_outbox(&mut self, links: &mut Links, ctx: &mut Context) {
+        let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);
+        if is_due && ctx.registers.is_empty() && !links.standing().any(|session| session.keeps) {
+            // Offline, each submission leads here. The timer is set when the next link is established.
+            return;
+        }
         let due = self.outbox.due(ctx.now.time);
         let mut questions: BTreeMap<PeerId, Vec<TxId>> = BTreeMap::new();
         let has_full_holder = links.standing().any(|session| session.keeps && holds_all_open(session, ctx));

@@ -110,6 +110,11 @@ impl Session {
             || self.watched.iter().rev().take(LOOKED_AT_MAX).any(|watched| watched.own.as_ref() == Some(id))
     }
 
+    /// Of this peer's own transactions that were pushed whole and are still unacknowledged, the last recent one that `matches`.
+    pub(crate) fn last_unacknowledged_own(&self, matches: impl Fn(&TxId) -> bool) -> Option<TxId> {
+        self.watched.iter().rev().take(LOOKED_AT_MAX).filter_map(|watched| watched.own).find(matches)
+    }
+
     /// Handles overdue frames: returns pushes for resending and drops the rest. While the remote peer is silent, pushes wait,
     /// except those that another head may have to take over.
     pub(crate) fn overdue(&mut self, now: Time, interval: Duration) -> Overdue {
