@@ -145,6 +145,12 @@ impl Envelope {
         self.digest.get_or_init(|| certificate_digest(&self.certificate))
     }
 
+    /// The same with the digest of its certificate, which then is not computed again.
+    #[must_use]
+    pub fn with_certificate_digest(self, digest: Hash) -> Self {
+        Self { digest: digest.into(), ..self }
+    }
+
     /// Its sort key for reconciliation.
     pub fn key(&self) -> SyncKey {
         self.signed.key()

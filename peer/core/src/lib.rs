@@ -24,6 +24,7 @@ mod dissemination;
 mod durability;
 pub mod envelope;
 pub mod event;
+mod generations;
 mod grid;
 mod links;
 mod membership;

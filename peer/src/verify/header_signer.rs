@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use sorcha_peer_core::envelope::{Envelope, Header, signed_digest, signed_message};
+use sorcha_peer_core::envelope::{Envelope, Header, certificate_digest, signed_digest, signed_message};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{OpId, WallTime};
 
@@ -103,9 +103,10 @@ fn sign(credentials: &Credentials, headers: Vec<Unsigned>) -> Vec<SignResult<Env
         Err(error) => return headers.iter().map(|_| Err(error.clone())).collect(),
     };
     let certificate = Bytes::copy_from_slice(&credentials.certificate);
+    let digest = certificate_digest(&certificate);
     let envelope = |(Unsigned { header, signed, again }, signature)| {
-        let certificate = certificate.clone();
-        Ok(Arc::new(Envelope::published_again(header, signed, again, signature, certificate)))
+        let envelope = Envelope::published_again(header, signed, again, signature, certificate.clone());
+        Ok(Arc::new(envelope.with_certificate_digest(digest)))
     };
     headers.into_iter().zip(signatures).map(envelope).collect()
 }

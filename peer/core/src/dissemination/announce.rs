@@ -69,12 +69,21 @@ pub(crate) struct Announcements {
     sparse: Batch,
     /// Wave size and remaining links of each transaction, by the time of its next wave.
     later: BTreeMap<(Time, TxId), (usize, Vec<LinkId>)>,
+    /// The epoch of the last announcement, and its salt.
+    last_salt: Option<(u64, u64)>,
 }
 
 impl Announcements {
     /// Current size and limit.
     pub(crate) fn size(&self) -> Size {
         Size { name: "announcements for a later wave", len: self.later.len(), max: WAVES_MAX }
+    }
+
+    /// As [`salt`], computed once for each epoch.
+    pub(crate) fn salt(&mut self, network: &str, now: WallTime) -> u64 {
+        let epoch = now.as_unix_ms() / EPOCH_MS;
+        self.last_salt.take_if(|(last, _)| *last != epoch);
+        self.last_salt.get_or_insert_with(|| (epoch, salt(network, now))).1
     }
 
     /// Queues a short id to be sent on a link by `due`.

@@ -1,6 +1,6 @@
 //! Transactions that have begun to arrive and are not stored durably yet, and those that are dated in the future.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::transfer::VerifiedChunk;
 use crate::envelope::SyncKey;
@@ -86,7 +86,9 @@ pub(crate) enum VerifiedPart {
 /// All arriving transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Intake {
-    pending: BTreeMap<TxId, Incoming>,
+    /// Boxed, so that the table stays small after a burst.
+    // tidy: never iterated
+    pending: HashMap<TxId, Box<Incoming>>,
     pub(crate) held_back: BTreeMap<(WallTime, TxId), Incoming>,
     /// Ids in `pending` that have buffered chunks.
     early: BTreeSet<TxId>,
@@ -110,27 +112,27 @@ impl Intake {
         let key = incoming.key();
         // A copy may have come while the clock was behind.
         self.held_back.remove(&(key.published, key.id));
-        self.pending.insert(key.id, incoming);
+        self.pending.insert(key.id, Box::new(incoming));
         Ok(())
     }
 
     pub(crate) fn get(&self, id: &TxId) -> Option<&Incoming> {
-        self.pending.get(id)
+        self.pending.get(id).map(Box::as_ref)
     }
 
     pub(crate) fn get_mut(&mut self, id: &TxId) -> Option<&mut Incoming> {
-        self.pending.get_mut(id)
+        self.pending.get_mut(id).map(Box::as_mut)
     }
 
     pub(crate) fn remove(&mut self, id: &TxId) -> Option<Incoming> {
         self.early.remove(id);
-        self.pending.remove(id)
+        self.pending.remove(id).map(|incoming| *incoming)
     }
 
     /// The remote peer of `link` has asked whether this peer stores the transaction. It is answered once that is the case.
     /// Returns whether the link will be told.
     pub(crate) fn note_question(&mut self, id: &TxId, link: LinkId) -> bool {
-        let Some(Incoming { asked, .. }) = self.pending.get_mut(id) else { return false };
+        let Some(Incoming { asked, .. }) = self.get_mut(id) else { return false };
         if asked.len() < HOLDERS_MAX && !asked.contains(&link) {
             asked.push(link);
         }

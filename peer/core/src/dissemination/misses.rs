@@ -3,7 +3,7 @@
 //! The estimate is for one path from an origin through one head. It counts only transactions whose push never arrived: counting all fetched
 //! ones would mistake lateness for loss, and drift.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::types::{Time, TxId};
@@ -38,7 +38,8 @@ const CALM_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct LossEstimate {
     estimate: f64,
-    pushed: BTreeMap<TxId, bool>,
+    /// Those of `order` whose push has not arrived.
+    unpushed: BTreeSet<TxId>,
     order: VecDeque<(Time, TxId)>,
     /// Pushes since the last repair. Unlike the estimate it counts late pushes as missed, because announcements help against both.
     streak: u32,
@@ -50,7 +51,7 @@ impl LossEstimate {
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
             Size { name: "transactions to be judged", len: self.order.len(), max: JUDGING_MAX },
-            Size { name: "transactions judged by their pushes", len: self.pushed.len(), max: JUDGING_MAX },
+            Size { name: "transactions judged by their pushes", len: self.unpushed.len(), max: JUDGING_MAX },
         ]
     }
 
@@ -63,16 +64,14 @@ impl LossEstimate {
             self.streak = 0;
             self.disturb(now);
         }
-        if self.order.len() < JUDGING_MAX && self.pushed.insert(id, pushed).is_none() {
+        if self.order.len() < JUDGING_MAX && (pushed || self.unpushed.insert(id)) {
             self.order.push_back((now + JUDGED_AFTER, id));
         }
     }
 
     /// Records a push of a transaction that was already received.
     pub(crate) fn pushed(&mut self, id: &TxId) {
-        if let Some(pushed) = self.pushed.get_mut(id) {
-            *pushed = true;
-        }
+        self.unpushed.remove(id);
     }
 
     /// Records a sign that pushes may be missed soon: a link has begun, ended or fallen silent.
@@ -90,7 +89,7 @@ impl LossEstimate {
             && due <= now
         {
             self.order.pop_front();
-            let missed = f64::from(u8::from(self.pushed.remove(&id) == Some(false)));
+            let missed = f64::from(u8::from(self.unpushed.remove(&id)));
             // The number of heads is a mean: each row gets one of the two nearest whole numbers.
             let (heads, above) = (self.heads().floor(), self.heads().fract());
             let expected =
@@ -157,7 +156,7 @@ mod tests {
             misses.pushed(&id(number));
         }
         misses.judge(Time::ZERO + JUDGED_AFTER);
-        assert_eq!((misses.estimate, misses.pushed.len()), (0.0, 0));
+        assert_eq!((misses.estimate, misses.order.len()), (0.0, 0));
     }
 
     #[test]
@@ -184,6 +183,6 @@ mod tests {
         for number in 0..2 * JUDGING_MAX as u64 {
             misses.received(id(number), false, Time::ZERO);
         }
-        assert_eq!((misses.pushed.len(), misses.order.len()), (JUDGING_MAX, JUDGING_MAX));
+        assert_eq!((misses.unpushed.len(), misses.order.len()), (JUDGING_MAX, JUDGING_MAX));
     }
 }

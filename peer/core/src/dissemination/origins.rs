@@ -2,6 +2,7 @@
 //!
 //! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::envelope::Header;
@@ -12,29 +13,34 @@ use crate::types::{PeerId, TxId};
 /// after a state directory was copied or rolled back.
 const NUMBERS_MAX: usize = 16_384;
 
-type Number = (PeerId, Option<RegisterId>, u64, u64);
+/// Origin, private register and incarnation: what has one series of sequence numbers.
+type Series = (PeerId, Option<RegisterId>, u64);
 
 /// Recently used sequence numbers of all origins.
 #[derive(Debug, Default)]
 pub(crate) struct OriginSequences {
-    used: BTreeMap<Number, TxId>,
-    order: VecDeque<Number>,
+    used: BTreeMap<Series, BTreeMap<u64, TxId>>,
+    order: VecDeque<(Series, u64)>,
 }
 
 impl OriginSequences {
     /// Records the number of a verified transaction. Returns a different transaction with the same number, if there is one.
     pub(crate) fn used(&mut self, header: &Header, id: TxId) -> Option<TxId> {
-        let number = (header.origin, header.private, header.incarnation, header.sequence);
-        if let Some(other) = self.used.get(&number) {
-            return (*other != id).then_some(*other);
-        }
+        let series = (header.origin, header.private, header.incarnation);
+        match self.used.entry(series).or_default().entry(header.sequence) {
+            Entry::Occupied(other) => return Some(*other.get()).filter(|other| *other != id),
+            Entry::Vacant(unused) => unused.insert(id),
+        };
         if self.order.len() >= NUMBERS_MAX
-            && let Some(oldest) = self.order.pop_front()
+            && let Some((oldest, sequence)) = self.order.pop_front()
+            && let Entry::Occupied(mut sequences) = self.used.entry(oldest)
         {
-            self.used.remove(&oldest);
+            sequences.get_mut().remove(&sequence);
+            if sequences.get().is_empty() {
+                sequences.remove();
+            }
         }
-        self.order.push_back(number);
-        self.used.insert(number, id);
+        self.order.push_back((series, header.sequence));
         None
     }
 }
@@ -56,6 +62,9 @@ mod tests {
             let header = Header { sequence, incarnation: 9, ..first.header().clone() };
             origins.used(&header, TxId::of_header(&sequence.to_le_bytes()));
         }
-        assert_eq!((origins.used.len(), origins.order.len()), (NUMBERS_MAX, NUMBERS_MAX));
+        assert_eq!(
+            (origins.used.values().map(BTreeMap::len).sum::<usize>(), origins.order.len()),
+            (NUMBERS_MAX, NUMBERS_MAX)
+        );
     }
 }

@@ -62,7 +62,7 @@ impl Dissemination {
         if now.wall.as_unix_ms().saturating_sub(published.as_unix_ms()) > AGE_MS_MAX {
             return;
         }
-        let salt = announce::salt(&net.ctx.config.network, now.wall);
+        let salt = self.announcements.salt(&net.ctx.config.network, now.wall);
         let short = short_id(salt, &id);
         let header = envelope.header();
         if header.private.is_some() {

@@ -2,17 +2,18 @@
 //!
 //! An evicted transaction may still be stored: [`TransactionStatus::MaybeHeld`] means that the store must be checked.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::generations::Generations;
 use crate::message::short_id;
 use crate::types::{Time, TxId, WallTime};
 use crate::view::Size;
 
-/// Ids remembered; the oldest is evicted first. 65,536 are about 6 MB and 65 s at 1,000 tx/s.
-const IDS_MAX: usize = 65_536;
-/// Newest ids that are indexed by their short forms: announcements arrive within seconds.
-const SHORT_MAX: usize = 8_192;
+/// The newest ids that are always remembered, 57 s at 1,000 tx/s. At most twice as many are, in 8 MB.
+const IDS_KEPT: usize = 57_344;
+/// The same for the index of short forms: announcements arrive within seconds.
+const SHORT_KEPT: usize = 7_168;
 /// A store read that began before a transaction became durable has finished after this time. Guess: many times what a read takes.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 /// Salts in use at once: those of three epochs.
@@ -55,15 +56,15 @@ pub(crate) enum TransactionStatus {
 /// The cache of recent transactions.
 #[derive(Debug, Default)]
 pub(crate) struct RecentTransactions {
-    /// A hash map, because each id is looked up about ten times, and a tree of this size takes five memory accesses per lookup.
-    // tidy: never iterated
-    states: HashMap<TxId, Entry>,
-    order: VecDeque<TxId>,
+    states: Generations<TxId, Entry, IDS_KEPT>,
+    /// The last [`SHORT_KEPT`] ids, for the index of a new salt.
+    newest: VecDeque<TxId>,
+    /// The latest publication time in the young and in the old generation of `states`.
+    latest_published: [WallTime; 2],
     /// Every transaction that was seen and published since this time is still in the cache.
     complete_since: WallTime,
     /// Short forms of the newest ids, by salt.
-    // tidy: never iterated
-    short: Vec<(u64, HashMap<[u8; 8], TxId>)>,
+    short: Vec<(u64, Generations<[u8; 8], TxId, SHORT_KEPT>)>,
 }
 
 impl RecentTransactions {
@@ -71,9 +72,9 @@ impl RecentTransactions {
     pub(crate) fn sizes(&self) -> [Size; 3] {
         let short = self.short.iter().map(|(_, index)| index.len());
         [
-            Size { name: "ids remembered", len: self.states.len(), max: IDS_MAX },
-            Size { name: "ids in order", len: self.order.len(), max: IDS_MAX },
-            Size { name: "ids found by short forms", len: short.max().unwrap_or(0), max: SHORT_MAX },
+            Size { name: "ids remembered", len: self.states.len(), max: 2 * IDS_KEPT },
+            Size { name: "ids in order", len: self.newest.len(), max: SHORT_KEPT },
+            Size { name: "ids found by short forms", len: short.max().unwrap_or(0), max: 2 * SHORT_KEPT },
         ]
     }
 
@@ -131,13 +132,16 @@ impl RecentTransactions {
     /// Forgets a pending transaction that was not stored, so that it can be received again.
     pub(crate) fn release(&mut self, id: &TxId) {
         if self.states.get(id).is_some_and(|entry| entry.state == State::Pending) {
-            self.states.remove(id);
+            self.forget(id);
         }
     }
 
     /// Forgets a transaction that is no longer stored, so that it can be received again.
     pub(crate) fn forget(&mut self, id: &TxId) {
         self.states.remove(id);
+        for (salt, index) in &mut self.short {
+            index.remove(&short_id(*salt, id));
+        }
     }
 
     /// Marks a transaction as relayed to this peer's row. Returns `true` if it is in the cache and was not relayed before.
@@ -148,23 +152,27 @@ impl RecentTransactions {
     fn set(&mut self, id: TxId, published: WallTime, state: State) {
         if let Some(known) = self.states.get_mut(&id) {
             // A republished transaction is relayed again.
-            known.relayed &= known.published == published;
+            if known.published != published {
+                known.relayed = false;
+                // It may be in either generation.
+                self.latest_published = self.latest_published.map(|latest| latest.max(published));
+            }
             (known.state, known.published) = (state, published);
             return;
         }
-        self.states.insert(id, Entry { state, relayed: false, published });
-        self.order.push_back(id);
-        let old = self.order.len().checked_sub(SHORT_MAX + 1).map(|at| self.order[at]);
+        let [young, old] = self.latest_published;
+        if self.states.insert(id, Entry { state, relayed: false, published }) {
+            self.complete_since = self.complete_since.max(old);
+            self.latest_published = [published, young];
+        } else {
+            self.latest_published = [young.max(published), old];
+        }
+        if self.newest.len() >= SHORT_KEPT {
+            self.newest.pop_front();
+        }
+        self.newest.push_back(id);
         for (salt, index) in &mut self.short {
             index.insert(short_id(*salt, &id), id);
-            if let Some(old) = &old {
-                index.remove(&short_id(*salt, old));
-            }
-        }
-        while self.order.len() > IDS_MAX {
-            let old = self.order.pop_front().and_then(|old| self.states.remove(&old));
-            self.complete_since =
-                self.complete_since.max(old.map_or_else(WallTime::default, |old| old.published));
         }
     }
 
@@ -175,11 +183,14 @@ impl RecentTransactions {
             if self.short.len() >= SALTS_MAX {
                 self.short.remove(0);
             }
-            let newest = self.order.iter().rev().take(SHORT_MAX);
-            self.short.push((salt, newest.map(|id| (short_id(salt, id), *id)).collect()));
+            let mut index = Generations::default();
+            for id in self.newest.iter().filter(|id| self.states.get(id).is_some()) {
+                index.insert(short_id(salt, id), *id);
+            }
+            self.short.push((salt, index));
         }
         let (_, index) = self.short.iter().find(|(known, _)| *known == salt)?;
-        index.get(&short).copied().filter(|id| self.states.contains_key(id))
+        index.get(&short).copied()
     }
 
     /// Salts that are indexed.
@@ -205,18 +216,15 @@ mod tests {
         let mut seen = RecentTransactions::new(at(100));
         assert_eq!(seen.known(&id(1), at(100), Time::ZERO), TransactionStatus::MaybeHeld);
         assert_eq!(seen.known(&id(1), at(101), Time::ZERO), TransactionStatus::New);
-        for number in 0..IDS_MAX as u64 + 5 {
+        let kept = IDS_KEPT as u64;
+        seen.by_short(7, [0; 8]);
+        for number in 0..=2 * kept {
             seen.held(id(number), at(1000 + number), Time::ZERO);
+            assert!(seen.sizes().iter().all(|size| size.len <= size.max));
         }
-        assert_eq!(seen.states.len(), IDS_MAX);
-        assert_eq!(seen.known(&id(4), at(1004), Time::ZERO), TransactionStatus::MaybeHeld);
-        assert_eq!(seen.known(&id(5), at(1005), Time::ZERO), TransactionStatus::Held);
-        assert_eq!(seen.known(&id(u64::MAX), at(1005), Time::ZERO), TransactionStatus::New);
-        for number in 0..9 {
-            seen.by_short(7, [0; 8]);
-            assert_eq!(seen.short[0].1.len(), SHORT_MAX);
-            seen.held(id(IDS_MAX as u64 + 5 + number), at(1_000_000), Time::ZERO);
-        }
+        assert_eq!(seen.known(&id(kept - 1), at(999 + kept), Time::ZERO), TransactionStatus::MaybeHeld);
+        assert_eq!(seen.known(&id(kept), at(1000 + kept), Time::ZERO), TransactionStatus::Held);
+        assert_eq!(seen.known(&id(u64::MAX), at(1000 + kept), Time::ZERO), TransactionStatus::New);
     }
 
     #[test]
@@ -224,7 +232,9 @@ mod tests {
         let mut seen = RecentTransactions::new(at(0));
         seen.pending(id(1), at(1));
         assert_eq!(seen.known(&id(1), at(1), Time::ZERO), TransactionStatus::Pending);
+        assert_eq!(seen.by_short(7, short_id(7, &id(1))), Some(id(1)));
         seen.release(&id(1));
+        assert_eq!([7, 8].map(|salt| seen.by_short(salt, short_id(salt, &id(1)))), [None, None]);
         assert_eq!(seen.known(&id(1), at(1), Time::ZERO), TransactionStatus::New);
         seen.refused(id(1), at(1), Time::from_micros(10));
         assert_eq!(seen.known(&id(1), at(1), Time::from_micros(9)), TransactionStatus::Refused);

@@ -39,7 +39,7 @@ pub(crate) struct Submission {
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
     /// All submissions under way, each with the effect that it waits for.
-    pub(crate) waiting: Operations<Submission>,
+    pub(crate) waiting: Operations<Box<Submission>>,
     keys: BTreeMap<String, OpId>,
     numbering: Numbering,
 }
@@ -60,7 +60,7 @@ impl Submissions {
     }
 
     /// Admits or refuses a submission. `None`: one with the same key is in progress, and both are answered together.
-    fn admit(&mut self, submit: Submit, ctx: &Context) -> Result<Option<Submission>, SubmitRefused> {
+    fn admit(&mut self, submit: Submit, ctx: &Context) -> Result<Option<Box<Submission>>, SubmitRefused> {
         if ctx.lifecycle.phase != Phase::Running || ctx.lifecycle.is_draining {
             return Err(SubmitRefused::Draining);
         }
@@ -88,11 +88,11 @@ impl Submissions {
         if pending >= ctx.config.submissions_max {
             return Err(busy);
         }
-        Ok(Some(Submission { submit, numbers: None, envelope: None, followers: Vec::new() }))
+        Ok(Some(Box::new(Submission { submit, numbers: None, envelope: None, followers: Vec::new() })))
     }
 
     /// Parks a submission until the effect with the returned id is answered.
-    fn wait(&mut self, submission: Submission, ctx: &mut Context) -> OpId {
+    fn wait(&mut self, submission: Box<Submission>, ctx: &mut Context) -> OpId {
         let key = submission.submit.idempotency_key.clone();
         let op = self.waiting.begin(submission, ctx);
         if !key.is_empty() {
@@ -101,7 +101,7 @@ impl Submissions {
         op
     }
 
-    fn take(&mut self, op: OpId) -> Option<Submission> {
+    fn take(&mut self, op: OpId) -> Option<Box<Submission>> {
         let submission = self.waiting.end(op)?;
         self.keys.remove(&submission.submit.idempotency_key);
         Some(submission)
@@ -126,7 +126,7 @@ impl Submissions {
         }
     }
 
-    fn sign(&mut self, mut submission: Submission, ctx: &mut Context) {
+    fn sign(&mut self, mut submission: Box<Submission>, ctx: &mut Context) {
         // Checked again, because a declaration may have come while the idempotency key was looked up.
         let private = match permission::check(&submission.submit, ctx) {
             Ok(private) => private,

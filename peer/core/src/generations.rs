@@ -1,0 +1,68 @@
+//! A map that forgets its oldest entries, a whole generation at a time. Removing them one by one would cost a cache miss each.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+
+/// Keeps the last `N` new keys, and at most twice as many. Hash tables are filled to seven eighths, so such an `N` wastes least.
+#[derive(Debug)]
+pub(crate) struct Generations<K, V, const N: usize> {
+    // tidy: never iterated
+    young: HashMap<K, V>,
+    // tidy: never iterated
+    old: HashMap<K, V>,
+}
+
+impl<K, V, const N: usize> Default for Generations<K, V, N> {
+    fn default() -> Self {
+        Self { young: HashMap::new(), old: HashMap::new() }
+    }
+}
+
+impl<K: Eq + Hash, V, const N: usize> Generations<K, V, N> {
+    pub(crate) fn len(&self) -> usize {
+        self.young.len() + self.old.len()
+    }
+
+    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+        self.young.get(key).or_else(|| self.old.get(key))
+    }
+
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.young.get_mut(key).or_else(|| self.old.get_mut(key))
+    }
+
+    /// Adds a key. Returns whether that began a new generation, so that the one before the last is forgotten.
+    pub(crate) fn insert(&mut self, key: K, value: V) -> bool {
+        let is_full = self.young.len() >= N;
+        if is_full {
+            std::mem::swap(&mut self.young, &mut self.old);
+            self.young.clear();
+        }
+        self.young.insert(key, value);
+        is_full
+    }
+
+    pub(crate) fn remove(&mut self, key: &K) {
+        self.young.remove(key);
+        self.old.remove(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_keys_are_kept_and_at_most_twice_as_many() {
+        let mut map = Generations::<u32, u32, 7>::default();
+        for key in 0..100 {
+            assert_eq!(map.insert(key, key), key > 0 && key % 7 == 0);
+            assert!((key.saturating_sub(6)..=key).all(|kept| map.get(&kept) == Some(&kept)));
+            assert!(map.len() <= 14);
+        }
+        for key in [92, 99] {
+            map.remove(&key);
+            assert_eq!(map.get_mut(&key), None);
+        }
+    }
+}
