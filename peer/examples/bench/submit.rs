@@ -29,6 +29,9 @@ pub(crate) struct Args {
     /// Bytes of each body
     #[arg(long, default_value_t = 1024)]
     bytes: usize,
+    /// Submissions of the stream that may be in progress
+    #[arg(long, default_value_t = 1024)]
+    window: u32,
     /// How long each measurement takes, s
     #[arg(long, default_value_t = 10)]
     seconds: u64,
@@ -63,7 +66,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
             "p50Ms": quantile(&mut took, 0.5), "p99Ms": quantile(&mut took, 0.99),
         }));
     }
-    let streamed = stream_for(peer.client().await?, length, args.bytes).await?;
+    let streamed = stream_for(peer.client().await?, length, args.bytes, args.window).await?;
     let (_, peak) = memory(peer.pid())?;
     peer.stop()?;
     Ok(json!({
@@ -92,14 +95,16 @@ fn sync_in_a_loop(directory: &Path, pause: Duration, length: Duration) -> Result
 }
 
 /// Submits over one stream as fast as the peer reads. Returns the answers per second.
-async fn stream_for(mut client: Client, length: Duration, bytes: usize) -> Result<f64> {
+async fn stream_for(mut client: Client, length: Duration, bytes: usize, window: u32) -> Result<f64> {
     let began = Instant::now();
     let parts = (1 << 60..).take_while(move |_| began.elapsed() < length).flat_map(move |number| {
         let start = SubmitStart { register: "bench".to_owned(), ..SubmitStart::default() };
         [Part::Start(start), Part::Body(client::body(number, bytes).into()), Part::End(SubmitEnd {})]
     });
     let parts = futures::stream::iter(parts.map(|part| SubmitPart { part: Some(part) }));
-    let (mut answers, mut count) = (client.submit_stream(parts).await?.into_inner(), 0_u32);
+    let mut request = tonic::Request::new(parts);
+    request.metadata_mut().insert("sorcha-window", window.into());
+    let (mut answers, mut count) = (client.submit_stream(request).await?.into_inner(), 0_u32);
     while answers.message().await?.is_some() {
         count += 1;
     }

@@ -131,8 +131,10 @@ impl Node for LocalApi {
         &self,
         request: Request<Streaming<v1::SubmitPart>>,
     ) -> GrpcResult<Self::SubmitStreamStream> {
+        let window = submit_stream::read_window(request.metadata()).map_err(|error| error.status())?;
         Ok(Response::new(Box::pin(submit_stream::submit_stream(
             self.for_caller(&request),
+            window,
             request.into_inner(),
         ))))
     }

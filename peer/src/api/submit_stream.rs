@@ -9,9 +9,11 @@ use futures::stream::FuturesOrdered;
 use futures::{Stream, StreamExt};
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitPart, SubmitResponse, SubmitStart};
+use sorcha_text::excerpt;
 use tokio::sync::{Mutex, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status, Streaming};
 
 use crate::api::LocalApi;
@@ -19,30 +21,50 @@ use crate::api::ack_level::{self, AckLevel, DurableSubmission};
 use crate::api::body_budget::BufferedBody;
 use crate::api::error::{ApiError, ErrorKind};
 
-/// Submissions of one stream that are not durable yet, and as many that wait for holders; beyond it the stream is not read.
-const PENDING_MAX: usize = 64;
+/// Metadata of the request: how many submissions of the stream may be not durable yet, and as many may wait for holders. Beyond it the
+/// stream is not read.
+pub(super) const WINDOW: &str = "sorcha-window";
+/// With this window [`ACCEPTED_AFTER`] has at most 4 KiB, half of what gRPC clients accept.
+const WINDOW_DEFAULT: usize = 64;
+/// Guess: two full groups of the store.
+const WINDOW_MAX: usize = 1024;
 /// Bytes of one part.
 pub(super) const PART_BYTES_MAX: usize = 1024 * 1024;
 /// Between two parts of a body. Guess.
 pub(super) const PART_TIMEOUT: Duration = Duration::from_secs(30);
 /// [`NodeHandle::submit`](crate::node::NodeHandle::submit) hashes longer bodies on another thread, so that a shorter one could overtake them.
 const OVERTAKEN_FROM_BYTES: usize = 256 * 1024;
-/// Metadata of the error that ends a stream: the ids of later transactions that were accepted, and `-` for refused ones. At most 4 KiB,
-/// half of what gRPC clients accept.
+/// Metadata of the error that ends a stream: the ids of later transactions that were accepted, and `-` for refused ones.
 pub(super) const ACCEPTED_AFTER: &str = "sorcha-accepted-after";
+
+/// The window that a request asks for.
+pub(super) fn read_window(metadata: &MetadataMap) -> Result<usize, ApiError> {
+    let Some(value) = metadata.get(WINDOW) else {
+        return Ok(WINDOW_DEFAULT);
+    };
+    let text = String::from_utf8_lossy(value.as_bytes());
+    text.trim().parse().ok().filter(|window| (1..=WINDOW_MAX).contains(window)).ok_or_else(|| {
+        let shown = excerpt(&text);
+        ApiError::invalid(
+            WINDOW,
+            format!("{WINDOW} '{shown}' is not valid: write a number from 1 to {WINDOW_MAX}"),
+        )
+    })
+}
 
 /// Reads the stream in its own task. The answers end after the first error.
 pub(super) fn submit_stream(
     local: LocalApi,
+    window: usize,
     parts: Streaming<SubmitPart>,
 ) -> impl Stream<Item = Result<SubmitResponse, Status>> + Send + 'static {
-    let (answers, queued) = mpsc::channel(PENDING_MAX);
+    let (answers, queued) = mpsc::channel(window);
     tokio::spawn(async move {
         tokio::select! {
             biased;
             // The client has closed the connection.
             () = answers.closed() => {}
-            () = run(&local, parts, &answers) => {}
+            () = run(&local, window, parts, &answers) => {}
         }
     });
     ReceiverStream::new(queued)
@@ -51,6 +73,7 @@ pub(super) fn submit_stream(
 /// Runs until everything is answered.
 async fn run(
     local: &LocalApi,
+    window: usize,
     parts: Streaming<SubmitPart>,
     answers: &mpsc::Sender<Result<SubmitResponse, Status>>,
 ) {
@@ -66,14 +89,14 @@ async fn run(
         Ok(next.map(|next| (next, parts)))
     });
     let submitted = incoming.map(|next| async move { submit(local, next?, refused, turns).await });
-    let mut durable = submitted.buffered(PENDING_MAX).boxed();
+    let mut durable = submitted.buffered(window).boxed();
     let mut responses = FuturesOrdered::new();
     let error = loop {
         tokio::select! {
             biased;
             // Fails if the client has gone, which ends this function.
             Some(response) = responses.next() => drop(answers.send(Ok(response)).await),
-            next = durable.next(), if responses.len() < PENDING_MAX => match next {
+            next = durable.next(), if responses.len() < window => match next {
                 Some(Ok(submission)) => responses.push_back(submission.answer(&local.node)),
                 Some(Err(error)) => break Some(error),
                 None => break None,

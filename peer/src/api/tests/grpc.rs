@@ -98,8 +98,23 @@ fn body(bytes: impl Into<Bytes>) -> Part {
 
 /// Ids that came, and the status that the stream ended with.
 async fn stream(peer: &TestPeer, parts: Vec<Part>) -> (Vec<Bytes>, Option<tonic::Status>) {
+    stream_with_window(peer, None, parts).await
+}
+
+async fn stream_with_window(
+    peer: &TestPeer,
+    window: Option<&str>,
+    parts: Vec<Part>,
+) -> (Vec<Bytes>, Option<tonic::Status>) {
     let parts = tokio_stream::iter(parts.into_iter().map(|part| SubmitPart { part: Some(part) }));
-    let mut answers = peer.client().await.submit_stream(parts).await.expect("a stream").into_inner();
+    let mut request = tonic::Request::new(parts);
+    if let Some(window) = window {
+        request.metadata_mut().insert("sorcha-window", window.parse().expect("ASCII"));
+    }
+    let mut answers = match peer.client().await.submit_stream(request).await {
+        Ok(answers) => answers.into_inner(),
+        Err(status) => return (Vec::new(), Some(status)),
+    };
     let mut ids = Vec::new();
     loop {
         match tokio::time::timeout(PATIENCE, answers.message()).await.expect("in time") {
@@ -151,6 +166,27 @@ async fn what_was_accepted_behind_a_refusal_is_told_with_it_and_nothing_else_was
     assert_eq!(ids, held);
     let pushback = status.metadata().get("grpc-retry-pushback-ms").expect("a word on retries");
     assert_eq!(pushback, "-1", "no client repeats this by itself");
+}
+
+#[tokio::test]
+async fn the_window_of_a_stream_bounds_what_is_accepted_behind_a_refusal() {
+    let peer = TestPeer::start().await;
+    let parts = || {
+        let bodies =
+            ["refused later".to_owned()].into_iter().chain((0..200).map(|number| format!("after {number}")));
+        bodies.flat_map(|text| [start(0), body(text), Part::End(SubmitEnd {})]).collect()
+    };
+    for (window, listed) in [(Some("2"), 1..=1), (None, 1..=63), (Some(" 1024"), 1..=200)] {
+        let status = stream_with_window(&peer, window, parts()).await.1.expect("refused");
+        let after = status.metadata().get("sorcha-accepted-after");
+        let after = after.map_or(0, |ids| ids.to_str().expect("text").split(',').count());
+        assert!(listed.contains(&after), "window {window:?}: {after}");
+    }
+    for window in ["0", "1025", "many", ""] {
+        let status = stream_with_window(&peer, Some(window), parts()).await.1.expect("refused");
+        let message = format!("sorcha-window '{window}' is not valid: write a number from 1 to 1024");
+        assert_eq!((status.code(), status.message()), (Code::InvalidArgument, message.as_str()));
+    }
 }
 
 #[tokio::test]
