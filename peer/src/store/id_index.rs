@@ -18,10 +18,11 @@ use super::database_slot::commit_unsynced;
 use super::error::DbError;
 use super::schema::{IDS, LOG, NEW_IDS, open_if_exists};
 
-/// Ids in the buffer, about 6 MB. At 5,000 transactions a second this is reached just when [`MEAN_WAIT`] is.
-const BUFFERED_MAX: usize = 100_000;
-/// How long an id stays in the buffer on average, so that the buffer is small at low rates (guess).
-const MEAN_WAIT: Duration = Duration::from_secs(20);
+/// Ids in the buffer, about 15 MB. At 6,000 transactions a second this is reached just when [`MEAN_WAIT`] is.
+const BUFFERED_MAX: usize = 240_000;
+/// How long an id stays in the buffer on average, so that the buffer is small at low rates. Each round of the sweep takes twice as
+/// long, and reads and writes most pages of [`IDS`] (guess).
+const MEAN_WAIT: Duration = Duration::from_secs(40);
 /// While [`IDS`] has fewer rows, new ids are written to it at once: it has hardly more pages than a group would change.
 pub(super) const BUFFERED_FROM_ROWS: u64 = 1024;
 /// Ids that one step of the sweep moves (guess: some 30 ms of work).
@@ -45,6 +46,8 @@ struct State {
     swept_at: Option<Instant>,
     /// The last assigned position when the sweep last began at the lowest id.
     head_at_round_start: u64,
+    /// No id up to this position is in the buffer any more.
+    merged_up_to: u64,
     /// No open transaction that was first published after this time, ms, is stored under a later one, once
     /// `is_republished_known`.
     republished_until: u64,
@@ -94,30 +97,35 @@ impl IdBuffer {
         head: u64,
         now: Instant,
     ) -> Result<(), DbError> {
-        let (moved, merged_up_to) = self.0.lock().take_next(count, head, now);
+        let (moved, merged_up_to, is_empty) = {
+            let mut state = self.0.lock();
+            (state.take_next(count, head, now), state.merged_up_to, state.positions.is_empty())
+        };
         let mut ids = txn.open_table(IDS)?;
         for (id, position) in moved {
             ids.insert(id.as_bytes(), position)?;
         }
-        if let Some(position) = merged_up_to {
-            txn.open_table(NEW_IDS)?.retain_in(..=(position, u16::MAX), |_, _| false)?;
-        }
+        // Twice as fast as ids arrive. A whole round's rows at once would be read from the disk while groups wait.
+        let mut new_ids = txn.open_table(NEW_IDS)?;
+        let oldest = new_ids.first()?.map_or(0, |(key, _)| key.value().0);
+        let last = if is_empty { head } else { merged_up_to.min(oldest.saturating_add(2 * count as u64)) };
+        new_ids.retain_in(..=(last, u16::MAX), |_, _| false)?;
         Ok(())
     }
 }
 
 impl State {
-    /// Takes the next ids of the sweep. Where that ends a round, also returns the position up to which no id is left.
-    fn take_next(&mut self, count: usize, head: u64, now: Instant) -> (Vec<(TxId, u64)>, Option<u64>) {
+    /// Takes the next ids of the sweep.
+    fn take_next(&mut self, count: usize, head: u64, now: Instant) -> Vec<(TxId, u64)> {
         self.swept_at = Some(now);
         let moved: Vec<_> = self.positions.extract_if(self.next.., |_, _| true).take(count).collect();
         if let Some((next, _)) = self.positions.range(self.next..).next() {
             self.next = *next;
-            return (moved, None);
+        } else {
+            self.next = TxId::default();
+            self.merged_up_to = std::mem::replace(&mut self.head_at_round_start, head);
         }
-        self.next = TxId::default();
-        let before = std::mem::replace(&mut self.head_at_round_start, head);
-        (moved, Some(if self.positions.is_empty() { head } else { before }))
+        moved
     }
 }
 
