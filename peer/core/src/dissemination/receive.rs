@@ -371,6 +371,9 @@ impl Dissemination {
         let Some(incoming) = incoming else { return };
         let (header, now) = (incoming.push.envelope.header(), net.ctx.now);
         self.seen.held(id, incoming.key().published, now.time);
+        if header.private.is_none() {
+            self.seen.received_open(&id);
+        }
         net.ctx.store.note_transaction(header.private);
         let is_wanted = is_wanted(&id);
         if is_wanted && incoming.pushed {

@@ -16,6 +16,8 @@ const IDS_KEPT: usize = 57_344;
 const SHORT_KEPT: usize = 7_168;
 /// A store read that began before a transaction became durable has finished after this time. Guess: many times what a read takes.
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
+/// Retention keeps transactions for a minute after their publication; half of that allows for the time of an answer.
+const SURELY_KEPT_MS: u64 = 30_000;
 /// Salts in use at once: those of three epochs.
 const SALTS_MAX: usize = 3;
 
@@ -35,6 +37,8 @@ struct Entry {
     state: State,
     /// It was relayed to this peer's row.
     relayed: bool,
+    /// It was received and stored, and is of an open register.
+    is_received_open: bool,
     published: WallTime,
 }
 
@@ -114,6 +118,24 @@ impl RecentTransactions {
         matches!(state, Some(State::Held(since)) if since + SETTLED_AFTER <= now)
     }
 
+    /// Whether the store surely has a transaction, and any peer may be told: it is open, was received, and is too young for retention.
+    pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
+        self.states.get(id).is_some_and(|entry| {
+            let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < SURELY_KEPT_MS;
+            matches!(entry.state, State::Held(_))
+                && entry.is_received_open
+                && is_young
+                && entry.published >= floor
+        })
+    }
+
+    /// Notes that a transaction that has just become durable is of an open register.
+    pub(crate) fn received_open(&mut self, id: &TxId) {
+        if let Some(entry) = self.states.get_mut(id) {
+            entry.is_received_open = true;
+        }
+    }
+
     /// Marks a transaction as arriving.
     pub(crate) fn pending(&mut self, id: TxId, published: WallTime) {
         self.set(id, published, State::Pending);
@@ -161,7 +183,7 @@ impl RecentTransactions {
             return;
         }
         let [young, old] = self.latest_published;
-        if self.states.insert(id, Entry { state, relayed: false, published }) {
+        if self.states.insert(id, Entry { state, relayed: false, is_received_open: false, published }) {
             self.complete_since = self.complete_since.max(old);
             self.latest_published = [published, young];
         } else {
@@ -274,6 +296,20 @@ mod tests {
             seen.by_short(salt, [0; 8]);
         }
         assert_eq!(seen.salts().count(), SALTS_MAX);
+    }
+
+    #[test]
+    fn only_a_young_open_transaction_that_is_durable_is_surely_stored() {
+        let mut seen = RecentTransactions::new(at(0));
+        let is_sure =
+            |seen: &RecentTransactions, now, floor| seen.is_surely_stored(&id(1), at(now), at(floor));
+        seen.held(id(1), at(100), Time::ZERO);
+        assert!(!is_sure(&seen, 100, 0), "it may be private");
+        seen.received_open(&id(1));
+        assert!(is_sure(&seen, 100, 100));
+        assert!(!is_sure(&seen, 100, 101) && !is_sure(&seen, 100 + SURELY_KEPT_MS, 0), "retention");
+        seen.forget(&id(1));
+        assert!(!is_sure(&seen, 100, 0), "it was damaged");
     }
 
     #[test]

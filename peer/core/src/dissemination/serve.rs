@@ -224,6 +224,12 @@ impl Dissemination {
         if pending > 0 && pending == ids.len() {
             return;
         }
+        // A read of the store costs a commit, and under load most questions are about what was just written.
+        let is_stored = |id: &TxId| self.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.store.floor);
+        let stored: Vec<TxId> = ids.iter().copied().filter(is_stored).collect();
+        if pending + stored.len() == ids.len() {
+            return net.links.send(link, SendPriority::Push, Message::Holds { ids: stored }, net.ctx);
+        }
         let Some(ids) = session.begin_question(ids) else { return };
         let op = self.operations.begin(Operation::AnswerHolds { link, ids: ids.clone() }, net.ctx);
         net.ctx.output(Output::Lookup { op, ids });
