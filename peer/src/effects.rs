@@ -106,7 +106,7 @@ impl Effects {
                 Input::RangesSummarized { op, views: views.unwrap_or_default() }
             }),
             Output::LookupIdempotencyKey { op, idempotency_key } => {
-                self.batch.keys.push((op, idempotency_key))
+                self.batch.keys.push((op, idempotency_key));
             }
             Output::Expire { op, limits, private } => {
                 let reply = self.complete_or_log(op, move |result| Input::Expired { op, result });

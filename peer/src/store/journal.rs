@@ -170,7 +170,7 @@ impl Journal {
         };
         let number = self.next_number();
         let frame = encode_frame(self.store, number, record.encoded_len(), |frame| {
-            record.encode(frame).expect("a vector has room")
+            record.encode(frame).expect("a vector has room");
         });
         let frame_bytes = frame.len() as u64;
         let place = self

@@ -227,7 +227,7 @@ impl StorageBackend for WriteBehindFile {
         if state.queue.is_empty() && state.error.is_none() && state.mode != Mode::Deferring {
             match MutexGuard::unlocked(&mut state, || self.0.file.write(offset, data)) {
                 Err(error) if state.mode == Mode::Tolerating && is_disk_full(&error) => {
-                    state.error = Some(error)
+                    state.error = Some(error);
                 }
                 written => return written,
             }

@@ -13,7 +13,7 @@ use sorcha_peer_core::types::bounds::SYNC_LISTS_MAX;
 use super::limits::RateLimit;
 
 /// Cost units a second. One unit is a transaction that the remote peer lacks and asks for; the other costs are relative to it.
-/// Guess: several times what a peer that catches up can store. `cargo xtask bench attacks` measures the effect on an attacker,
+/// Guess: more than a peer that catches up can store. `cargo xtask bench attacks` measures the effect on an attacker,
 /// `bench outbox` that on a peer that comes back.
 const UNITS_PER_SECOND: u32 = 60_000;
 /// Guess: more than a peer that comes back asks for at once.
@@ -54,10 +54,10 @@ fn cost(message: &Message) -> usize {
         Message::HoldsRequest { ids } => ID * (1 + ids.len()),
         Message::ChunkRequest { count, .. } => ID * (1 + *count as usize),
         Message::RecordsRequest { .. } => RECORDS,
-        Message::Sync(Sync { ranges, want, opening, lists, .. }) => {
+        Message::Sync(Sync { ranges, opening, lists, .. }) => {
             // Each list that is accepted in the answer costs as much as the start of a round.
             let starts = usize::from(*opening) * (1 + *lists as usize).min(SYNC_LISTS_MAX as usize);
-            starts * OPENING + RANGE * ranges.len() + want.len()
+            starts * OPENING + RANGE * ranges.len()
         }
         // Its bitmap is compared with others, about 64 bytes in the time of a lookup (guess).
         Message::ChunkOffer { chunks, .. } => ID * (2 + chunks.0.len() / 64),
@@ -66,22 +66,34 @@ fn cost(message: &Message) -> usize {
     }
 }
 
+/// The share of a link's time that these units take.
+fn time_of(units: usize) -> Duration {
+    Duration::from_secs(1) * units as u32 / UNITS_PER_SECOND
+}
+
 /// The limit of one link.
 #[derive(Debug)]
 pub(super) struct MessageCostLimit {
     rate: RateLimit,
+    /// For the transactions that a reconciliation asks for. Their lists cost nearly as much, so one limit for both would halve the rate of a peer
+    /// that catches up.
+    wanted: RateLimit,
     arrivals: ArrivalCounters,
 }
 
 impl MessageCostLimit {
     pub(super) fn new(now: Instant) -> Self {
-        Self { rate: RateLimit::new(USED_AT_START, now), arrivals: ArrivalCounters::default() }
+        let limit = || RateLimit::new(USED_AT_START, now);
+        Self { rate: limit(), wanted: limit(), arrivals: ArrivalCounters::default() }
     }
 
     /// Returns how long to wait before the message is handled.
     pub(super) fn take(&mut self, message: &Message, now: Instant) -> Duration {
         match message {
             Message::Push(push) => self.take_transaction(&push.envelope.id(), now),
+            Message::Sync(Sync { want, .. }) if !want.is_empty() => {
+                self.wanted.take(time_of(want.len()), BURST, now).max(self.take_units(cost(message), now))
+            }
             message => self.take_units(cost(message), now),
         }
     }
@@ -105,7 +117,7 @@ impl MessageCostLimit {
         if cost == 0 {
             return Duration::ZERO;
         }
-        self.rate.take(Duration::from_secs(1) * cost as u32 / UNITS_PER_SECOND, BURST, now)
+        self.rate.take(time_of(cost), BURST, now)
     }
 }
 
@@ -130,6 +142,9 @@ impl ArrivalCounters {
 
 #[cfg(test)]
 mod tests {
+    use sorcha_peer_core::register::Scope;
+    use sorcha_peer_core::types::WallTime;
+
     use super::*;
 
     fn fetch(ids: usize) -> Message {
@@ -154,6 +169,29 @@ mod tests {
         assert!(limit.take(&Message::Ack, now).is_zero(), "asks for nothing");
         let later = now + Duration::from_secs(60);
         assert!((0..50).all(|_| limit.take(&fetch(299), later).is_zero()), "the burst has refilled");
+    }
+
+    #[test]
+    fn a_peer_catches_up_with_50_000_transactions_a_second_and_no_peer_with_many_more() {
+        let wait_after_a_second = |transactions: usize| {
+            let (start, want) = (Instant::now(), vec![TxId::from_bytes([1; 32]); 1000]);
+            let message = Message::Sync(Sync {
+                want,
+                opening: true,
+                lists: 4,
+                round: 1,
+                ranges: Vec::new(),
+                scope: Scope::Open,
+                floor: WallTime::default(),
+                partial: false,
+            });
+            let (mut limit, count) = (MessageCostLimit::new(start), transactions as u32 / 1000);
+            let waits = (0..count)
+                .map(|number| limit.take(&message, start + Duration::from_secs(1) * number / count));
+            waits.max().unwrap_or_default()
+        };
+        assert_eq!(wait_after_a_second(50_000), Duration::ZERO);
+        assert!(wait_after_a_second(120_000) > Duration::from_millis(500));
     }
 
     #[test]
