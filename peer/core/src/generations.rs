@@ -14,6 +14,7 @@ pub(crate) struct Generations<K, V, const N: usize> {
 
 impl<K, V, const N: usize> Default for Generations<K, V, N> {
     fn default() -> Self {
+        // tidy: never iterated
         Self { young: HashMap::new(), old: HashMap::new() }
     }
 }
