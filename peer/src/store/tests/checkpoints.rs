@@ -96,7 +96,8 @@ fn groups_that_a_full_disk_keeps_out_of_the_database_can_be_read() {
     let (store, _) = open_on(&disk);
     let taken = disk.taken();
     disk.set_faults(|faults| faults.capacity = Some(taken));
-    let last = (1..).take_while(|number| persist(&store, fifth_of_a_block(*number)).is_ok()).count() as u64;
+    let last =
+        (1..1000).take_while(|number| persist(&store, fifth_of_a_block(*number)).is_ok()).count() as u64;
     assert!(last > 5, "more than a block was accepted");
     assert_has_all(&store, last);
     disk.set_faults(|faults| faults.capacity = None);
