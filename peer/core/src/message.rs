@@ -1,4 +1,7 @@
 //! Decoded messages between peers: one variant per frame of `sorcha.peer.v1` (proto/link.proto).
+//!
+//! Peers are divided into *rows*. An origin pushes a transaction to one peer of each row, the *head*, which relays it to the rest of the
+//! row. A *record* is a peer's signed description of itself, and its *incarnation* a number that grows with each start.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -258,7 +261,8 @@ pub struct Hello {
     pub references: bool,
     /// The sender reads offers of chunks.
     pub offers: bool,
-    /// The open registers that the sender holds. `None`: it is of a version without private registers, chosen ones and relays.
+    /// The open registers that the sender holds. `None`: an older version, which holds all of them and knows neither private
+    /// registers nor relays.
     pub holds: Option<OpenRegisters>,
     /// The sender needs no heartbeat on an idle link, and follows a [`PingNotice`].
     pub quiet: bool,
@@ -379,7 +383,8 @@ pub struct Sync {
     pub ranges: Vec<SyncRange>,
     /// What the round compares.
     pub scope: Scope,
-    /// The sender holds nothing older. With [`Scope::Private`]: its time, from which the floor of each register follows.
+    /// The sender holds nothing older. With [`Scope::Private`]: the sender's current time; each register begins its
+    /// retention age before that.
     pub floor: WallTime,
     /// Transactions that the sender requests.
     pub want: Vec<TxId>,

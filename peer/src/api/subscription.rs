@@ -29,7 +29,7 @@ use crate::api::subscription_registry::{SharedProgress, lock, not_delivered};
 use crate::clock::Clock;
 use crate::store::{CursorFilter, CursorState, LogItem, Run, Store};
 
-/// For the first request. Guess.
+/// How long a client has to send its first request (guess).
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Registers, or origins, in one filter.
 pub(super) const FILTER_MAX: usize = 64;
@@ -66,7 +66,8 @@ pub(super) fn subscribe(
         )
 }
 
-/// Starts a subscription that is acknowledged by other requests. Returns once its start position is known.
+/// Starts a subscription for server-sent events or a shared cursor, whose acknowledgements come in separate calls.
+/// Returns once its start position is known.
 pub(super) async fn start_stream(
     local: LocalApi,
     request: SubscriptionRequest,
@@ -140,6 +141,7 @@ async fn run(
         };
         let progress: SharedProgress = Arc::new(Mutex::new(Progress::new(state.clone(), mode)));
         slot.set_progress(&progress);
+        // Such a client resumes by the id of its last event.
         let with_tokens = !named && requests.is_none();
         let acknowledging = async {
             match &mut requests {
@@ -154,6 +156,7 @@ async fn run(
             unknown,
             progress: &progress,
             events,
+            // A peer that holds only some registers never sees all numbers of an origin, so it orders each register by itself.
             feed: if local.node.is_partial() { feed.by_register() } else { feed },
             clock: Clock::start(),
             with_tokens,

@@ -1,5 +1,6 @@
 //! The writer thread. It takes groups of operations from the queue, makes them durable, and only then answers. From time to time a checkpoint
-//! syncs the database, which frees the journal. After an error of the disk it reopens the database.
+//! syncs the database, which frees the journal. After an error of the disk it reopens the database; while the disk is nearly full it
+//! refuses transactions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

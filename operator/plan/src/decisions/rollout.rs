@@ -1,5 +1,5 @@
 //! Which pod is replaced next, until every peer runs the newest template: one at a time across all pools, and only while
-//! all other peers are healthy, by their own reports.
+//! all other peers are healthy, by their own reports. Peers that have stopped are replaced at once.
 
 use std::time::Duration;
 

@@ -40,7 +40,7 @@ struct Membership {
 }
 
 impl ConfigArgs {
-    /// Continues as the user that the peer's files belong to.
+    /// Loads the membership, and switches the process to the user that owns the peer's files.
     fn membership(&self) -> Result<Membership, Failure> {
         let config = config_file::load(&self.config, None, Mode::Run)?.config;
         owner::become_owner(&config.state_directory)?;
@@ -57,7 +57,7 @@ impl ConfigArgs {
 }
 
 impl Membership {
-    /// Fails if this peer issues no certificates.
+    /// This peer's issuer. Fails if the roster, the list of members, does not let it issue certificates.
     fn issuer(&self) -> Result<Issuer, Failure> {
         let roster = self.files.roster()?;
         let issuer = self.files.issuer()?.filter(|issuer| issuer.is_active(&roster));
@@ -87,7 +87,7 @@ impl From<MembersError> for Failure {
     }
 }
 
-/// Writes the configuration of a new peer. An existing one is kept.
+/// Writes the configuration of a new peer. The caller has checked that there is none.
 fn write_config(path: &Path, file: &ConfigFile) -> Result<(), Failure> {
     let shown = path.display();
     let failed = |error: std::io::Error| {

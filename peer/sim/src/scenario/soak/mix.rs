@@ -26,13 +26,13 @@ pub struct Mix {
     pub submit_every_seconds: f64,
     /// A peer crashes; in three of ten cases its machine goes down too.
     pub crash_every_seconds: f64,
-    /// A peer crashes at a crash point, between two steps that belong together.
+    /// A peer crashes at a chosen point, such as after a commit and before its answer.
     pub moment_every_seconds: f64,
     /// A peer is stopped as a supervisor does it.
     pub stop_every_seconds: f64,
     /// The network is partitioned; one in five partitions is one-way.
     pub partition_every_seconds: f64,
-    /// Frames are shed.
+    /// Whole frames are dropped for a while.
     pub drop_every_seconds: f64,
     /// TCP segments are lost.
     pub loss_every_seconds: f64,
@@ -85,7 +85,7 @@ pub struct RegisterMix {
     pub pry_every_seconds: f64,
     /// Share of the peers that hold only some open registers.
     pub partial: f64,
-    /// Share of the peers whose hello offers no registers.
+    /// Share of the peers that act as a version without private registers.
     pub old: f64,
 }
 
@@ -143,7 +143,7 @@ impl Mix {
         mix
     }
 
-    /// Adds private registers. Malicious peers are left out: a register may have a single other member, and has no promise then.
+    /// Adds private registers. Malicious peers are left out: delivery is not promised where a register's only other member is one.
     #[must_use]
     pub fn with_registers(self, seed: u64) -> Self {
         let rng = &mut random::child(seed, "soak registers", 0);
@@ -245,7 +245,7 @@ impl Mix {
         Ok(())
     }
 
-    /// Every recurring fault, with its field name in files and its mean interval in seconds.
+    /// The submissions and recurring faults, except those of registers, each with its field name in files and its mean interval in seconds.
     pub fn rates(&self) -> Vec<(String, f64)> {
         let fields = serde_json::to_value(self).expect("numbers, words and lists can be written");
         let fields =
