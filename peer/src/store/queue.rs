@@ -21,7 +21,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// second).
 const GROUP_ENOUGH: usize = 128;
 /// The same while local clients write too, because their next operation soon starts a group anyway (measured with five peers at 6,000
-/// transactions a second: 7 % less processor time).
+/// transactions a second, one run each: 267 instead of 288 µs of processor time).
 const GROUP_ENOUGH_WITH_CLIENTS: usize = 256;
 
 /// An operation with the reply to its caller, if that waits for one.
