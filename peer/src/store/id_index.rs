@@ -105,7 +105,8 @@ impl IdBuffer {
         for (id, position) in moved {
             ids.insert(id.as_bytes(), position)?;
         }
-        // Twice as fast as ids arrive. A whole round's rows at once would be read from the disk while groups wait.
+        // Deletes the rows of merged ids, twice as many as were just moved. Those of a whole round at once would be read from the disk
+        // while groups wait.
         let mut new_ids = txn.open_table(NEW_IDS)?;
         let oldest = new_ids.first()?.map_or(0, |(key, _)| key.value().0);
         let last = if is_empty { head } else { merged_up_to.min(oldest.saturating_add(2 * count as u64)) };

@@ -43,7 +43,7 @@ struct State {
     awaited: usize,
     /// Operations of local clients. They start a group at once: their headers have waited for a common signature already.
     by_clients: usize,
-    /// When a group last had one.
+    /// When the last group with an operation of a local client started, if that was recently.
     last_by_client: Option<Instant>,
     /// Awaited operations of the group that the writer has taken last, until it is answered.
     committing: usize,

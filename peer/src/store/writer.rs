@@ -40,7 +40,7 @@ const SYNC_AFTER: Duration = Duration::from_secs(30);
 /// The same once the journal has [`SYNC_SOON_FROM_BYTES`] that the database has not synced, so that it stays small (guess).
 const SYNC_SOON_AFTER: Duration = Duration::from_secs(1);
 const SYNC_SOON_FROM_BYTES: u64 = JOURNAL_BLOCK_BYTES / 2;
-/// With this many a checkpoint starts at once (guess: the rest of the journal lasts until it ends).
+/// With this many unsynced bytes a checkpoint starts at once (guess: the rest of the journal lasts until it ends).
 const SYNC_NOW_FROM_BYTES: u64 = JOURNAL_BLOCKS_MAX * JOURNAL_BLOCK_BYTES / 4;
 /// How often a writer without work checks whether the running checkpoint has ended (guess: about as long as one takes).
 const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -216,6 +216,7 @@ impl Writer {
             journal.append(operations, now, group.head_before)?;
             writes.keep(txn);
             let time = match journal.unsynced_bytes() {
+                // The count includes the groups of the running checkpoint.
                 _ if self.checkpoint.is_some() => SYNC_SOON_AFTER,
                 SYNC_NOW_FROM_BYTES.. => Duration::ZERO,
                 SYNC_SOON_FROM_BYTES.. => SYNC_SOON_AFTER,
@@ -330,6 +331,7 @@ impl Writer {
             return Err(fault.clone());
         }
         let Some(available) = self.shared.files.available_bytes() else { return Ok(()) };
+        // The journal once, and twice as much in the database.
         self.has_spare_space = available >= RESERVE_BYTES + 3 * JOURNAL_BLOCKS_MAX * JOURNAL_BLOCK_BYTES;
         let bytes: usize = requests.iter().map(|(operation, _)| operation.bytes()).sum();
         let unsynced = self.journal.as_ref().map_or(0, Journal::unsynced_bytes);
