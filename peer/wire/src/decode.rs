@@ -1,4 +1,6 @@
-//! Converts protobuf to core values. All input is untrusted until its bounds are checked.
+//! Converts protobuf from other peers or from the store to the core's types: frames (the messages on a link), transaction headers, and
+//! records (a peer's signed description of itself). All input is untrusted until its bounds are checked here. Signatures are not verified
+//! here.
 
 use std::sync::Arc;
 
@@ -79,7 +81,7 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
     })
 }
 
-/// When a transaction was published again; 0: never.
+/// Reads the time at which a transaction was republished. 0 on the wire means never, and gives `None`.
 fn again(field: &'static str, header: &Header, unix_ms: u64) -> Result<Option<WallTime>, FrameError> {
     let again = (unix_ms > 0).then(|| WallTime::from_unix_ms(unix_ms));
     if again.is_some_and(|again| again < header.published) {
@@ -89,7 +91,7 @@ fn again(field: &'static str, header: &Header, unix_ms: u64) -> Result<Option<Wa
     Ok(again)
 }
 
-/// The inner error is of a body that does not unpack: the envelope itself can be read.
+/// An envelope and its body. The body is an error if it cannot be decompressed; the envelope is usable even then.
 type WithBody = (Carried, Result<Option<Payload>, FrameError>);
 
 fn envelope_and_body(envelope: v1::Envelope) -> Result<WithBody, FrameError> {
@@ -294,6 +296,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
     })
 }
 
+/// The message for a push or chunk whose body cannot be decompressed. The rest of its frame stays valid.
 fn garbled(id: TxId, chunk: Option<u32>, error: &FrameError) -> Message {
     Message::Garbled { id, chunk, detail: error.to_string() }
 }
@@ -404,7 +407,7 @@ fn reason(reason: v1::goodbye::Reason) -> GoodbyeReason {
     }
 }
 
-/// A row count: 0 (unset) counts as 1.
+/// Reads the number of rows in the sender's grid (the groups of peers along which pushes are relayed). 0 (unset) counts as 1.
 fn rows(field: &'static str, rows: u32) -> Result<u32, FrameError> {
     value_at_most(field, u64::from(rows), u64::from(ROWS_MAX))?;
     let rows = rows.max(1);

@@ -1,4 +1,5 @@
-//! Core values to protobuf. Cannot fail: the core keeps within the bounds that `decode` checks.
+//! Converts the core's frames, transaction headers and peer records to protobuf, for sending, signing and storing. Cannot fail: the core
+//! keeps within the bounds that `decode` checks.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -35,7 +36,7 @@ pub fn frame_to_proto(frame: &Frame) -> v1::Frame {
     }
 }
 
-/// A header as it is signed.
+/// Encodes a transaction header to the bytes that its origin signs.
 pub fn encode_header(header: &Header) -> Bytes {
     let (register, private_name) = match header.private {
         Some(_) => (registers::PRIVATE_LABEL.to_owned(), header.register.clone()),
@@ -58,7 +59,7 @@ pub fn encode_header(header: &Header) -> Bytes {
     .into()
 }
 
-/// A record as it is signed.
+/// Encodes a record (a peer's description of itself) to the bytes that the peer signs.
 pub fn encode_record(record: &Record) -> Bytes {
     v1::PeerRecord {
         uri: record.uri.clone(),
@@ -237,7 +238,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 refused: registers::id_bytes(refused),
             })
         }
-        // What could not be read is not passed on.
+        // These stand for received frames that could not be decoded, and have no encoding.
         Message::Unknown | Message::Garbled { .. } => return None,
     })
 }
@@ -270,7 +271,7 @@ fn range(range: &SyncRange) -> v1::SyncRange {
     }
 }
 
-/// Zeroes at the end of the id are left out.
+/// Encodes the bound of a reconciliation range. Zeroes at the end of the id are left out; the decoder pads them back.
 fn bound(bound: &SyncBound) -> v1::SyncBound {
     let used = bound.id.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
     let has_register = bound.register != RegisterId::MIN && *bound != SyncBound::MAX;

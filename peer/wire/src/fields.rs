@@ -1,10 +1,11 @@
-//! Checks the lengths and values of single fields against their bounds.
+//! Checks the lengths and values of single protobuf fields against their bounds while a frame is decoded. Each error names the field.
 
 use crate::error::FrameError;
 
-/// The number of `ChunkOffer` in `Frame`, as a Hello names it.
+/// The protobuf field number of `ChunkOffer` in `Frame`. A peer lists it in `Hello.extensions` to show that it reads that message.
 pub(crate) const CHUNK_OFFER: u32 = 39;
 
+/// Splits concatenated entries of `N` bytes each, at most `max` of them.
 pub(crate) fn list<const N: usize>(
     field: &'static str,
     bytes: &[u8],

@@ -1,4 +1,7 @@
-//! Converts the frames and fields about registers to protobuf and back.
+//! Converts the frames and fields about registers to protobuf and back, for `encode.rs` and `decode.rs`.
+//!
+//! A register is a named series of transactions: open to all peers, or private to the members that its signed declaration lists. Peers find
+//! differing declarations by exchanging `RegisterDigest` and `RegisterList`, and send them in `RegisterDeclarations`.
 
 use std::sync::Arc;
 
@@ -11,9 +14,10 @@ use sorcha_proto::{declaration, v1};
 use crate::error::FrameError;
 use crate::fields::{exactly, list};
 
-/// The numbers in `Frame` of the bodies about registers, as a Hello offers them.
+/// The protobuf field numbers in `Frame` of the three messages about registers. A peer lists them in `Hello.extensions` to show support.
 pub(crate) const EXTENSIONS: [u32; 3] = [35, 36, 37];
-/// `register` in the header of a private transaction. Versions without private registers refuse it.
+/// The value of `register` in the header of a private transaction; the real name is in `private_name`. Versions without private registers
+/// refuse this value.
 pub(crate) const PRIVATE_LABEL: &str = "\0";
 
 pub(crate) fn id_bytes(ids: &[RegisterId]) -> Bytes {
@@ -24,7 +28,7 @@ fn read_ids(field: &'static str, bytes: &[u8]) -> Result<Vec<RegisterId>, FrameE
     Ok(list(field, bytes, REGISTERS_PER_FRAME_MAX)?.into_iter().map(RegisterId).collect())
 }
 
-/// The open registers that the sender of a Hello holds; `None` if it offers no frames about registers.
+/// The open registers that the sender of a Hello holds; `None` if the sender does not support the frames about registers.
 pub(crate) fn read_holds(hello: &v1::Hello) -> Result<Option<OpenRegisters>, FrameError> {
     if !EXTENSIONS.iter().all(|number| hello.extensions.contains(number)) {
         return Ok(None);

@@ -1,7 +1,9 @@
-//! What a subscriber has acknowledged, as a value: everything up to a position and, where transactions were delivered before others
-//! of an earlier position, runs of positions beyond it. `feed.rs` resumes a subscription from it.
+//! What a subscriber has acknowledged, in positions: the numbers of transactions in this peer's order of arrival. A cursor is this state,
+//! stored by the peer under a name. `feed.rs` resumes a subscription from it.
+//!
+//! Transactions may be delivered out of that order, so the state is everything up to one position, plus runs of positions beyond it.
 
-/// Positions of a run, both included.
+/// A range of consecutive positions: the first and the last, both included.
 pub type Run = (u64, u64);
 
 /// The acknowledged positions of a cursor.

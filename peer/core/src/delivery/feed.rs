@@ -1,8 +1,10 @@
-//! Decides the next step of one subscription: read on, deliver, report a gap, or wait.
+//! Decides the next step of one subscription: read on, deliver, report a gap, or wait. The task that serves the subscriber calls
+//! `Feed::next_step` in a loop and does the reading and sending.
 //!
-//! Tracks how far the store has been read and what was acknowledged when the subscription began. The order within each stream is
-//! decided in [`super::order`]. Transactions that a filter excludes take the same path, because later ones may wait for them; the
-//! caller skips them instead of sending them.
+//! The store numbers transactions by position, in the order of arrival. They are delivered in the order of the sequence numbers that their
+//! origin (the publishing peer) gave them, which [`super::order`] restores. This file tracks how far the store has been read and what was
+//! acknowledged when the subscription began. Transactions that a filter excludes take the same path, because later ones may wait for them;
+//! the caller skips them instead of sending them.
 
 use std::time::Duration;
 
@@ -138,8 +140,9 @@ impl Feed {
             let received = received.as_unix_ms();
             let age = now.wall.as_unix_ms().saturating_sub(received);
             let until = now.time + PREDECESSOR_WAIT.saturating_sub(Duration::from_millis(age));
-            // An incarnation is the time of a start, or up to INCARNATION_SPREAD_MS later. From the first sequence on: the origin started
-            // within the window, and so recently that retention has removed nothing of it.
+            // An incarnation is the time at which the origin started, or up to INCARNATION_SPREAD_MS later. The subscription will see its
+            // sequence 1 if the origin started within the start window, and so recently that retention has removed none of its
+            // transactions.
             let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS);
             let is_from_first = started >= self.window_begin.as_unix_ms()
                 && received.saturating_sub(header.incarnation) <= RETAINED_MS;

@@ -1,4 +1,5 @@
-//! Batches that the consumers of a shared cursor work on. What is not finished in time is delivered again, to any of them.
+//! Shares one cursor (a named subscription that the peer stores) between several consumers. Each consumer leases a batch of deliveries
+//! until a deadline. Deliveries that it has not finished by then are delivered again, to any consumer.
 
 use std::collections::{BTreeMap, VecDeque};
 

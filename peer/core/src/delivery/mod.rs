@@ -1,6 +1,6 @@
 //! Subscriptions: what a subscriber gets next, in which order, which gaps are reported, and what is acknowledged.
 //!
-//! Pure, and apart from the peer's state machine. The caller that serves a subscriber asks [`Feed::next_step`] what to do, reads the
+//! No I/O, and separate from the peer's state machine. The caller that serves a subscriber asks [`Feed::next_step`] what to do, reads the
 //! store accordingly, passes the result in, and delivers what comes out. [`Progress`] tracks acknowledgements, and [`CursorState`] is
 //! the part of them that is stored. [`Leases`] shares one cursor between several consumers.
 

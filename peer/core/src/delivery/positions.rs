@@ -1,19 +1,20 @@
-//! Positions: the numbers that a store assigns to transactions in the order of arrival.
+//! Positions: the numbers that a store assigns to transactions in the order of arrival. This file chooses where the numbering continues
+//! when a store is opened, and checks the position with which a subscriber resumes.
 //!
-//! Readers keep positions as plain numbers, and return with them to the store that the peer has by then: the same one, a new one after
-//! a disk was replaced, or a restored older copy. So no position is ever assigned twice: each start of a store begins above all earlier
-//! ones, by the clock. A position between two starts belonged to a store that is gone, and its reader is told of a gap.
+//! Subscribers keep positions as plain numbers. When one resumes, the peer may have the same store, a new one after a disk was replaced, or
+//! a restored older copy. So no position is ever assigned twice: each time a store is opened (a start), its positions continue from the
+//! clock, above all earlier ones. A subscriber's position between two starts belonged to a store that is gone, and is reported as a gap.
 
 use super::cursor::{CursorState, Run};
 use crate::types::WallTime;
 
-/// A start begins at its time in microseconds: no disk takes a million transactions a second, and every JSON reader takes numbers up to
-/// 2^53 exactly, which is the year 2255.
+/// The first position of a start is its Unix time in microseconds: no disk takes a million transactions a second, and every JSON reader
+/// takes numbers up to 2^53 exactly, which is the year 2255.
 const POSITIONS_PER_MS: u64 = 1_000;
 /// A clock that shows an earlier time is not set yet: 2026-01-01, before the first release.
 const CLOCK_SET_MS: u64 = 1_767_225_600_000;
-/// Distance of two starts that the clock does not separate: more than a store assigns in one run (guess: a day at 10,000 transactions a
-/// second).
+/// Positions skipped at a start if the clock is not ahead of the last position: more than a store assigns in one run (guess: a day at
+/// 10,000 transactions a second).
 const START_DISTANCE: u64 = 1 << 30;
 /// Stores that are created without a clock begin at random in the upper half of 2^52.
 const RANDOM_START_MIN: u64 = 1 << 51;

@@ -1,7 +1,11 @@
-//! Lazy repair, sending side: batches short salted ids of newly durable transactions for links in other rows
+//! The queue of outgoing announcements, and how many links get each. `repair.rs`, `sparse.rs` and `private.rs` choose the links
 //! (docs/internals/dissemination.md).
 //!
-//! The salt changes with time and network, so that a peer computes each short id once, and an attacker cannot
+//! An announcement names newly stored transactions by 8-byte salted short ids, so that a peer that missed the push can fetch them. It is
+//! sent in waves: to some links at once, and to further links later. A sparse announcement is the cheaper form for times without loss. The
+//! grid is the arrangement of peers in rows along which pushes travel; small networks have none.
+//!
+//! The salt changes with the network and with each epoch of ten minutes, so that a peer computes each short id once, and an attacker cannot
 //! prepare an id whose short form equals another's: that takes 2^64 tries within one epoch.
 
 use std::collections::BTreeMap;
@@ -19,8 +23,8 @@ pub(super) const BATCH: Duration = Duration::from_millis(5);
 /// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes to every peer and retries
 /// until acknowledged, so announcements only cover for an origin that died or lacks a link. Guess.
 pub(super) const BATCH_DIRECT: Duration = Duration::from_millis(25);
-/// The batching delay of announcements to the successors in the row, which only cover for a single lost push. With it a fetch still
-/// ends within the 3 s of docs/internals/benchmarks.md.
+/// The batching delay of announcements to the successors (the peers of this row with the next ids), which only cover for a single lost
+/// push. With this delay a fetch still ends within the 3 s of docs/internals/benchmarks.md.
 pub(super) const BATCH_SUCCESSORS: Duration = Duration::from_secs(1);
 /// Links that get an announcement without a grid, while few pushes are missed: the peers with the next ids, so each peer gets two.
 const DIRECT_LINKS: usize = 2;
@@ -29,6 +33,7 @@ pub(super) const AGE_MS_MAX: u64 = 60 * 1000;
 
 /// Links of one later wave, see [`wave_links`] (docs/internals/dissemination.md).
 const WAVE_LINKS: usize = 3;
+/// The same for a peer that cannot be dialled, while many pushes are missed.
 const WAVE_LINKS_HIDDEN: usize = 2;
 /// Later waves while few pushes are missed, and while many are (docs/internals/dissemination.md).
 pub(super) const WAVES: usize = 1;
@@ -65,7 +70,7 @@ impl Batch {
 #[derive(Debug, Default)]
 pub(crate) struct Announcements {
     usual: Batch,
-    /// Those that few peers get. They are not acknowledged.
+    /// Sparse announcements, which go to few peers and are not acknowledged.
     sparse: Batch,
     /// Wave size and remaining links of each transaction, by the time of its next wave.
     later: BTreeMap<(Time, TxId), (usize, Vec<LinkId>)>,
@@ -150,9 +155,9 @@ pub(crate) fn direct<'a>(me: &PeerId, pool: impl Iterator<Item = (&'a PeerId, Li
     pool.into_iter().take(DIRECT_LINKS).map(|(_, link)| link).collect()
 }
 
-/// Links per later wave. While many pushes are missed, the number scales with `first`. It is lower then if this peer cannot be dialled,
-/// because its neighbours get announcements from many peers. (Simulated, four of five behind NAT, a fifth of all frames lost, 100 peers at
-/// 20 ms: p95 to the last 433 instead of 683 ms.)
+/// Links per later wave. While many pushes are missed (`lossy`), the number scales with `first`, the size of the first wave. A peer that
+/// cannot be dialled then uses fewer, because its neighbours get announcements from many peers. (Simulated, four of five behind NAT, a
+/// fifth of all frames lost, 100 peers at 20 ms: p95 to the last 433 instead of 683 ms.)
 pub(crate) fn wave_links(peers: usize, first: usize, lossy: bool, is_dialable: bool) -> usize {
     match (lossy, is_dialable) {
         (false, _) => WAVE_LINKS,

@@ -1,4 +1,6 @@
-//! Receives large bodies chunk by chunk from several holders, and verifies each chunk's proof (docs/internals/dissemination.md).
+//! Tracks all large bodies that are being received, within a memory budget. Each has a `Transfer`, which requests chunks from several
+//! holders (peers that have the body) and verifies each chunk's proof. `chunks.rs` calls this file and sends the requests
+//! (docs/internals/dissemination.md).
 //!
 //! Received chunks are available to other peers at once, and a request for a chunk that has not arrived yet waits here. Holders are tracked
 //! as peers, not links, so a transfer resumes when a holder reconnects.
@@ -17,7 +19,8 @@ use crate::view::Size;
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// Transfers, including those that wait for memory; further ones are left to reconciliation.
 const WAITING_MAX: usize = 2048;
-/// The share of one origin: it may send headers whose bodies no peer has, and headers are relayed before that is known.
+/// Most transfers of one origin (publishing peer). An origin may send headers whose bodies no peer has, and headers are relayed before that
+/// is known.
 const OF_ONE_ORIGIN_MAX: usize = WAITING_MAX / 2;
 
 /// The result of receiving a chunk.
@@ -85,7 +88,7 @@ impl Bodies {
         }
     }
 
-    /// Lets a transfer take its chunks from a swarm, unless it waits for memory.
+    /// Lets a transfer take its chunks from a swarm (other receivers that offer theirs), unless the transfer waits for memory.
     pub(super) fn join_swarm(&mut self, id: &TxId, salt: u32, now: Time) {
         if let Some(transfer) = self.transfers.get_mut(id).filter(|transfer| transfer.active) {
             transfer.join_swarm(salt, now);
@@ -141,6 +144,7 @@ impl Bodies {
         self.transfers.values_mut().for_each(|transfer| transfer.unlinked(peer));
     }
 
+    /// Starts the waiting transfers that fit into the memory budget. A body larger than the budget starts when no other is active.
     fn activate(&mut self, now: Time) {
         for transfer in self.transfers.values_mut().filter(|transfer| !transfer.active) {
             if self.bytes == 0 || self.bytes + transfer.length <= self.bytes_max {

@@ -1,4 +1,7 @@
-//! Large bodies: fetched in chunks from the peers that have them, and relayed chunk by chunk as they arrive.
+//! Sends and receives the chunks of large bodies, which do not fit into a push. A body is fetched from its holders (the peers known to have
+//! it), and each chunk is relayed as soon as it arrives.
+//!
+//! This file handles the messages and the timer; `bodies.rs` keeps the state of the transfers.
 
 use std::ops::Range;
 
@@ -81,7 +84,7 @@ impl Dissemination {
             let private = self.private_register_of(&id);
             self.give_up(id, ctx);
             for link in waiting {
-                // A member that waits for pushed chunks may have been removed since.
+                // The waiting peer may have been removed from the private register since.
                 if links.get(link).is_some_and(|session| session.may_know(private, ctx)) {
                     links.send(link, SendPriority::Control, Message::Unavailable { ids: vec![id] }, ctx);
                 }
@@ -91,7 +94,7 @@ impl Dissemination {
         for request in self.bodies.requests(now, link) {
             let (id, first, count) = (request.id, request.first, request.count);
             let private = self.private_register_of(&id);
-            // A holder may have been removed since, or may have announced a short id that it has no right to.
+            // The holder may have been removed from the private register since, or may have announced a short id without being a member.
             if let Some(session) = links.get(request.link).filter(|session| !session.may_know(private, ctx)) {
                 self.bodies.drop_holder(&id, &session.peer.id);
                 continue;

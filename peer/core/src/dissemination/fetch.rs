@@ -1,5 +1,8 @@
-//! Lazy repair, requesting side: fetches transactions that were announced but have not arrived, or whose certificate is unknown. Waits,
-//! asks the nearest announcer, then two at a time (docs/internals/dissemination.md).
+//! Schedules the fetches of missing transactions: those that another peer (an announcer) has announced but whose push has not arrived, and
+//! those whose certificate is unknown. `repair.rs` sends the requests that `Fetches::due` returns (docs/internals/dissemination.md).
+//!
+//! A fetch first waits for the push, then asks the nearest announcer, then two at a time. Asking every announcer once is a round; after
+//! `ROUNDS_MAX` rounds the transaction is left to reconciliation.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

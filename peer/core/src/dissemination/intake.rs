@@ -1,4 +1,7 @@
-//! Transactions that have begun to arrive and are not stored durably yet, and those that are dated in the future.
+//! The table of transactions that have begun to arrive from other peers and are not stored durably yet. `receive.rs` adds each one, and
+//! removes it once it is stored or refused. Further copies that arrive meanwhile are merged into the same entry.
+//!
+//! Transactions that are dated in the future are held back in a second table until their time comes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -34,14 +37,15 @@ pub(crate) struct Incoming {
     pub(crate) holders: Vec<PeerId>,
     /// Frames to acknowledge once it is durable.
     pub(crate) acks: Vec<(LinkId, u64)>,
-    /// At least one copy came by gossip. Copies that this peer has requested have `hops` 0.
+    /// At least one copy was pushed without a request. Copies that this peer has requested have `hops` 0.
     pub(crate) pushed: bool,
-    /// The part that can be passed on.
+    /// The part that is verified, and so may be relayed.
     pub(crate) verified: VerifiedPart,
     /// This peer stores it already: its origin has published it again with a later date, and only the signature is new.
     pub(crate) is_stored: bool,
-    /// Links whose remote peer has asked whether this one stores it.
+    /// Links whose remote peer has asked whether this peer stores the transaction.
     pub(crate) asked: Vec<LinkId>,
+    /// Copies with a different envelope, each with its sender. They are tried if `push` turns out to be forged.
     alternates: Vec<(PeerId, Push)>,
     /// Chunks that match the body root of a header that is not checked yet.
     early: Vec<(u32, VerifiedChunk)>,
@@ -129,8 +133,8 @@ impl Intake {
         self.pending.remove(id).map(|incoming| *incoming)
     }
 
-    /// The remote peer of `link` has asked whether this peer stores the transaction. It is answered once that is the case.
-    /// Returns whether the link will be told.
+    /// Records that the remote peer of `link` has asked whether this peer stores the transaction. Returns whether the link will be answered
+    /// once the transaction is durable.
     pub(crate) fn note_question(&mut self, id: &TxId, link: LinkId) -> bool {
         let Some(Incoming { asked, .. }) = self.get_mut(id) else { return false };
         if asked.len() < HOLDERS_MAX && !asked.contains(&link) {
@@ -139,7 +143,8 @@ impl Intake {
         asked.contains(&link)
     }
 
-    /// Buffers a chunk of a transaction whose header is not checked yet, if the sender of the header has announced it. Returns whether it did.
+    /// Buffers a chunk of a transaction whose header is not checked yet, if `from` sent that header with `chunks_follow`. Returns whether
+    /// the chunk was buffered.
     pub(crate) fn keep_early(&mut self, id: &TxId, from: &PeerId, index: u32, chunk: &VerifiedChunk) -> bool {
         let Some(incoming) = self.pending.get_mut(id) else { return false };
         let is_expected = matches!(incoming.verified, VerifiedPart::Nothing)
@@ -162,7 +167,7 @@ impl Intake {
         self.pending.get_mut(id).map(|incoming| std::mem::take(&mut incoming.early)).unwrap_or_default()
     }
 
-    /// Adds another copy. If its signature differs, it is kept for [`Self::next_copy`], so that a forged copy does not displace the real one.
+    /// Adds another copy. If its signature differs, it is kept for [`Self::next_copy`], so that a forgery does not displace the real one.
     /// Beyond `ALTERNATES_MAX` forgeries, reconciliation brings the real one. Returns whether its frame will be acknowledged.
     pub(crate) fn add_duplicate(&mut self, push: &Push, from: PeerId, ack: Option<(LinkId, u64)>) -> bool {
         let id = push.envelope.id();

@@ -1,4 +1,8 @@
-//! Estimates how often pushes are lost, which sets heads per row, announcement waves and fetch delays (docs/internals/dissemination.md).
+//! Estimates how often pushes are lost, from how received transactions arrived (docs/internals/dissemination.md).
+//!
+//! An origin pushes a transaction to one or more heads in each row of peers, which relay it to their row. The estimate sets how many heads
+//! are used, how often announcements are repeated, and how soon a missing transaction is fetched. A peer that has seen no loss for a while
+//! is calm, and announces to fewer peers.
 //!
 //! The estimate is for one path from an origin through one head. It counts only transactions whose push never arrived: counting all fetched
 //! ones would mistake lateness for loss, and drift.
@@ -38,7 +42,7 @@ const CALM_AFTER: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct LossEstimate {
     estimate: f64,
-    /// Those of `order` whose push has not arrived.
+    /// The transactions in `order` whose push has not arrived.
     unpushed: BTreeSet<TxId>,
     order: VecDeque<(Time, TxId)>,
     /// Pushes since the last repair. Unlike the estimate it counts late pushes as missed, because announcements help against both.
@@ -84,6 +88,7 @@ impl LossEstimate {
         self.streak >= CALM_AFTER_PUSHES && now >= self.calm_from && !self.is_lossy()
     }
 
+    /// Updates the estimate with each transaction that was received at least `JUDGED_AFTER` ago.
     fn judge(&mut self, now: Time) {
         while let Some((due, id)) = self.order.front().copied()
             && due <= now

@@ -1,4 +1,9 @@
-//! Spreads transactions: pushes them along the grid, announces them, fetches those whose push was missed, and serves requests.
+//! Spreads transactions between peers. The peer's state machine (`peer.rs`) passes messages, timers and store results to `Dissemination`,
+//! whose methods are in the files of this folder.
+//!
+//! Peers are arranged in a grid of rows. The origin (the publishing peer) pushes a transaction to its own row and to a head in every other
+//! row, which relays it to that row (`push`, `send`, `receive`). Receivers then announce its id, so that a peer that missed the push can
+//! fetch it (`repair`, `serve`). Large bodies travel in chunks (`chunks`, `offers`).
 
 mod announce;
 mod bodies;
@@ -54,7 +59,7 @@ pub(crate) use self::seen::TransactionStatus;
 pub(crate) use self::send::{push_again, replace_link};
 pub(crate) use self::transfer::VerifiedChunk;
 
-/// The purpose of a pending effect.
+/// Why a pending request to the driver (a signature check or a store access) was made.
 #[derive(Debug)]
 pub(crate) enum Operation {
     Verify(TxId),
@@ -66,10 +71,12 @@ pub(crate) enum Operation {
         link: LinkId,
         ids: Vec<TxId>,
     },
+    /// Reads an item that the remote peer of a link has requested.
     Load {
         link: LinkId,
         item: Item,
     },
+    /// Reads a stored transaction to relay it to this peer's row.
     LoadForRow {
         rows: u32,
         hops: u32,
@@ -93,8 +100,8 @@ pub(crate) struct Dissemination {
     origins: OriginSequences,
     /// Links that wait for a chunk that is being read from the store. Each link has at most `LOADS_MAX` reads in progress.
     chunk_loads: BTreeMap<(TxId, u32), Vec<LinkId>>,
-    /// Transactions that have just become durable, each with its private register, for the links that asked about them before. They are sent
-    /// together after the inputs of this moment.
+    /// Transactions that have just become durable, each with its private register, by the link that asked about them before.
+    /// `confirm_stored` sends them in a batch, on a timer that is due at once.
     confirmations: BTreeMap<LinkId, Vec<(TxId, Option<RegisterId>)>>,
     pub(crate) operations: Operations<Operation>,
 }

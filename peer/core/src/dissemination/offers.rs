@@ -1,5 +1,8 @@
-//! Spreads large bodies without loading their origin: it hands each chunk to one neighbour, and the receivers offer what they have
-//! to one another and request what they lack (docs/internals/dissemination.md).
+//! Spreads large bodies without overloading their origin, the peer that published them (docs/internals/dissemination.md).
+//!
+//! The origin hands each chunk to one of its neighbours, the seeds. The receivers form a swarm: in periodic rounds each sends offers, which
+//! list the chunks that it has, and requests the chunks that it lacks. This file handles the messages and the timer; `seeding.rs` decides
+//! for the origin, and `swarm.rs` for a receiver.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +25,9 @@ use crate::message::{Message, short_id};
 use crate::timers::Timer;
 use crate::types::{PeerId, TxId};
 
-/// Bodies that an origin hands out at once; the receivers of further ones request them from it.
+/// Most bodies that an origin hands out at once. Receivers request further bodies directly from the origin.
 pub(super) const SEEDINGS_MAX: usize = 256;
-/// The nearest neighbours that are handed chunks. Guess: enough connections to fill a line while TCP's windows are still small.
+/// Most seeds of one body; the nearest neighbours are chosen. Guess: enough connections to fill a line while TCP's windows are still small.
 const SEEDS_MAX: usize = 64;
 /// Rounds of offers in one mean one-way delay, and the shortest round. Guess: waiting for a round adds little to a hop of three delays.
 const ROUNDS_PER_DELAY: u32 = 6;
@@ -47,7 +50,7 @@ fn round_interval(links: &Links) -> Duration {
 
 /// Requests chunks from one neighbour, as far as its window allows.
 fn request(swarm: &mut Swarm, envelope: &Envelope, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
-    // It may have been removed from the register since its offer.
+    // The neighbour may have been removed from the private register since its offer.
     let Some(session) = links.of(peer).filter(|session| session.may_know(envelope.header().private, ctx))
     else {
         return swarm.remove(peer);
@@ -60,7 +63,8 @@ fn request(swarm: &mut Swarm, envelope: &Envelope, peer: &PeerId, links: &mut Li
 }
 
 impl Dissemination {
-    /// Prepares to hand out the chunks of this peer's transaction, if that saves enough, and adds the seeds to the targets of its header.
+    /// Prepares to hand out the chunks of this peer's transaction, if it has enough chunks and targets for a swarm. Adds the seeds to
+    /// `targets`, the links that its header is pushed to.
     pub(super) fn start_seeding(
         &mut self,
         envelope: &Arc<Envelope>,
@@ -71,7 +75,7 @@ impl Dissemination {
         let (count, now) = (header.chunk_count(), ctx.now.time);
         let is_large =
             ctx.config.swarm_chunks_min.is_some_and(|least| count as usize * targets.len() >= least);
-        // Most peers have a transaction that is published again.
+        // A republished transaction (`again`) needs no swarm: most peers have it already.
         if !is_large
             || header.has_few_chunks()
             || envelope.again().is_some()
@@ -197,7 +201,7 @@ impl Dissemination {
     }
 }
 
-/// Requests overdue chunks and others that are open, from the nearest neighbours first.
+/// Requests the chunks that are overdue or not requested yet, from the nearest neighbours first.
 fn request_all(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Context) {
     swarm.expire(ctx.now.time);
     let mut sources: Vec<(bool, PeerId)> = swarm.sources().collect();

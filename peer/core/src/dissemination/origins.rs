@@ -1,4 +1,5 @@
-//! Detects equivocation: two transactions with the same origin, incarnation and sequence.
+//! Detects equivocation: an origin (the peer that signs a transaction) has given two transactions the same sequence number within one
+//! incarnation (one start of that peer). Called for each transaction that is stored.
 //!
 //! Relaying peers are not tracked: the origin is at fault, not a peer that passes both transactions on.
 
@@ -13,7 +14,7 @@ use crate::types::{PeerId, TxId};
 /// after a state directory was copied or rolled back.
 const NUMBERS_MAX: usize = 16_384;
 
-/// Origin, private register and incarnation: what has one series of sequence numbers.
+/// Identifies one series of sequence numbers: origin, private register (`None`: all open registers) and incarnation.
 type Series = (PeerId, Option<RegisterId>, u64);
 
 /// Recently used sequence numbers of all origins.

@@ -1,5 +1,6 @@
-//! Spreads the transactions of private registers. They do not use the grid: the origin pushes to every linked member, and members
-//! announce to one another.
+//! Spreads the transactions of private registers, which only a register's members may get. They do not use the grid (the two-hop relay
+//! among all peers): the origin pushes to every linked member, and members announce the ids to one another, so that a member that missed
+//! the push can fetch the transaction.
 
 use super::Dissemination;
 use super::announce::{self, BATCH, BATCH_DIRECT};
@@ -29,8 +30,8 @@ pub(super) fn targets(header: &Header, net: &Network<'_>) -> Vec<Target> {
 }
 
 impl Dissemination {
-    /// Announces a stored transaction. In a small set the origin is linked to every member, and two announcements cover for a link
-    /// that it lacks. A large set has few links, and announcements on all of them carry the transaction on.
+    /// Announces a stored transaction to other members. In a register with few members the origin is linked to each, and two announcements
+    /// cover for a link that it lacks. With many members few pairs are linked, so the transaction spreads by announcements on all links.
     pub(super) fn announce_private(
         &mut self,
         incoming: &Incoming,
@@ -53,8 +54,8 @@ impl Dissemination {
         }
     }
 
-    /// Drops the announcements that wait for peers that may just have been removed from a register. Reconciliation brings those of
-    /// other registers among them.
+    /// Drops the queued announcements for peers that may just have been removed from register `id`. That also drops their announcements of
+    /// other registers; reconciliation brings those transactions.
     pub(crate) fn register_changed(&mut self, id: RegisterId, links: &Links, ctx: &Context) {
         let declaration = ctx.registers.get(&id).map(Register::declaration);
         let is_removed = |session: &Session| {

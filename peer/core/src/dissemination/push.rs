@@ -1,17 +1,21 @@
-//! Chooses push targets: from the origin to a head in every row, and from a head to its row (docs/internals/dissemination.md).
+//! Chooses the links that a transaction is pushed to (docs/internals/dissemination.md). Works on ids, rows and links only; `send.rs` sends
+//! the pushes.
 //!
-//! Works on ids, rows and links only; stores no transactions.
+//! Peers are arranged in a grid of rows, by their ids. In hop 1 the origin (the publishing peer) pushes to its own row and to a head in
+//! every other row; in hop 2 each head relays to its row. A small network has no grid, and the origin pushes to every peer. Each peer
+//! derives the row count from its own view of the membership, so the counts of two peers may differ.
 
 use std::collections::BTreeSet;
 
 use crate::grid::{self, Grid};
 use crate::types::{LinkId, PeerId, TxId};
 
-/// Peers that a newcomer hands its transactions to, in addition to its own pushes. Guess: one may be down.
+/// Established peers that a newcomer (see `is_newcomer`) asks to spread its transactions, in addition to its own pushes. Guess: one may be
+/// down.
 const HAND_OFFS: usize = 2;
 
-/// Heads in each row that a sender with fewer rows did not see. These rows are a hop behind, and the faster of two heads beats a single one
-/// (simulated, 1,000 peers of differing views at 60 ms).
+/// Heads in each sibling row: a row that is part of this peer's row in the grid of a sender with fewer rows. These rows are a hop behind,
+/// and the faster of two heads beats a single one (simulated, 1,000 peers of differing views at 60 ms).
 const SIBLING_HEADS: f64 = 2.0;
 
 /// An established link, as input for choosing push targets.
@@ -21,7 +25,7 @@ pub(crate) struct Neighbour {
     pub(crate) link: LinkId,
     /// The row count that the remote peer last reported.
     pub(crate) rows: u32,
-    /// The remote peer has sent something recently and is not graylisted.
+    /// The remote peer has sent something recently and is not graylisted for misbehaviour.
     pub(crate) live: bool,
     /// Other peers can dial it, so its whole row is linked to it.
     pub(crate) reachable: bool,
@@ -31,6 +35,7 @@ pub(crate) struct Neighbour {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) link: LinkId,
+    /// The receiver must relay the push to its row.
     pub(crate) head: bool,
     /// Row count to put in the frame.
     pub(crate) rows: u32,
@@ -40,7 +45,7 @@ pub(crate) struct Target {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Origin<'a> {
     pub(crate) me: &'a PeerId,
-    /// Others can dial it, so its whole row is linked to it.
+    /// Other peers can dial it, so its whole row is linked to it.
     pub(crate) reachable: bool,
     pub(crate) grid: &'a Grid,
     /// Heads in each row, on average over rows.
@@ -83,7 +88,8 @@ pub(crate) fn another_head(tx: &TxId, neighbours: &[Neighbour], silent: LinkId) 
 }
 
 /// Hop 2, at a head: its own row, and heads of the sibling rows that a sender with fewer rows did not see. `named`: the grid of the
-/// sender's row count. `holders` have it already. In a grid, a peer that is not live is skipped; if it is alive, announcements reach it.
+/// sender's row count. `holders`: peers that have the transaction already. In a grid, a peer that is not `live` is skipped; if it is
+/// running after all, announcements reach it.
 pub(crate) fn from_head(
     me: &PeerId,
     grid: &Grid,
@@ -94,8 +100,8 @@ pub(crate) fn from_head(
 ) -> Vec<Target> {
     let lacks = |to: &&Neighbour| !holders.contains(&to.peer);
     if grid.rows <= 1 && named.rows <= 1 {
-        // The sender cannot be dialled, so it has no link to other such peers. Silent ones are included: they may be alive, and have few
-        // other sources.
+        // The sender cannot be dialled, so it has no link to other peers that cannot be dialled. Those that are not `live` are included:
+        // they may be running, and have few other sources.
         let hidden = neighbours.iter().filter(lacks).filter(|to| !to.reachable);
         return hidden.map(|to| Target { link: to.link, head: false, rows: 1 }).collect();
     }

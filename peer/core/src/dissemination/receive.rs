@@ -1,4 +1,10 @@
 //! Receives transactions from other peers: deduplicate, verify, relay and persist, then acknowledge and announce.
+//!
+//! `receive` handles a `Push` message. Store lookups, signature checks and writes are requested from the driver, and their results return
+//! through `looked_up`, `verified` and `persisted`.
+//!
+//! Peers are arranged in rows; a push marked `head` asks this peer to relay it to its row. A holder is a peer known to have the
+//! transaction. A declaration is the signed list of a private register's members and writers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,8 +60,8 @@ fn check_header(link: LinkId, push: &Push<Carried>, from: PeerId, net: &mut Netw
     true
 }
 
-/// Whether this peer holds the register of a push, and the sender and the origin may publish it there. A push that fails is no
-/// evidence: one of the two peers may know a later declaration.
+/// Whether this peer holds the register of a push, and the sender and the origin may publish it there. A failure is not reported against
+/// the sender: one of the two peers may know a later declaration.
 fn check_register(link: LinkId, sequence: u64, push: &Push<Carried>, net: &mut Network<'_>) -> bool {
     let (header, ctx) = (push.envelope.header(), &mut *net.ctx);
     let Some(session) = net.links.get(link) else { return false };
@@ -65,7 +71,8 @@ fn check_register(link: LinkId, sequence: u64, push: &Push<Carried>, net: &mut N
     };
     if !is_taken {
         ctx.signal(Signal::Arrived { id: push.envelope.id(), is_kept: false });
-        // Versions that do not know partial peers push every register, and would repeat it. They do not count this peer as a holder.
+        // Older versions push every register even to a peer that holds only some, and would retry without an acknowledgement. They do not
+        // count such a peer as a holder.
         if !session.knows_registers && header.private.is_none() {
             net.links.acknowledge(link, sequence, AckTiming::Soon, ctx);
         }
@@ -73,7 +80,7 @@ fn check_register(link: LinkId, sequence: u64, push: &Push<Carried>, net: &mut N
     is_taken
 }
 
-/// Transactions of this register that were published earlier are not accepted.
+/// The retention floor of the transaction's register: transactions published before this time are not accepted.
 fn floor_of(header: &Header, ctx: &Context) -> WallTime {
     header
         .private
@@ -140,7 +147,7 @@ impl Dissemination {
             return;
         }
         let known = match self.seen.known(&id, published, now) {
-            // Retention has removed it, and a later declaration keeps transactions for longer.
+            // The cache says held, but reconciliation found it missing: retention removed it, and a later declaration retains for longer.
             TransactionStatus::Held if push.envelope.header().private.is_some() && is_wanted(&id) => {
                 TransactionStatus::MaybeHeld
             }
@@ -198,6 +205,7 @@ impl Dissemination {
         }
     }
 
+    /// Admits a new transaction: holds it back if it is dated in the future, and otherwise starts its store lookup or verification.
     fn take_in(&mut self, mut incoming: Incoming, maybe_held: bool, links: &Links, ctx: &mut Context) {
         let (key, is_again) = (incoming.key(), incoming.push.envelope.again().is_some());
         let limit = ctx.now.wall.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX);
@@ -260,6 +268,7 @@ impl Dissemination {
         }
     }
 
+    /// Handles the result of verifying a transaction's signature and certificate.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, net: &mut Network<'_>) {
         let Some(Operation::Verify(id)) = self.operations.end(op) else { return };
         let Some(incoming) = self.intake.get(&id) else { return };
@@ -325,7 +334,8 @@ impl Dissemination {
         net: &mut Network<'_>,
     ) {
         let Some(incoming) = self.intake.get_mut(&id) else { return };
-        // A declaration may have come while the body did. The store sets aside only what it was given before that.
+        // A declaration may have removed the origin as a writer while the body arrived. The store sets aside only the transactions that it
+        // was given before that declaration.
         if !net.ctx.registers.is_valid(incoming.push.envelope.header()) {
             return self.give_up(id, net.ctx);
         }

@@ -1,4 +1,8 @@
-//! Replaces the certificate of an outgoing envelope by a reference, and resolves incoming references (docs/internals/encoding.md).
+//! Saves bandwidth on pushes: replaces the origin's certificate in an outgoing envelope by its digest (a reference), and resolves incoming
+//! references (docs/internals/encoding.md).
+//!
+//! An envelope is a transaction as it travels; its origin is the peer that signed it. A reference is resolved from the origin's record, the
+//! signed self-description that peers keep of each member. `unresolved.rs` handles references that cannot be resolved.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,8 +17,8 @@ use crate::membership::{Directory, Network};
 use crate::message::Push;
 use crate::types::{Hash, LinkId, PeerId};
 
-/// Origins in the cache. When it is full it is cleared, and rehashing takes a few microseconds each. A cached certificate may keep the
-/// frame that it arrived in alive: at most 4 MiB in total. Guess.
+/// Most origins in the cache. A full cache is cleared; hashing a certificate again takes a few microseconds. A cached certificate may keep
+/// the frame that it arrived in alive: at most 4 MiB in total. Guess.
 const ORIGINS_MAX: usize = 64;
 
 /// Cache of the certificates and digests of recent origins: the same few are used repeatedly.

@@ -1,4 +1,9 @@
-//! Repairs missed pushes: announces transactions to a few links, and fetches announced transactions that do not arrive.
+//! Repairs missed pushes (docs/internals/dissemination.md). After storing a received transaction, a peer announces its short id to a few
+//! links. A peer that hears an unknown id waits briefly for the push, and then fetches the transaction from an announcer.
+//!
+//! Pushes travel along the grid: peers are arranged in rows, and in each row one peer, the head, relays to the rest. A whole row can miss a
+//! push, so most announcements go to other rows, in waves of a few links each. While the peer is calm (it has seen no loss for a while), it
+//! uses the cheaper announcements of `sparse.rs`.
 
 use std::time::Duration;
 
@@ -31,7 +36,7 @@ const WAVE_DELAYS: f64 = 1.5;
 const WAVE_DELAYS_LOSSY: f64 = 0.75;
 /// Shortest wait for an announced transaction whose push may be in flight; covers a scheduling delay. Guess.
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(10);
-/// An announcement of more ids than this shows that the network is under load. Pushes may then be queued, and fetching them would double the
+/// An announcement of more ids than this shows that the network is busy. Pushes may then be queued, and fetching them would double the
 /// load just when there is too much of it. The wait grows with each further id. Guesses.
 const IDS_WITHOUT_LOAD: usize = 8;
 const WAIT_PER_ID: Duration = Duration::from_millis(10);
@@ -46,7 +51,7 @@ fn answer_time(links: &Links) -> impl Fn(LinkId) -> Option<Duration> {
     |link| links.get(link).map(|session| session.rtt.answer() + ANSWER_TIME)
 }
 
-/// Reports evidence against peers that did not answer a fetch.
+/// Reports the peers that did not answer a fetch. Enough such evidence leads to a ban.
 fn report_unanswered(in_vain: Vec<LinkId>, detail: &str, links: &Links, ctx: &mut Context) {
     for peer in in_vain.into_iter().filter_map(|link| links.get(link)).map(|session| session.peer.id) {
         ctx.report(peer, EvidenceKind::Unanswered, detail.to_owned());
@@ -135,6 +140,7 @@ impl Dissemination {
         ctx.reset_timer(Timer::Announce, self.announcements.next());
     }
 
+    /// Sends the queued announcements and the waves that are due. Runs on `Timer::Announce`.
     pub(crate) fn send_announcements(&mut self, links: &mut Links, ctx: &mut Context) {
         let now = ctx.now;
         let waves = self.announcements.due_waves(now.time, self.wave_interval(links));
@@ -175,7 +181,7 @@ impl Dissemination {
         links: &Links,
         ctx: &mut Context,
     ) {
-        // Versions that do not know partial peers announce every register.
+        // A peer that holds only some registers ignores announcements of older versions, which announce every register.
         let is_selective = |session: &&Session| session.knows_registers || !ctx.config.holds.is_partial();
         let Some(peer) = links.get(link).filter(is_selective).map(|session| session.peer.id) else { return };
         if !announce::is_salt(&ctx.config.network, ctx.now.wall, salt) {
@@ -234,7 +240,8 @@ impl Dissemination {
     }
 }
 
-/// Asks a few peers for transactions that the disk has lost, unless these may be private: reconciliation finds them too.
+/// Asks a few peers for transactions that the disk has lost. Does nothing if this peer has private registers, because the ids may be
+/// private. Reconciliation finds the transactions in either case.
 pub(crate) fn fetch_lost(ids: &[TxId], links: &mut Links, ctx: &mut Context) {
     if !ctx.registers.is_empty() {
         return;

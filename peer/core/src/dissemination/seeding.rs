@@ -1,5 +1,8 @@
-//! How the origin hands out a large body: each chunk to one neighbour, and again only if that neighbour does not pass it on
+//! Decides how the origin (the publishing peer) hands out the chunks of one large body. `offers.rs` calls it and sends the chunks
 //! (docs/internals/dissemination.md).
+//!
+//! In the first pass each chunk goes to one neighbour, a seed, which should pass it on. Receivers send the origin offers, which list the
+//! chunks that they have. Chunks that no offer shows to have spread are handed out again in a further pass.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,7 +26,7 @@ struct Seed {
     handed: ChunkSet,
     /// Chunks that it was handed in this pass and has not offered yet.
     unconfirmed: Vec<u32>,
-    /// Chunks that it has confirmed. Each widens its window by one, so faster neighbours get more.
+    /// How many handed chunks the seed has confirmed by offering them. Each widens its window by one, so faster seeds get more.
     confirmed: usize,
     /// A chunk of the first pass has reached another peer through it.
     passes_on: bool,
@@ -33,11 +36,11 @@ struct Seed {
 #[derive(Debug)]
 pub(super) struct Seeding {
     seeds: Vec<Seed>,
-    /// Most chunks for one seed in the first pass: twice the mean, because it has to pass them all on.
+    /// Most chunks for one seed in the first pass: twice the mean, because the seed has to pass them all on.
     share: usize,
     /// Chunks that are still to be handed out in this pass.
     waiting: VecDeque<u32>,
-    /// Chunks that no peer has offered except those that were handed them.
+    /// Chunks that have not spread: no peer has offered them, except the seeds that they were handed to.
     rare: ChunkSet,
     /// When this pass over the chunks began.
     began: Time,
@@ -114,7 +117,7 @@ impl Seeding {
     /// `delay`: the mean one-way delay.
     pub(super) fn repair(&mut self, delay: Duration, now: Time) -> bool {
         let due = match self.progress {
-            // On slow lines everything takes longer than the delays say.
+            // On slow lines a pass takes longer than the link delays suggest, so the wait grows with the duration of the pass.
             Some(at) => at + (delay * STALLED_DELAYS).max(at.since(self.began) / 4).max(OVERDUE_MIN),
             None => self.began + CHUNK_WAIT_MIN / 2,
         };

@@ -1,6 +1,8 @@
-//! A bounded cache of recent transaction ids, with their status and short forms.
+//! A bounded cache of recent transaction ids and their status. It deduplicates incoming transactions without a store read, and finds the id
+//! behind a short form, the 8-byte salted hash that announcements carry.
 //!
-//! An evicted transaction may still be stored: [`TransactionStatus::MaybeHeld`] means that the store must be checked.
+//! The cache has two generations: when the young one is full, the old one is evicted. An evicted transaction may still be stored:
+//! [`TransactionStatus::MaybeHeld`] means that the store must be checked.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use crate::message::short_id;
 use crate::types::{Time, TxId, WallTime};
 use crate::view::Size;
 
-/// The newest ids that are always remembered, 57 s at 1,000 tx/s. At most twice as many are, in 8 MB.
+/// How many of the newest ids are always remembered: 57 s at 1,000 tx/s. The cache holds at most twice as many, in 8 MB.
 const IDS_KEPT: usize = 57_344;
 /// The same for the index of short forms: announcements arrive within seconds.
 const SHORT_KEPT: usize = 7_168;
@@ -18,7 +20,7 @@ const SHORT_KEPT: usize = 7_168;
 const SETTLED_AFTER: Duration = Duration::from_secs(30);
 /// Retention keeps transactions for a minute after their publication; half of that allows for the time of an answer.
 const SURELY_KEPT_MS: u64 = 30_000;
-/// Salts in use at once: those of three epochs.
+/// Salts in use at once: the salt changes with each epoch of ten minutes, and the previous, current and next are accepted.
 const SALTS_MAX: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +37,7 @@ enum State {
 #[derive(Debug, Clone, Copy)]
 struct Entry {
     state: State,
-    /// It was relayed to this peer's row.
+    /// This peer has relayed the transaction to its row, the group of peers that it forwards pushes to.
     relayed: bool,
     /// It was received and stored, and is of an open register.
     is_received_open: bool,
@@ -118,7 +120,8 @@ impl RecentTransactions {
         matches!(state, Some(State::Held(since)) if since + SETTLED_AFTER <= now)
     }
 
-    /// Whether the store surely has a transaction, and any peer may be told: it is open, was received, and is too young for retention.
+    /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register, was received from another peer,
+    /// and is too young for retention to remove. `floor`: the publication time before which the store keeps nothing.
     pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
         self.states.get(id).is_some_and(|entry| {
             let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < SURELY_KEPT_MS;

@@ -1,4 +1,7 @@
-//! Sends pushes: chooses the targets and the form, and retries if no acknowledgement arrives.
+//! Sends pushes, the messages that carry a transaction to a peer unrequested, and retries them if no acknowledgement arrives.
+//!
+//! `push.rs` chooses the targets along the grid: peers are arranged in rows, and a head in each row relays to the rest. This file chooses
+//! the form of each push: with the body or followed by chunks, and with the certificate in full or by its digest (a reference).
 
 use std::sync::Arc;
 
@@ -17,10 +20,12 @@ use crate::timers::Timer;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, Time};
 
-/// An outbox retry goes to this many links at most: one holder is enough to leave the outbox. Guess.
+/// A retry from the outbox (own transactions that no other peer is known to hold) goes to this many links at most: one peer that stores the
+/// transaction is enough. Guess.
 const RETRY_LINKS_MAX: usize = 8;
 
-/// Whether a transaction of an open register is spread over this link. A relayed link would carry it through a peer that has it.
+/// Whether a transaction of an open register is spread over this link. Relayed links are left out: they would carry it through a third peer
+/// that has it already.
 pub(super) fn is_neighbour(session: &Session, header: &Header, ctx: &Context) -> bool {
     session.transport != TransportKind::Relayed && session.takes(header, ctx)
 }
@@ -48,6 +53,7 @@ impl Dissemination {
         self.push_to(&targets, push, net);
     }
 
+    /// Sends a push to each target. A large body is left out; if it has few chunks, they follow the push.
     pub(super) fn push_to(&mut self, targets: &[Target], push: Push, net: &mut Network<'_>) {
         let reference = self.reference_to(&push.envelope, net);
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);
@@ -113,7 +119,7 @@ impl Dissemination {
 /// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full certificate, in case the
 /// reference caused the failure. Without a grid a push is retried until it is acknowledged; in a grid announcements repair losses.
 fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends: u8, net: &mut Network<'_>) {
-    // Also a retry, for a declaration may have changed since.
+    // Checked on a retry too: the members or writers of a private register may have changed since the first send.
     let header = push.envelope.header();
     if !net.ctx.registers.is_valid(header)
         || !net.links.get(link).is_some_and(|session| session.takes(header, net.ctx))
@@ -126,7 +132,7 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
     let watched = net.directory.in_use.rows <= 1 || header.private.is_some();
     let again = watched.then(|| (Box::new(push.clone()), sends));
     let last_own = (header.origin == net.ctx.me).then(|| push.envelope.id());
-    // The acknowledgement of a header alone promises nothing.
+    // Only the acknowledgement of a push with a body shows that the remote peer stores the transaction.
     let own = last_own.filter(|_| push.body.is_some());
     let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
     net.links.send(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);

@@ -1,4 +1,7 @@
-//! Serves other peers' requests: for transactions and chunks, read from the store as each link's window allows, and for what is stored.
+//! Answers other peers' requests: for transactions, for chunks of large bodies, and for which transactions this peer stores (`Holds`).
+//!
+//! Requested items are queued for each link. `send_bulk` asks the store for as many as the link's send window allows, and `loaded` sends
+//! each result. Transactions of a private register are revealed only to its members.
 
 use super::intake::VerifiedPart;
 use super::references::carried_on;
@@ -112,6 +115,7 @@ impl Dissemination {
         net.ctx.output(Output::Load { op, id, what });
     }
 
+    /// Handles the result of a store read: sends it to the links that requested it, or relays it to this peer's row of the grid.
     pub(crate) fn loaded(&mut self, op: OpId, found: Option<Loaded>, net: &mut Network<'_>) {
         let (link, item) = match self.operations.end(op) {
             Some(Operation::Load { link, item }) => (link, item),
@@ -219,7 +223,7 @@ impl Dissemination {
     /// Handles the remote peer's question which of these transactions are stored here.
     pub(crate) fn answer_holds(&mut self, link: LinkId, ids: Vec<TxId>, net: &mut Network<'_>) {
         let Some(session) = net.links.get_mut(link) else { return };
-        // Transactions that are still being written are reported once they are durable. If all are, there is nothing to say before.
+        // Transactions that are still being written are reported once they are durable. If that covers all ids, no answer is sent now.
         let pending = ids.iter().filter(|id| self.intake.note_question(id, link)).count();
         if pending > 0 && pending == ids.len() {
             return;
@@ -235,7 +239,7 @@ impl Dissemination {
         net.ctx.output(Output::Lookup { op, ids });
     }
 
-    /// Tells the links that asked too early which of the transactions have become durable.
+    /// Reports transactions that have become durable to the links that asked about them while they were still arriving.
     pub(crate) fn confirm_stored(&mut self, links: &mut Links, ctx: &mut Context) {
         for (link, stored) in std::mem::take(&mut self.confirmations) {
             let Some(session) = links.get(link) else { continue };
@@ -247,6 +251,7 @@ impl Dissemination {
         }
     }
 
+    /// Answers a `HoldsRequest` from the store's lookup, then takes up the ids that the link has asked about meanwhile.
     pub(super) fn say_held(
         &mut self,
         link: LinkId,

@@ -1,5 +1,8 @@
-//! Sparse announcements: while no push is lost, only the heads announce a small transaction to other rows, and each peer to its successor
-//! in its row (docs/internals/dissemination.md).
+//! Sparse announcements: the cheaper way to announce a small transaction while this peer is calm, that is, has seen no lost push for a
+//! while. Called by `repair.rs` (docs/internals/dissemination.md).
+//!
+//! Peers are arranged in a grid of rows. The origin pushes a transaction to one peer of each row, the head, which relays it to its row.
+//! With sparse announcements only the heads announce to other rows, and each peer announces to its successor: the next id in its row.
 
 use std::cmp::Reverse;
 
@@ -15,8 +18,8 @@ use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 /// Rows that a head announces to, so each row hears from this many heads. Guess: one of them may have failed too.
 const NEXT_ROWS: usize = 2;
 
-/// Whether a transaction may be announced sparsely. The announcers of a larger body are spare sources of its chunks, and a grid with
-/// partial peers has gaps that only announcements bridge.
+/// Whether a transaction may be announced sparsely. Not a large one, whose announcers are spare sources of its chunks. Not with partial
+/// peers (which hold only some registers) either: they leave gaps in the grid that only announcements bridge.
 fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
     net.directory.in_use.len() > 1
         && header.private.is_none()
@@ -65,7 +68,7 @@ impl Dissemination {
         }
     }
 
-    /// Announces a transaction in this peer's row, whether or not this peer is calm: the other members may be.
+    /// Announces a transaction in this peer's row. This peer does so even if it is not calm, because the other peers of the row may be.
     pub(super) fn announce_in_row(
         &mut self,
         incoming: &Incoming,
@@ -84,7 +87,8 @@ impl Dissemination {
             .filter(|(peer, _)| grid.row(peer) == own && !incoming.holders.contains(peer))
             .filter_map(|(_, link)| net.links.get(*link))
             .filter(|to| is_neighbour(to, header, ctx) && !to.is_suspect(now, ctx.config.heartbeat_interval));
-        // The whole row may have missed the push, and few of its members have heard of it.
+        // The transaction was fetched from a peer that announces sparsely: the whole row may have missed the push, and few of its peers
+        // have had an announcement.
         let row_may_lack =
             !incoming.pushed && net.links.of(&incoming.from).is_some_and(|from| from.announces_sparsely);
         if row_may_lack {
@@ -96,7 +100,7 @@ impl Dissemination {
         }
         for successor in successors {
             self.announcements.add_sparse(successor.link, salt, short, now, BATCH_SUCCESSORS);
-            // A peer that cannot be dialled leaves this to its predecessor: it may have no link to the next one.
+            // A successor that cannot be dialled may have no link to the next peer, so this peer announces in its place.
             if successor.reachable {
                 break;
             }

@@ -1,5 +1,8 @@
-//! What one receiver of a large body knows of its neighbours' chunks: which chunk to request from which, and to which to offer its own
-//! (docs/internals/dissemination.md).
+//! One receiver's view of a swarm: the peers that exchange the chunks of one large body (docs/internals/dissemination.md).
+//!
+//! Each receiver sends its neighbours (linked peers) offers, which list the chunks that it has. This file records the offers, and decides
+//! which chunk to request from which neighbour and which neighbours get an offer. `offers.rs` calls it, in periodic rounds and as offers
+//! and chunks arrive, and sends the messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,14 +27,14 @@ pub(super) const OVERDUE_MIN: Duration = Duration::from_millis(100);
 const QUEUED_FROM: Duration = Duration::from_millis(100);
 /// Offers that a receiver sends in one round. Each names all its chunks, so few and frequent ones spread them fastest (simulated).
 const OFFERS_PER_ROUND: usize = 6;
-/// A body waits one round or one new chunk between its offers for each this many of its chunks. That keeps the bitmaps of the
-/// largest bodies below a tenth of their traffic.
+/// The pause between a body's offers grows by one step for each this many chunks of the body; a step is a round or a new chunk. That keeps
+/// the bitmaps of the largest bodies below a tenth of their traffic.
 const CHUNKS_PER_PAUSE: u32 = 1024;
 
 #[derive(Debug, Default)]
 struct Neighbour {
     has: ChunkSet,
-    /// Chunks that may be outstanding; one always may. It grows by one with each prompt chunk, just behind TCP's own window, so that
+    /// How many chunks may be outstanding; 0 counts as 1. Grows by one with each prompt chunk, just behind TCP's own window, so that
     /// requests and offers do not wait behind chunks.
     window: usize,
     /// The shortest time from a request to its chunk.
@@ -109,7 +112,8 @@ impl Swarm {
         useful.map(|(peer, neighbour)| (neighbour.is_late, *peer))
     }
 
-    /// Records an offer. Returns whether to request from this neighbour at once; a late one gets only what the others leave.
+    /// Records an offer. Returns whether to request from this neighbour at once. A late neighbour is asked only in the next round, for the
+    /// chunks that the other neighbours leave.
     pub(super) fn add_offer(&mut self, from: PeerId, chunks: &ChunkSet) -> bool {
         let count = self.count();
         let Some(neighbour) = entry(&mut self.neighbours, from) else { return false };

@@ -1,4 +1,8 @@
-//! The transfer of one large body: its holders, the chunks received and requested, and the links that wait for chunks.
+//! The download of one large body: its holders (the peers that can supply it), the chunks received and requested, and the links that wait
+//! for chunks. `bodies.rs` keeps one `Transfer` for each body.
+//!
+//! Each holder has a window of outstanding chunks. Chunks that time out are requested again, and every chunk is verified against the Merkle
+//! root from the transaction's header.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,8 +18,8 @@ use crate::types::{Hash, LinkId, PeerId, Time, TxId};
 
 /// Holders remembered for one body.
 const HOLDERS_MAX: usize = 16;
-/// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row,
-/// each with a full window.
+/// Other peers' requests that wait for chunks of one body; further ones are answered with `Unavailable`. Enough for the 128 peers of a row
+/// (the group that this peer relays to), each with a full window.
 pub(super) const WAITING_FOR_CHUNKS_MAX: usize = 4096;
 
 /// A verified chunk, in the form in which it was received.
@@ -43,7 +47,7 @@ struct Holder {
 
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
-    /// Asked last, because all other peers would ask it too.
+    /// The peer that published the transaction. It is asked last, because all other peers would ask it too.
     pub(super) origin: PeerId,
     pub(super) length: u64,
     root: Hash,
@@ -55,10 +59,11 @@ pub(super) struct Transfer {
     waiting_count: usize,
     /// Every chunk below this index was requested at least once, or arrived unrequested.
     next: u32,
+    /// Chunks to request again, after a timeout or the loss of their holder.
     again: BTreeSet<u32>,
     asked: BTreeMap<u32, (PeerId, Time)>,
     holders: Vec<Holder>,
-    /// Set if neighbours offer the chunks. The holders are then asked only while it is stalled.
+    /// Set if other receivers offer the chunks. The holders are then asked only while the swarm is stalled.
     pub(super) swarm: Option<Swarm>,
     pub(super) progress: Time,
     /// Its memory is reserved, so chunks may be requested.

@@ -1,6 +1,7 @@
-//! Transactions that arrived with a reference to an unknown certificate, and are fetched again in full (docs/internals/encoding.md).
+//! Tracks pushes that named their signer's certificate by a digest that this peer does not know. `receive.rs` records them, and `repair.rs`
+//! fetches each transaction again with the full certificate (docs/internals/encoding.md).
 //!
-//! Stores only how each was to be relayed and which links to ask, not the transaction.
+//! Stores only which links to ask and how the push was to be relayed (`Route`), not the transaction.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,8 @@ const BOUNDS: Bounds = Bounds {
     per_frame_max: IDS_PER_FRAME_MAX,
 };
 
-/// The routing fields of the original push, which the answer to a fetch does not repeat.
+/// The routing fields of the original push, which the answer to a fetch does not repeat. `head`: this peer must relay the transaction to
+/// its row, in a grid of `rows` rows.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Route {
     rows: u32,

@@ -1,7 +1,9 @@
-//! Tracks a drain: which transactions no staying peer is known to hold, while this peer accepts no more submissions.
+//! The state of a drain, in which this peer accepts no more submissions and waits until peers that stay in the network hold all its
+//! transactions. Tracks the transactions that no staying peer is known to hold; `hand_over.rs` runs the drain.
 //!
-//! Works on ids, peers and times, not links. The first complete reconciliation round with a staying peer after the drain began shows which
-//! ids that peer lacks; these are then queried by id. A transaction that arrives later came from a peer that holds it.
+//! Works on ids, peers and times, not links. The first complete reconciliation round (a comparison of both stores) with a staying peer
+//! after the drain began shows which ids that peer lacks; these are then queried by id. A transaction that arrives later came from a peer
+//! that holds it.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +18,7 @@ pub(crate) const LEAVING_MAX: usize = 10_000;
 /// A drain, in progress or finished.
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
+    /// Other peers that leave too, and so do not count as holders.
     leaving: BTreeSet<PeerId>,
     /// When the drain is done, other peers are told to forget this peer.
     pub(crate) leave: bool,
@@ -107,7 +110,7 @@ impl Drain {
         self.unproven.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    /// This peer holds no open register, so there is nothing of them to hand over.
+    /// Marks the open registers as handed over. Called if this peer holds none.
     pub(crate) fn skip_open(&mut self) {
         self.unproven = Some(BTreeSet::new());
     }

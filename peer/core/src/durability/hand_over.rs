@@ -1,4 +1,7 @@
-//! Runs a drain: chooses the staying peers that are asked, and says why it does not progress.
+//! Runs a drain, in which this peer accepts no more submissions and waits until peers that stay in the network hold all its transactions.
+//!
+//! On each `Timer::Drain` the peer calls `go_on_draining`, then `hand_over`, which chooses the staying peers to compare stores with (a
+//! reconciliation round) and to ask about single ids. `drain_view` reports the progress and what blocks it. The state is in `drain.rs`.
 
 use super::drain::Drain;
 use super::private_drain::PrivateDrain;
@@ -24,7 +27,7 @@ const MEMBERS_ASKED_MAX: usize = 8;
 pub(crate) struct HandOver {
     pub(crate) link: LinkId,
     pub(crate) peer: PeerId,
-    /// It is about private registers.
+    /// The round and the questions are about private registers, not open ones.
     pub(crate) is_private: bool,
     /// A reconciliation round with this peer is due.
     pub(crate) wants_round: bool,
@@ -49,7 +52,7 @@ fn takes_over(session: &Session, register: RegisterId, drain: &Drain, ctx: &Cont
 }
 
 impl Durability {
-    /// Begins to hand over what is held here to peers that stay. `leave`: the members forget this peer afterwards.
+    /// Starts or updates a drain. `leaving`: other peers that leave too. `leave`: the other peers are told to forget this one afterwards.
     pub(crate) fn drain(&mut self, leaving: Vec<PeerId>, leave: bool, ctx: &mut Context) {
         self.drain.get_or_insert_with(Drain::default).ask(leaving, leave);
         ctx.lifecycle.is_draining = true;
@@ -62,7 +65,8 @@ impl Durability {
         self.drain.take().is_some()
     }
 
-    /// Advances a drain. Returns whether it is done and the members must now be told to forget this peer.
+    /// Advances a drain, which begins once no `submissions` are still being stored. Returns whether it is done and the other peers must now
+    /// be told to forget this peer.
     pub(crate) fn go_on_draining(&mut self, submissions: usize, ctx: &mut Context) -> bool {
         let Some(drain) = &mut self.drain else { return false };
         if drain.is_done() {
@@ -76,7 +80,7 @@ impl Durability {
             let held = ctx.registers.iter().filter(|(_, register)| register.has_transactions);
             let private =
                 drain.private.get_or_insert_with(|| PrivateDrain::of(held.map(|(id, _)| *id).collect()));
-            // No member takes anything from a peer that was removed.
+            // Skip registers from which this peer was removed: their members accept nothing from it.
             private.registers.retain(|id| ctx.registers.get(id).is_some_and(|register| register.is_member));
             if ctx.config.holds == OpenRegisters::chosen([]) {
                 drain.skip_open();

@@ -1,7 +1,8 @@
-//! Counts the other peers that hold a transaction durably, for recently accepted transactions and those that a caller waits for.
+//! Counts the holders of a transaction: the other peers that store it durably. Tracks recently accepted transactions, and those for which
+//! an API caller waits until there are enough holders. `Durability` sends the queries that `due` returns, and answers the callers.
 //!
 //! Works on ids, peers and times, not links. A peer counts once it has acknowledged the push of a whole body, has reported that it holds
-//! the transaction, or was found to hold it by a complete reconciliation round.
+//! the transaction, or was found to hold it by a complete reconciliation round (a comparison of both stores).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -51,14 +52,14 @@ struct Wait {
 struct ExpectedWait {
     id: TxId,
     wanted: usize,
-    /// It is open and its push carries the body, so the acknowledgement of a push confirms a holder.
+    /// The transaction is of an open register and its push carries the body, so the acknowledgement of a push confirms a holder.
     is_pushed_whole: bool,
 }
 
 /// The holders of one transaction. Peers are identified by the first bytes of their ids, which are hashes.
 #[derive(Debug, Default)]
 struct Entry {
-    /// Who may be asked about it; `None` until the store has said.
+    /// Whether the transaction is open or private, which decides the peers that may be asked; `None` until the store has answered.
     presence: Option<Presence>,
     peers: Vec<u64>,
     since: Time,
@@ -80,7 +81,8 @@ impl Entry {
         self.asked += 1;
     }
 
-    /// Notes a question before the submitter's wait has begun. Returns `false` if a caller waits already, which has its own questions.
+    /// Notes a query before the submitter's wait has begun. Returns `false`, and notes nothing, if a caller waits already: queries are then
+    /// scheduled anyway.
     fn ask_ahead(&mut self, is_busy: bool, round_trip: Duration, now: Time) -> bool {
         if self.waits.is_empty() {
             self.note_asked(is_busy, round_trip, now);
@@ -120,8 +122,8 @@ impl Holders {
         self.expected.push(ExpectedWait { id, wanted: (wanted as usize).min(HOLDERS_MAX), is_pushed_whole });
     }
 
-    /// Leaves the first question about the expected waits to the acknowledgements of their pushes, if that concerns at least `count_min`
-    /// of them. Returns whether it did.
+    /// Skips the first query for the expected waits that are `is_pushed_whole`, if there are at least `count_min`: the acknowledgements of
+    /// their pushes confirm the holders. Returns whether the queries were skipped.
     pub(crate) fn rely_on_acknowledgements(
         &mut self,
         count_min: usize,
@@ -239,7 +241,8 @@ impl Holders {
         Some((token, entry.peers.len()))
     }
 
-    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered`, as far as `is_compared`.
+    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered` and the registers for which
+    /// `is_compared` is false. Returns the answers to the waits that this completes.
     pub(crate) fn covered(
         &mut self,
         peer: &PeerId,

@@ -1,4 +1,11 @@
-//! Keeps transactions from being lost with this peer: the outbox, how many peers hold a transaction, drains, retention.
+//! Keeps transactions from being lost with this peer. `peer.rs` passes acknowledgements, timers and store results to `Durability`.
+//!
+//! The outbox lists the transactions submitted here that no other peer is known to hold; this file asks peers about them. `holders` counts
+//! the peers that store a transaction, for callers that wait for a number of copies. A drain hands everything over before this peer leaves,
+//! and retention removes old transactions.
+//!
+//! A floor is the publication time before which a peer keeps and accepts nothing. Outbox transactions older than that are republished:
+//! signed again with a new time. A round is one reconciliation, in which two peers compare their stores.
 
 mod drain;
 mod hand_over;
@@ -32,10 +39,11 @@ use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 /// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
 /// enough to batch many.
 const TELL_AFTER: Duration = Duration::from_secs(1);
-/// Of a group with at least this many small transactions, only the last one on each link is asked about. Guess: with fewer, nothing is saved.
+/// If at least this many small transactions are accepted together, each link is asked only about the last one pushed to it. Guess: with
+/// fewer, nothing is saved.
 const LARGE_GROUP_MIN: usize = 8;
 
-/// The purpose of a pending effect.
+/// Why a pending request to the driver (a store access or a signature) was made.
 #[derive(Debug)]
 pub(crate) enum Operation {
     /// Loads a transaction of the outbox to push it again.
@@ -56,7 +64,8 @@ pub(crate) struct Coverage<'a> {
     pub(crate) peer: PeerId,
     /// Start of the round. The peer holds what was stored here at that time, with the two exceptions below.
     pub(crate) began: Time,
-    /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which the floors follow.
+    /// Transactions published before this were not compared. With [`Scope::Private`]: the time from which each register's floor is
+    /// computed.
     pub(crate) floor: WallTime,
     /// Transactions that the peer is not known to hold.
     pub(crate) uncovered: &'a [TxId],
@@ -66,8 +75,8 @@ pub(crate) struct Coverage<'a> {
 }
 
 impl Coverage<'_> {
-    /// From when on the transactions of open registers (`None`) or of a private one were compared; `None` if they were not. The outbox
-    /// does not know which open register a transaction is of, so a round about chosen ones says nothing.
+    /// The earliest publication time that the round compared, for open registers (`None`) or a private one; `None` if it did not compare
+    /// them. The outbox does not know a transaction's open register, so a round about only some of them (`Scope::Chosen`) proves nothing.
     fn floor_of(&self, private: Option<RegisterId>, ctx: &Context) -> Option<WallTime> {
         match (private, self.scope) {
             (None, Scope::Open) => Some(self.floor.max(ctx.store.floor)),
@@ -149,7 +158,8 @@ impl Durability {
         self.wake_for_outbox(ctx);
     }
 
-    /// The number of callers that wait for holders, if this submission would too and the other peers cannot keep up with them.
+    /// Returns the number of callers that wait for holders, if `submit` would wait too and other peers confirm too slowly; otherwise
+    /// `None`.
     pub(crate) fn overload(&self, submit: &Submit, links: &Links, ctx: &Context) -> Option<usize> {
         self.holders.overload(links.mean_delay() * 2, ctx.now.time).filter(|_| submit.holders_wanted > 0)
     }
@@ -165,7 +175,7 @@ impl Durability {
             return;
         }
         for id in ids {
-            // A member that was removed may still hold it, but does not count.
+            // A peer that was removed from the private register may still hold the transaction, but does not count.
             if matches!(self.holders.presence(id), Some(Presence::Private(id)) if !ctx.registers.may_tell(Some(id), peer))
             {
                 continue;
@@ -230,7 +240,7 @@ impl Durability {
     pub(crate) fn register_changed(&mut self, id: RegisterId, ctx: &mut Context) {
         let Some(register) = ctx.registers.get(&id) else { return };
         let declaration = register.declaration();
-        // The grant may also have become void, because its signer was removed.
+        // This peer may also have lost its right to write because the owner that granted it was removed.
         let was_writer = register.was_writer || declaration.writer_removal(&ctx.uri).is_some();
         if was_writer && !register.is_writer(&ctx.me) {
             self.outbox.stop_confirming(id);
@@ -268,7 +278,7 @@ impl Durability {
                 ctx.output(Output::Lookup { op, ids: vec![id] });
             }
         }
-        // Not by the timer: the driver's timers fire up to a millisecond late, also those that are due.
+        // Ask now instead of setting a timer: the driver's timers fire up to a millisecond late, even those that are already due.
         self.ask_for_holders(links, ctx);
     }
 
@@ -314,7 +324,7 @@ impl Durability {
             open.shuffle(&mut ctx.rng);
             // Prefer peers that this peer pushed it to: they have it first.
             open.sort_by_key(|(was_sent, _)| !was_sent);
-            // One more than needed: one may not have it.
+            // Ask one peer more than needed, in case one lacks the transaction.
             for (_, link) in open.into_iter().take(more + 1) {
                 let ids = questions.entry(link).or_default();
                 if ids.len() < IDS_PER_FRAME_MAX {
@@ -332,7 +342,8 @@ impl Durability {
     pub(crate) fn ask_about_outbox(&mut self, links: &mut Links, ctx: &mut Context) {
         let is_due = self.outbox.next().is_some_and(|next| next <= ctx.now.time);
         if is_due && ctx.registers.is_empty() && !links.standing().any(|session| session.keeps) {
-            // Offline, each submission leads here. The timer is set when the next link is established.
+            // No linked peer can be asked. Return early, because offline every submission gets here. The timer is set when the next link is
+            // established.
             return;
         }
         let due = self.outbox.due(ctx.now.time);

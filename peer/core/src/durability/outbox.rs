@@ -1,7 +1,12 @@
-//! Transactions accepted here that no other peer is known to hold durably.
+//! The outbox: transactions submitted at this peer that no other peer is known to hold durably. `Durability` uses it to decide which ids to
+//! ask other peers about, and which transactions to republish (sign again with a new publication time).
 //!
-//! Works on ids and times, not links. The store persists the full list, and the oldest entries are tracked here in memory. An id is removed
-//! when another peer acknowledges its push or reports that it holds it, or when a reconciliation round has covered it.
+//! Works on ids and times, not links. The store persists the full list, and the oldest entries are tracked ("followed") here in memory. An
+//! id is removed when another peer acknowledges its push or reports that it holds it, or when a reconciliation round (a comparison of both
+//! stores) has shown that.
+//!
+//! A floor is the publication time before which peers keep and accept nothing. A transaction is "returned" if the store has set it aside
+//! and put it back in the outbox, because this peer was removed as a writer of its private register.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +46,7 @@ struct OutboxEntry {
     /// See [`OutboxItem`].
     private: Option<RegisterId>,
     is_returned: bool,
+    /// How often a peer that was asked did not report holding it.
     denied: u32,
     /// How often it was published again.
     renewals: u32,
@@ -50,7 +56,7 @@ struct OutboxEntry {
     is_held: bool,
 }
 
-/// What a register waits for after this peer was removed as its writer.
+/// The steps after this peer was removed as a writer of a register: the store saves the change, has saved it, and lists the outbox again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StopStage {
     Saving,
@@ -63,7 +69,7 @@ enum StopStage {
 pub(crate) struct Outbox {
     followed: BTreeMap<TxId, OutboxEntry>,
     by_age: BTreeSet<(Time, TxId)>,
-    /// The same by private register; `None`: of open ones.
+    /// As `by_age`, for each private register; `None`: all open registers.
     by_register: BTreeMap<Option<RegisterId>, BTreeSet<(Time, TxId)>>,
     /// Entries in the store's list that are not tracked in memory.
     beyond: u64,
@@ -71,11 +77,11 @@ pub(crate) struct Outbox {
     is_listing: bool,
     /// The store has set transactions aside or restored them, and the next list says which.
     pub(super) is_outdated: bool,
-    /// The pending list was requested after that.
+    /// The pending list was requested because of `is_outdated`.
     is_relisting: bool,
     /// Registers of which no transaction leaves the outbox until the store has listed which ones have returned.
     stopped: BTreeMap<RegisterId, StopStage>,
-    /// Transactions that had left the outbox just before that. They leave again unless they have returned.
+    /// Transactions that had left the outbox just before a register entered `stopped`. They leave again unless they have returned.
     confirmed_before: BTreeSet<TxId>,
     /// Number of transactions that are being republished.
     renewed: usize,
@@ -88,13 +94,13 @@ pub(crate) struct Outbox {
     questions: BTreeMap<PeerId, Vec<TxId>>,
 }
 
-/// Gives the floor of open registers (`None`) or of a private one; `None` for those that are left out.
+/// Maps a private register, or `None` for the open registers, to its floor. Returns `None` for a register whose entries are to be ignored.
 pub(crate) trait Floors: Fn(Option<RegisterId>) -> Option<WallTime> {}
 
 impl<F: Fn(Option<RegisterId>) -> Option<WallTime>> Floors for F {}
 
 impl OutboxEntry {
-    /// Whether it was published at or after its floor. `None`: it is left out, or was returned.
+    /// Whether the transaction was published at or after its floor. `None` if `floors` ignores its register, or it was returned.
     fn is_above(&self, floors: &impl Floors) -> Option<bool> {
         floors(self.private).filter(|_| !self.is_returned).map(|floor| self.published >= floor)
     }
@@ -235,7 +241,7 @@ impl Outbox {
             || followed.any(|(_, id)| self.is_returned(id))
     }
 
-    /// The store has set transactions of this peer aside, or has restored them.
+    /// Requests a new list, because the store may have set transactions of this register aside, or restored them.
     pub(crate) fn list_again(&mut self, register: RegisterId) {
         self.stopped.entry(register).and_modify(|stage| *stage = StopStage::Saved);
         self.is_outdated = true;

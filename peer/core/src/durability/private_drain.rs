@@ -1,4 +1,7 @@
-//! The part of a drain that is about private registers: each needs a staying member that holds all of its transactions.
+//! The private registers' part of a drain, in which this peer hands its transactions over to peers that stay. Owned by `Drain`.
+//!
+//! Only members hold a private register, so each register needs a staying member that holds all of its transactions. Reconciliation rounds
+//! (comparisons of both stores) show what a member lacks, and those ids are then queried until none is left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,13 +48,14 @@ impl PrivateDrain {
         self.settle();
     }
 
+    /// Marks the registers of each comparison without unproven transactions as handed over.
     fn settle(&mut self) {
         for (_, done) in self.comparisons.extract_if(.., |_, comparison| comparison.unproven.is_empty()) {
             self.registers.retain(|id| done.registers.binary_search(id).is_err());
         }
     }
 
-    /// At least how many transactions no staying member is known to hold.
+    /// A lower bound on the number of transactions that no staying member is known to hold.
     pub(super) fn remaining(&self) -> u64 {
         let unproven = self.comparisons.values().map(|comparison| comparison.unproven.len()).max();
         if self.registers.is_empty() { 0 } else { unproven.unwrap_or(0).max(self.registers.len()) as u64 }

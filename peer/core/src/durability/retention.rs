@@ -1,7 +1,8 @@
-//! Retention: decides when the store removes old transactions, and how many.
+//! Retention: a periodic run that tells the store which old transactions to remove, by the configured age and size. It also moves the
+//! floor, the publication time before which this peer keeps and accepts nothing.
 //!
-//! The store removes the oldest first and skips those that no other peer is known to hold. They stay regardless of age and disk usage; a
-//! full disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted.
+//! The store removes the oldest first. It skips transactions that no other peer is known to hold, regardless of age and disk usage; a full
+//! disk refuses new transactions instead. Nothing is removed by age while the clock is not trusted (`EVEN_FOR`).
 
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::types::{Now, OpId, Time, WallTime};
 
 /// How often retention runs; a run that finds nothing costs two reads. Guess: an age limit of an hour need not be exact to the second.
 const EVERY: Duration = Duration::from_secs(5);
-/// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to its row. Guess: longer than any
-/// transaction is in flight.
+/// Younger transactions are kept regardless of the size limit: this peer may still have to relay them to other peers. Guess: longer than
+/// any transaction is in flight.
 const YOUNGEST: Duration = Duration::from_secs(60);
 
 /// The wall clock is trusted once it has run without a jump for this long, or for the retention age if that is shorter. A clock that is
@@ -81,6 +82,7 @@ impl Retention {
         ctx.output(Output::Expire { op, limits, private });
     }
 
+    /// Handles the store's result, and schedules the next run: at once if there is more to remove.
     pub(crate) fn expired(&mut self, op: OpId, result: Option<RetentionStep>, ctx: &mut Context) {
         self.operations.end(op);
         let RetentionStep { floor, removed, more } = result.unwrap_or_default();

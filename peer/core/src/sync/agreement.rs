@@ -1,16 +1,20 @@
-//! Decides whether a periodic round can be skipped, because the digests in pongs show that the linked peers hold the same.
+//! Decides whether a periodic reconciliation round (a comparison of stored transactions with another peer) can be skipped.
+//!
+//! Each pong (the answer to a ping) carries a digest of the sender's transactions in open registers. If all pongs since the last periodic
+//! round had this peer's own digest, the linked peers hold the same and a round would find nothing.
 
 use crate::context::StoreStatus;
 use crate::message::Fingerprint;
 use crate::sha256::sha256;
 
-/// Periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests say. Guess: once a minute.
+/// Most periodic rounds that are skipped in a row. The next one reads the store again, whatever the digests say. Guess: once a minute.
 const SKIPPED_MAX: u32 = 5;
 
 /// The digest of this peer's open registers, and how those of linked peers compare with it.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
-    /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Retention does not end it: a round repairs no removal.
+    /// The digest, and the [`StoreStatus::open_changes`] that it is valid for. Removals by retention do not invalidate it, because a round
+    /// would not bring those transactions back.
     digest: Option<(u64, u64)>,
     /// Since the last periodic round, a pong has had this digest.
     is_confirmed: bool,

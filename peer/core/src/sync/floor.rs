@@ -1,4 +1,4 @@
-//! How far back this peer keeps transactions: its floor, as a publication time.
+//! Limits the ranges that reconciliation compares to this peer's floor: the earliest publication time that the peer keeps.
 //!
 //! A peer neither stores nor accepts transactions below its floor, so the floor acts as a tombstone for everything published before it:
 //! what retention has removed cannot come back from another peer. Two peers compare only what lies above both floors. Retention decides

@@ -1,8 +1,9 @@
-//! Fills a long gap, as after a day offline: from its start and from one peer, pipelining id lists and transactions.
+//! Fills a long gap in this peer's transactions, as after a day offline: from its start and from one remote peer, pipelining id lists and
+//! requests. `Schedule` holds the `Gap`, and `sync/mod.rs` sends its requests.
 //!
-//! A reconciliation round finds the start of the gap and requests one message's worth of transactions. From there up to what has arrived
-//! since it came back, this peer holds nothing, so no comparison is needed: the remote peer lists its ids, a few frames at a time, ahead of
-//! the requests. The next round finds anything that was missed.
+//! A reconciliation round (one comparison with a remote peer) finds the start of the gap and requests one message's worth of transactions.
+//! This peer holds nothing from there up to the transactions that have arrived since it came back online, so no comparison is needed: the
+//! remote peer lists its ids, a few frames at a time, ahead of the requests. The next round finds anything that was missed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::types::bounds::{IDS_PER_FRAME_MAX, SYNC_IDS_MAX, SYNC_LISTS_MAX};
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
 
-/// Ids that are requested and have not arrived.
+/// Most ids that may be requested and still outstanding.
 pub(super) const WANTED_MAX: usize = 8192;
 /// More lists are requested when at most this many listed ids are left to request.
 const LISTED_LOW: usize = 4096;
@@ -98,7 +99,8 @@ impl Gap {
         })
     }
 
-    /// Returns the ids for the next request, unless that could put more than `most` in flight. `on_their_way` are in flight now.
+    /// Returns the ids for the next request, unless that could put more than `most` in flight. `on_their_way`: how many are in flight now.
+    /// `wants`: whether an id is still missing. `is_asked_for`: whether a round waits for it already.
     pub(crate) fn ask(
         &mut self,
         on_their_way: usize,
@@ -141,7 +143,7 @@ impl Gap {
         Some(self.from)
     }
 
-    /// Takes the end of the gap from the store. Returns the range to request lists for.
+    /// Records the end of the gap, as found in the store. Returns the range to request lists for, under round number `number`.
     pub(crate) fn measured(&mut self, until: SyncBound, number: u64) -> Option<(SyncBound, SyncBound)> {
         if self.lists != ListState::Measured || until <= self.from {
             self.lists = ListState::Ended;

@@ -1,6 +1,11 @@
-//! Set reconciliation, which guarantees that no transaction is lost. Not the fast path.
+//! Set reconciliation: two peers compare what they store and request what they lack. It guarantees that no transaction is lost when pushes
+//! and announcements fail, and is not the fast path. `peer.rs` passes in the `Sync` messages, timers and store results.
 //!
-//! Rounds are opened on new links and from time to time; the two sides compare what they hold and ask for what they lack.
+//! One comparison is a round. Rounds are opened on new links and periodically. For each message, `hear` takes the remote peer's ranges,
+//! `compare` asks the store about them, and `inspected` sends the answer.
+//!
+//! A round compares either open or private registers (its scope), and only transactions published since the floor, before which retention
+//! keeps nothing. A gap is a long run of missing transactions, as after time offline.
 
 mod agreement;
 mod floor;
@@ -32,14 +37,14 @@ const CATCH_UP_AFTER: std::time::Duration = std::time::Duration::from_millis(300
 /// The purpose of a pending store query.
 #[derive(Debug)]
 pub(crate) enum Operation {
-    /// To open a round.
+    /// Reads the fingerprint that opens a round.
     Open {
         link: LinkId,
         lower: SyncBound,
         /// The store's count of changes at the time of the query.
         changes: u64,
     },
-    /// To find the end of a gap.
+    /// Finds the end of a gap.
     MeasureGap(LinkId),
     Compare(Comparison),
 }
@@ -161,8 +166,9 @@ impl Reconciliation {
             let fetch = Message::Fetch { ids, salt: 0, short_ids: Vec::new(), whole: false };
             links.send(link, SendPriority::Control, fetch, ctx);
         }
-        // If the round received something, there may be more. Having sent something is no reason for another round: the remote peer may be
-        // unable to store it, and otherwise asks again itself. Nor are pushes that were on their way: under load every round finds some.
+        // If the round received transactions, there may be more. Transactions sent are no reason for another round: the remote peer may be
+        // unable to store them, and otherwise asks again itself. Nor are transactions whose push was in flight: under load every round
+        // finds some.
         if round.received > if self.is_caught_up { round.pushed } else { 0 } {
             self.schedule.enqueue(round.peer, round.is_private());
         } else if side == Side::Own && round.fell_silent() && round.is_private() {
@@ -230,6 +236,7 @@ impl Reconciliation {
         ctx.output(Output::SummarizeRanges { op, queries, selection });
     }
 
+    /// Marks the round as waiting for the store; `summarize` makes the query.
     fn ask_store(&mut self, link: LinkId, side: Side, ctx: &Context) {
         if let Some(round) = self.schedule.progress(link, side, ctx.now.time) {
             round.asking = true;
@@ -383,7 +390,7 @@ impl Reconciliation {
             self.schedule.begin_gap(link, from, missing);
         }
         if ctx.store.fault.is_some() {
-            // One is enough to learn that the store works again.
+            // The store is failing. One requested transaction is enough to learn whether it works again.
             step.want.truncate(1);
         }
         let rest = asked.filter(|_| lists > 0).and_then(|upper| gap::rest(upper, &step));
@@ -498,7 +505,7 @@ pub(crate) fn report_ended(round: &Round, ctx: &mut Context) {
     ctx.event(Event::SyncEnded { peer, received, sent });
 }
 
-/// Whether a peer that has fetched in its rounds lately wanted nothing in this one.
+/// Whether the remote peer has finished fetching: it requested transactions in its previous round, and none in this one.
 fn has_fetched(round: &Round, links: &mut Links) -> bool {
     if round.partial && round.sent == 0 {
         return false;
@@ -507,6 +514,7 @@ fn has_fetched(round: &Round, links: &mut Links) -> bool {
     session.note_fetches(round.sent > 0) && round.sent == 0
 }
 
+/// Sends a step as a `Sync` message.
 fn say(
     link: LinkId,
     (round, scope): (u64, Scope),

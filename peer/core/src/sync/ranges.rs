@@ -1,4 +1,5 @@
-//! One step of range-based set reconciliation (Meyer, "Range-Based Set Reconciliation", SRDS 2023).
+//! One step of range-based set reconciliation (Meyer, "Range-Based Set Reconciliation", SRDS 2023). `sync/mod.rs` calls it for each
+//! message of a round: one comparison of what two peers store. A fingerprint is the count and the sum of the ids in a range.
 //!
 //! A pure function from the remote peer's ranges and the store's contents in them to the next message. Equal fingerprints end a range;
 //! small ranges are listed; large ones are split. A list is answered with the ids that the receiver wants and those that the sender lacks,
@@ -21,7 +22,8 @@ pub(crate) fn opening_query(lower: SyncBound, upper: SyncBound) -> RangeQuery {
     RangeQuery { lower, upper, ids_max: 0, parts: 1, unless: None }
 }
 
-/// The store queries for the remote peer's ranges. The first range of which that peer has little may fill a whole message with ids.
+/// The store queries for the remote peer's ranges. The first range that the remote peer has listed or reported empty may be answered with a
+/// whole message of ids.
 pub(crate) fn queries(said: &[SyncRange]) -> Vec<RangeQuery> {
     let mut ids_max = SYNC_IDS_MAX as u32;
     said.iter()
@@ -74,13 +76,13 @@ pub(crate) struct Step {
     pub(crate) want: Vec<TxId>,
     /// Ranges listed by this step.
     pub(crate) listed: Vec<ListedRange>,
-    /// Something that differs did not fit.
+    /// A range that differs did not fit into this message.
     pub(crate) partial: bool,
     /// Ids held here that the remote peer has not reported so far.
     pub(crate) uncovered: Vec<TxId>,
     /// Ids that the remote peer holds and this peer lacks, whether requested or not.
     pub(crate) missing: Vec<TxId>,
-    /// Frames of lists that may follow this one (`sync/gap`).
+    /// How many more frames of id lists may follow this message, while a long gap is filled (`gap.rs`).
     pub(crate) lists: u32,
 }
 

@@ -1,4 +1,5 @@
-//! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that they wait for.
+//! Decides with which peer to reconcile and when, and tracks the rounds in progress and the transactions that they wait for. A round is one
+//! comparison of stored transactions with a linked peer; `sync/mod.rs` exchanges its messages. A gap is a long run of missing transactions.
 //!
 //! This peer opens one round at a time (its "own" round), so that after time offline it catches up from one peer and not from all at once.
 //! It answers a few rounds of other peers concurrently.
@@ -16,10 +17,10 @@ use crate::view::Size;
 
 /// Rounds of other peers answered at once; a further one gets an empty, partial answer.
 const ANSWERING_MAX: usize = 4;
-/// Peers queued for an own round; further ones are left to the periodic round. Guess: what this peer lacks compared with a few peers it
-/// lacks compared with most, so a peer with hundreds of links gains nothing from asking each.
+/// Peers queued for an own round; further ones are left to the periodic round. Guess: a few peers reveal nearly all that this peer lacks,
+/// so a peer with hundreds of links gains nothing from asking each.
 const QUEUE_MAX: usize = 8;
-/// The same for rounds about private registers, where each peer may have others.
+/// The same for rounds about private registers, where each peer may share different registers with this one.
 const PRIVATE_QUEUE_MAX: usize = 256;
 /// A round ends if none of its transactions arrives for this long.
 const IDLE_MAX: Duration = Duration::from_secs(5);
@@ -38,9 +39,9 @@ const SILENCES_MAX: u32 = SILENCES_FREE + 3;
 /// A round ends after this time even if it makes progress: a peer that trickles transactions must not keep this peer from asking others.
 /// Guess: many times what one message's worth of transactions takes over a slow link.
 const ROUND_MAX: Duration = Duration::from_secs(60);
-/// While a long gap is filled, the next round opens when this many transactions of the last one are outstanding. That is most of one
-/// request, because a round takes about as long as they do. The next list (`SYNC_IDS_MAX`) begins with these and still has as many new
-/// ones.
+/// While catching up, the next round opens when this many transactions of the last one are outstanding. That is most of one request,
+/// because a round takes about as long as those transactions take to arrive. The next id list (`SYNC_IDS_MAX`) begins with them and still
+/// has as many new ids.
 const NEXT_ROUND_AT: usize = IDS_PER_FRAME_MAX / 8 * 7;
 /// A gap fills too slowly below this many transactions a second, once `GAP_BEGINS` has passed. Guess: other peers would do at least as
 /// well.
@@ -49,7 +50,7 @@ const GAP_BEGINS: Duration = Duration::from_secs(3);
 /// Messages of the other side that are read in one round; one more ends it. A tree of 16 parts and 64 leaves over 16^8 transactions
 /// takes 10.
 const MESSAGES_MAX: u32 = 32;
-/// Ids that one round leaves uncovered: lists of `SYNC_IDS_MAX` in a few frames.
+/// Most ids in `Round::uncovered`: lists of `SYNC_IDS_MAX` in a few frames.
 const UNCOVERED_MAX: usize = 8192;
 
 /// One round.
@@ -69,20 +70,20 @@ pub(crate) struct Round {
     pub(crate) talking: bool,
     /// Messages of the other side so far.
     messages: u32,
-    /// When it began. The round covers what was stored at that time.
+    /// When the round began. It covers what was stored at that time.
     pub(crate) began: Time,
-    /// Something was left out by either side.
+    /// One of the peers left something out, so the comparison is incomplete.
     pub(crate) partial: bool,
-    /// The other side said that it takes nothing published before this. With [`Scope::Private`]: the later of both peers' times.
+    /// The remote peer accepts nothing published before this. With [`Scope::Private`]: the later of both peers' clock times.
     pub(crate) floor: WallTime,
-    /// Held here, and not known to be held there.
+    /// Transactions that this peer holds and the remote peer is not known to hold.
     pub(crate) uncovered: Vec<TxId>,
     /// A transaction that the remote peer holds has not arrived and is not in flight.
     unsettled: bool,
     /// A store query is pending; messages of the remote peer are ignored until it is answered.
     pub(crate) asking: bool,
     waiting: BTreeSet<TxId>,
-    /// How many were asked for.
+    /// How many transactions the round has requested.
     asked: usize,
     /// While a gap is filled: the time and the value of `received` when more lists were last requested after substantial progress.
     counted: (Time, u64),
@@ -207,7 +208,7 @@ impl Schedule {
         }
     }
 
-    /// As [`Schedule::enqueue`], before all others: a caller waits for it.
+    /// As [`Schedule::enqueue`], but at the front of the queue: a caller waits for this round.
     pub(crate) fn enqueue_first(&mut self, peer: PeerId, is_private: bool) {
         let (queue, max) = self.queue(is_private);
         queue.retain(|waiting| *waiting != peer);

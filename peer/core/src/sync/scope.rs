@@ -1,4 +1,7 @@
-//! Decides what a round with a peer compares, and with which peers rounds are opened.
+//! Decides what a reconciliation round (one comparison of stored transactions with a linked peer) covers, and picks the peers for rounds.
+//!
+//! The scope is all open registers (`Open`), the open registers that both peers hold if one holds only some (`Chosen`), or the private
+//! registers of which both are members (`Private`). A floor is the publication time before which retention keeps nothing.
 
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -8,7 +11,7 @@ use crate::links::{Links, Session};
 use crate::register::{RegisterId, Scope, Selection};
 use crate::types::{PeerId, WallTime};
 
-/// Members with which private registers are compared in one interval. If they do not cover all holder sets, later draws do.
+/// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later draws do.
 const CO_MEMBERS_MAX: usize = 16;
 
 /// The scope of a round with this peer, and its registers unless it is [`Scope::Open`]. `None`: there is nothing to compare.
@@ -23,7 +26,8 @@ pub(super) fn of(session: &Session, is_private: bool, ctx: &Context) -> Option<(
     (session.knows_registers && !registers.is_empty()).then_some((scope, registers))
 }
 
-/// What this peer sends as its floor in a round of this scope.
+/// What this peer sends as its floor in a round of this scope. For private registers that is the current time, from which each register's
+/// own floor is computed.
 pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
     if scope == Scope::Private { ctx.now.wall } else { ctx.store.floor }
 }
@@ -34,7 +38,8 @@ pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
         || round.registers.iter().all(|id| ctx.registers.may_tell(Some(*id), &round.peer))
 }
 
-/// The transactions that a round's queries are about. `floor`: the higher one of both peers.
+/// The registers that a round's store queries cover, each with its floor; `None` for all open registers. `floor`: the higher of the two
+/// peers' floors.
 pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option<Selection> {
     let is_open = round.scope == Scope::Chosen;
     let floor_of = |id: &RegisterId| {
@@ -45,7 +50,7 @@ pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option
         .then(|| Selection { is_open, registers: round.registers.iter().map(floor_of).collect() })
 }
 
-/// Whether no linked peer holds more of this peer's open registers than the remote peer of this link.
+/// Whether the remote peer of this link is as good a partner as any: it holds all open registers, or no linked peer does.
 pub(super) fn is_best_partner(session: &Session, links: &Links) -> bool {
     !session.holds.is_partial() || links.standing().all(|other| other.holds.is_partial())
 }
@@ -59,7 +64,7 @@ pub(super) fn random_partner(links: &Links, ctx: &mut Context) -> Option<PeerId>
     if full.is_empty() { partial } else { full }.choose(&mut ctx.rng).map(|session| session.peer.id)
 }
 
-/// Linked peers among which every holder set has a member, drawn at random.
+/// Draws linked peers at random so that they include a member of each private register, as far as `CO_MEMBERS_MAX` allows.
 pub(super) fn random_co_members(links: &Links, ctx: &mut Context) -> Vec<PeerId> {
     let mut sets: Vec<_> = ctx.registers.holder_sets().collect();
     sets.shuffle(&mut ctx.rng);
