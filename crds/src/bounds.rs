@@ -68,11 +68,11 @@ const PATTERNS: &[(&str, &str)] = &[
     ),
 ];
 
-/// Only the pattern of an exposed peer's address has a place for the ordinal.
+/// The description of the pattern of `expose.address`, the only pattern that contains `ordinal`.
 const EXPOSED: &str = "an address of peers: write host:port with {ordinal} once in the host or at the end of the port, \
                        such as peer-{ordinal}.ledger.example:7450 or node.example:3045{ordinal}";
 
-/// What remains is the pattern of addresses.
+/// The description of the one remaining pattern, that of `bootstrap.addresses`.
 const ADDRESS: &str = "an address: write host:port with a port from 1 to 65535, such as peers.example.org:7450, \
                        192.0.2.1:7450 or [2001:db8::1]:7450";
 
@@ -104,7 +104,7 @@ static REGEXES: LazyLock<BTreeMap<String, Regex>> = LazyLock::new(|| {
     found
 });
 
-/// Whether a text is as a pattern of the schema wants it; true for a pattern that the schema does not have.
+/// Whether a text matches a pattern of the schema; true for a pattern that the schema does not have.
 pub(crate) fn matches_pattern(pattern: &str, text: &str) -> bool {
     REGEXES.get(pattern).is_none_or(|regex| regex.is_match(text))
 }
@@ -131,7 +131,7 @@ fn walk(path: &str, value: &Json, schema: &Json, problems: &mut Vec<Problem>) {
             problems.extend(problem.map(|message| Problem::new(path, message)));
         }
         Json::Array(items) => {
-            // Entries of a map differ in one field, those of a set as a whole.
+            // In a list of type `map` the key field must be unique; in a list of type `set` the whole item.
             let key = schema["x-kubernetes-list-map-keys"][0].as_str();
             let is_unique = key.is_some() || schema["x-kubernetes-list-type"] == "set";
             for (index, item) in items.iter().enumerate() {
@@ -164,7 +164,7 @@ fn shown(value: &Json) -> String {
     value.as_str().map_or_else(|| value.to_string(), |text| format!("'{}'", excerpt(text)))
 }
 
-/// Says the whole range of a number where the schema has one.
+/// The message for a number that is out of range. It names the range if the schema has both ends.
 pub(crate) fn out_of_range(number: impl std::fmt::Display, min: Option<f64>, max: Option<f64>) -> String {
     match (min, max) {
         (Some(min), Some(max)) => {
@@ -189,15 +189,15 @@ fn text_problem(text: &str, schema: &Json) -> Option<String> {
     (!REGEXES[pattern].is_match(text)).then(|| format!("'{shown}' is not {}.", meaning(pattern)))
 }
 
-/// Says which words there are.
+/// The message for a value that is not in an enum. It lists the choices.
 pub(crate) fn not_one_of(text: &str, choices: &[Json]) -> String {
     let choices: Vec<&str> = choices.iter().filter_map(Json::as_str).collect();
     format!("'{}' is not one of {}.", excerpt(text), choices.join(", "))
 }
 
-/// What the rules of the definition say about durations and sizes.
+/// Checks a duration or a size against the range of its field, as the CEL rules of the schema do in an API server.
 fn range_problem(path: &str, text: &str, schema: &Json) -> Option<String> {
-    // Only the indices of lists are numbers.
+    // Removes list indices, the only digits in a path: `pools[0]` becomes `pools[]`.
     let range = range_of(&path.replace(|letter: char| letter.is_ascii_digit(), ""))?;
     let (number, what) = if schema["pattern"] == duration::PATTERN {
         match parse_duration(text) {

@@ -1,4 +1,5 @@
-//! Generates the CustomResourceDefinition from the types. `generated/` has the same text.
+//! Generates the CustomResourceDefinition of `SorchaPeerNetwork` from the Rust types, then adds descriptions and ranges from the table of
+//! peer settings, and CEL rules for those ranges. The result is committed in `generated/`; a test checks that it is current.
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
     CustomResourceDefinition, JSON, JSONSchemaProps, JSONSchemaPropsOrArray,
@@ -51,7 +52,7 @@ fn complete(path: &str, schema: &mut JSONSchemaProps) {
         {
             describe(setting, range, required.contains(name), property);
         }
-        // The rule of volumes is with their field.
+        // `storage.size` declares its own rule, in `pool.rs`.
         if let Some(range) = range.filter(|_| !path.ends_with("storage.size")) {
             let is_duration = property.pattern.as_deref() == Some(duration::PATTERN);
             let rule = if is_duration { rule::duration(&path, range) } else { rule::size(&path, range) };

@@ -1,4 +1,5 @@
-//! The private registers of a manifest, and what the status says of them.
+//! The types of `spec.registers` and `status.registers`. A private register is a named series of transactions that only its member peers
+//! get. A declaration is a signed, numbered statement of its members and writers.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

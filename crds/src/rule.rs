@@ -43,7 +43,7 @@ fn within(field: &str, Range { min, max }: Range, rule: String) -> ValidationRul
     ValidationRule { rule, message, ..ValidationRule::default() }
 }
 
-/// The same for the volumes of pools: Kubernetes 1.33 lets a rule there read the value only once.
+/// Like `size`, for `storage.size`. Converts the value to a quantity only once: Kubernetes 1.33 allows no more in a rule for pools.
 pub(crate) fn volume_size(Range { min, max }: Range) -> Rule {
     let rule = format!(
         "isQuantity(string(self)) && [quantity(string(self))].all(size, size.compareTo(quantity('{min}')) >= 0 && size.compareTo(quantity('{max}')) <= 0)"
@@ -51,8 +51,8 @@ pub(crate) fn volume_size(Range { min, max }: Range) -> Rule {
     Rule::new(rule).message(format!("storage.size must be between {min} and {max}.").as_str())
 }
 
-/// A duration that is at least twice another of the same group, where CEL reads both; the fields' own rules
-/// refuse what is no duration.
+/// Requires the duration `field` to be at least twice its sibling `other`. Passes if CEL cannot parse one of them; the fields' own rules
+/// refuse what is not a duration.
 pub(crate) fn at_least_twice(field: &str, other: &str, message: &str) -> Rule {
     let rule = format!(
         "self.{field} == '' || !self.{field}.matches('{READABLE}') || self.{other} == '' || !self.{other}.matches('{READABLE}') \

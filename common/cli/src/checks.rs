@@ -1,4 +1,5 @@
-//! The results of `preflight`: one line per check, with advice if it fails.
+//! Collects and prints the results of a `preflight` command, which checks the surroundings before a program runs: one line per check, with
+//! advice if it fails.
 
 use serde::Serialize;
 

@@ -156,7 +156,7 @@ impl<'a> Console<'a> {
         failure.code()
     }
 
-    /// A command to paste into a shell. `options` select the peer.
+    /// Formats a command of this program, in backticks, for a message that suggests it. `options` select the peer and begin with a space.
     pub fn verb(&self, options: &str, verb: &str) -> String {
         format!("`{}{} {verb}`", self.program, crate::escape::text(options))
     }

@@ -45,7 +45,7 @@ fn section(text: &mut String, path: &str, verb: &Command) {
     for arg in own.iter().filter(|arg| arg.is_positional()) {
         let name = value(arg);
         let (open, close) = if arg.is_required_set() { ("<", ">") } else { ("[", "]") };
-        // Writing to a string does not fail; so below.
+        // Writing to a string does not fail, here and below.
         let _ = write!(usage, " {open}{name}{close}");
     }
     let _ = write!(text, "## `{usage}`\n\n{about}.\n\n");

@@ -1,4 +1,5 @@
-//! `bans`, `ban` and `unban`.
+//! The commands `bans`, `ban` and `unban`: list, add and lift the bans of one running peer. A ban makes that peer refuse connections of
+//! another peer, an IP address or an IP network.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -99,7 +100,8 @@ pub async fn let_in(ask: &impl Ask, who: &str) -> Result<(String, Bans), Failure
     Ok((who, left))
 }
 
-/// Whether `who` is the SPIFFE URI or id of the peer itself. `false` if it does not answer; the next request then reports the error.
+/// Whether `who` is the SPIFFE URI or id of the peer that `ask` connects to. `false` if that peer does not answer; the next request then
+/// reports the error.
 pub async fn is_meant(ask: &impl Ask, who: &str) -> bool {
     if !is_identity(who) {
         return false;

@@ -51,7 +51,7 @@ impl Write for Target {
         }
     }
 
-    /// Neither has a buffer.
+    /// Neither the file nor the vector buffers writes.
     fn flush(&mut self) -> std::io::Result<()> {
         Ok(())
     }

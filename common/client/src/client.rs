@@ -1,4 +1,4 @@
-//! The connection to a running peer, whose errors become messages with exit codes.
+//! The gRPC connection of a command to the local API of a running peer. Turns errors of calls into messages with exit codes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use sorcha_cli::{Failure, Format};
 
 use crate::admin::Connected;
 
-/// Access of a command to its peer, and the output format.
+/// How a command reaches its peer, and the global options that it needs. `sorcha-peer` and `kubectl sorcha` each implement this.
 pub trait Ask {
     /// `--output`.
     fn output(&self) -> Format;
@@ -81,7 +81,7 @@ impl Client {
         self.answer(self.node().get_status(GetStatusRequest {})).await
     }
 
-    /// Waits for a response, and shows on the terminal that it does.
+    /// Waits for a response up to the client's timeout, with a progress line on the terminal.
     pub async fn answer<T>(
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
@@ -90,7 +90,7 @@ impl Client {
         progress::shown(&what, self.answer_within(self.timeout, call)).await.map(Response::into_inner)
     }
 
-    /// Waits for a response for this time, without showing it.
+    /// Waits for a response up to `within`, without a progress line.
     pub async fn answer_within<T>(
         &self,
         within: Duration,

@@ -1,4 +1,5 @@
-//! `cursors`: lists, shows and deletes the named cursors.
+//! The command `cursors`: lists, shows and deletes the cursors of a peer. A cursor is a subscriber's place in the peer's transactions,
+//! which the peer stores under a name.
 
 use clap::Subcommand;
 use serde::Serialize;

@@ -1,4 +1,5 @@
-//! `drain` and `resume`: prepare a peer for removal, or cancel that.
+//! The commands `drain` and `resume`. A drain prepares a peer for removal: the peer accepts no more submissions, and hands its transactions
+//! over to other peers. `resume` cancels the drain.
 
 use std::time::{Duration, Instant};
 

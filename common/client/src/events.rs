@@ -1,4 +1,4 @@
-//! `events`: the events of a peer, one per line.
+//! The command `events`: prints what happens at a peer (links going up or down, bans, faults), one event per line.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `get`: the body of one transaction, by its id.
+//! The command `get`: writes the body of one transaction, given by its id, to a file or to standard output.
 
 use std::io::{BufWriter, ErrorKind, Write};
 use std::path::PathBuf;
@@ -54,9 +54,10 @@ pub async fn get(ask: &impl Ask, args: &GetArgs, console: &mut Console<'_>) -> R
 
 /// Where a body is read from.
 enum BodySource {
-    /// The store, at this position.
+    /// The peer's store, at this position in the order of arrival.
     Position(u64),
-    /// The outbox, to which the transaction has returned because the peer was removed as a writer.
+    /// The outbox (transactions that no other peer is known to hold). The transaction has returned there because this peer has lost its
+    /// right to publish in the transaction's private register.
     Returned(Box<Streaming<BodyPart>>),
 }
 

@@ -32,7 +32,8 @@ impl TypedId {
         )))
     }
 
-    /// The id as bytes. For an odd number of digits the peer must find the matching id.
+    /// The id or prefix as bytes. The API takes whole bytes only, so for an odd number of digits this asks the peer for each of the 16
+    /// possible next digits, and returns the one id that matches.
     pub(crate) async fn bytes(&self, client: &Client) -> Result<Bytes, Failure> {
         if let Ok(bytes) = hex::decode(&self.0) {
             return Ok(bytes.into());
@@ -61,7 +62,7 @@ impl TypedId {
         }
     }
 
-    /// The complete id, which the peer must find for a prefix.
+    /// The complete id. For a prefix this asks the peer.
     pub(crate) async fn whole(&self, client: &Client) -> Result<Bytes, Failure> {
         let id = self.bytes(client).await?;
         if id.len() * 2 == DIGITS {

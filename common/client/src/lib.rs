@@ -28,7 +28,7 @@ use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format};
 use tokio::time::Instant;
 
-/// The highest number of holders that a peer counts for a transaction.
+/// The highest number of holders (peers that have a transaction on disk) that a peer counts for one transaction.
 pub const HOLDERS_MAX: u32 = 64;
 
 /// Prints a list: the whole `value` for programs; for people a row for each item, or the sentence `none`.
@@ -50,7 +50,7 @@ fn print_list<T: Serialize, I>(
     console.table(head, items.iter().map(row))
 }
 
-/// Waits for `work` until `end`, if there is an end. `None`: it came first.
+/// Waits for `work`, at most until the deadline `end`. `None` if the deadline came first.
 async fn wait_until<T>(end: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
     match end {
         None => Some(work.await),

@@ -1,4 +1,7 @@
-//! `peers` and `links`: the known peers, and details of the linked ones.
+//! The commands `peers` and `links`: list the other peers that a peer knows, and those to which it has a link (a connection). Also resolves
+//! names of peers for other commands.
+//!
+//! The column ROW is a peer's group in the grid, the arrangement by which transactions spread in two hops.
 
 use sorcha_cli::text;
 use sorcha_cli::{Cell, Console, Failure, Tone};

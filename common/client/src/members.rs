@@ -1,4 +1,5 @@
-//! `members`: the members of the network, which of them are away, and how far each is behind.
+//! The command `members`: lists the peers that belong to the network, which of them are away, how far each is behind, and which are issuers
+//! (peers that issue certificates in a network without an operator).
 
 use sorcha_cli::text;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};

@@ -1,4 +1,7 @@
-//! `outbox`, `holders` and `quarantine`: which transactions other peers hold, and which are stuck.
+//! Three commands that show how far a peer's transactions have spread, and which are stuck.
+//!
+//! `outbox` manages the transactions that the peer has accepted and no other peer is known to hold. `holders` counts the other peers that
+//! have one transaction on disk. `quarantine` lists the transactions that the peer has set aside because it does not trust their signer.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

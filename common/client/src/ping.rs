@@ -1,4 +1,4 @@
-//! `ping`: the round-trip time to a peer over its link, or why there is none.
+//! The command `ping`: makes a peer measure the round-trip time over its link to another peer, and prints the time or why no answer came.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `register`: creates, changes, lists and shows private registers.
+//! The command `register`: creates, changes, lists and shows private registers (named series of transactions that only members get).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -341,8 +341,8 @@ fn print_history(console: &mut Console<'_>, history: &[RegisterHistoryEntry]) ->
     console.table(&head, history.iter().map(row))
 }
 
-/// Warns if `label` is the name of a private register without its trust domain: the transaction would be open. Only a timeout is an
-/// error, because earlier versions do not know the request.
+/// Warns if `label` is the name of a private register without its trust domain: every peer could read the transaction. Only a timeout is an
+/// error, because peers of earlier versions do not know the request.
 pub(crate) async fn warn_of_bare_label(
     client: &Client,
     label: &str,

@@ -1,4 +1,4 @@
-//! The status of several peers in one table.
+//! Requests the status of several peers concurrently, and prints a table with one line per peer.
 
 use futures::StreamExt as _;
 use serde::Serialize;

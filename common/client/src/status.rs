@@ -1,4 +1,5 @@
-//! `status`: the status of a peer.
+//! The command `status`: asks one peer for its status and prints it. In the output for people, a line with an empty value is left out, so
+//! most helpers here return an empty text when there is nothing to report.
 
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
@@ -108,7 +109,7 @@ fn registers(console: &Console<'_>, status: &Status, options: &str) -> String {
     }
 }
 
-/// The members of a network without an operator that are away, each with the time since when.
+/// The members that are away, each with the time since when. Only networks without an operator report them.
 fn away(console: &Console<'_>, away: &[MemberInfo]) -> String {
     let line = |member: &MemberInfo| format!("{} since {}", member.name, text::second(member.since_unix_ms));
     toned(console, Tone::Warning, &away.iter().map(line).collect::<Vec<_>>().join(", "))

@@ -1,4 +1,6 @@
-//! `submit`: a file, standard input or a text, streamed in parts.
+//! The command `submit`: streams a file, standard input or a text to a peer as the body of a new transaction, and prints the id.
+//!
+//! With `--ack`, the peer answers only once that many other peers have the transaction on disk (its holders), or when `--wait` has passed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -77,7 +79,7 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         holders: args.ack,
         wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
     };
-    // The default level of the peer may require holders.
+    // Without `--ack` the peer may wait for holders too, by its own default.
     let patience = client.timeout() + if args.ack == Some(0) { Duration::ZERO } else { wait };
     let bar = hidden_bar(source.bytes);
     let feeding = feed(&client, start, &mut source, parts, &bar, console.progress);
@@ -166,7 +168,7 @@ async fn send(client: &Client, parts: &mpsc::Sender<SubmitPart>, part: Part) -> 
     match parts.send_timeout(SubmitPart { part: Some(part) }, client.timeout()).await {
         Ok(()) => Ok(()),
         Err(SendTimeoutError::Timeout(_)) => Err(client.late()),
-        // The peer has already responded, and `answer` returns its response.
+        // The peer has already responded. Wait here, so that the `select!` in `submit` returns that response from `answer`.
         Err(SendTimeoutError::Closed(_)) => std::future::pending().await,
     }
 }

@@ -1,4 +1,8 @@
-//! `tail`: subscribes, and prints a line per transaction or the raw bodies.
+//! The command `tail`: subscribes to the transactions of a peer, and prints a line for each, or the raw bodies.
+//!
+//! A position is the place of a transaction in the order of arrival at that peer. With `--cursor`, the command acknowledges each printed
+//! position, and the peer stores it under the cursor's name. After a broken connection the command then subscribes again, and skips what it
+//! has printed already.
 
 use std::collections::VecDeque;
 use std::error::Error as _;
@@ -207,7 +211,7 @@ async fn show_next(
     Ok(true)
 }
 
-/// Subscribes again, with retries until `end` (`None`).
+/// Subscribes again, retrying with backoff. Returns `None` if the deadline `end` comes first.
 async fn reopen(
     ask: &impl Ask,
     args: &TailArgs,
@@ -239,7 +243,7 @@ pub(crate) async fn body(client: Client, position: u64, to: &mut dyn Write) -> R
     let (from, within) = (after(position.saturating_sub(1)), client.timeout());
     let mut tail = Subscription::open(client, &TailArgs { from, ..TailArgs::default() }, None).await?;
     loop {
-        // For each event, because a large body may take long.
+        // The timeout starts again for each event, because a large body may take long.
         tail.end = Some(Instant::now() + within);
         let (part, more) = match tail.next().await? {
             Event::Delivery(delivery) if delivery.position == position => {

@@ -1,4 +1,5 @@
-//! `trace`: where a transaction came from and which peers hold it, according to one peer or to all.
+//! The command `trace`: shows how a transaction reached a peer from its origin (the peer at which it was submitted), and which other peers
+//! have it on disk. Asks one peer, or with `--all` every peer.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Checks a value against the kind of its setting.
+//! Checks one YAML value against the kind of its setting (`ValueKind`), and converts it to the Rust type that the configuration uses.
 
 use std::any::Any;
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ const SECRET_BYTES_MAX: usize = 1024;
 /// Where the local API listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApiAddress {
-    /// On loopback, where there is no token.
+    /// On TCP. Only a loopback address is accepted unless a token is configured.
     Tcp(SocketAddr),
     /// On a Unix socket.
     Unix(PathBuf),
@@ -47,7 +47,8 @@ impl std::fmt::Display for ApiAddress {
     }
 }
 
-/// A register, and the peer whose installation seals it.
+/// An entry of the bridge's setting `registers`: a register (ledger) of Sorcha, and its home, the peer beside the one Sorcha installation
+/// that seals the register's blocks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterHome {
     /// 32 lower-case hexadecimal digits.
@@ -93,7 +94,7 @@ pub(crate) fn check(setting: &SettingDefinition, value: &YamlValue) -> Result<Ch
 fn check_integer(value: &YamlValue, min: u32, max: u32) -> Result<CheckedValue, String> {
     let number = match value {
         YamlValue::Integer(number) => Some(*number),
-        // Beyond 2^53 several whole numbers are one of these.
+        // Beyond 2^53 a float cannot represent every whole number.
         YamlValue::Float(number) if number.fract() == 0.0 && number.abs() < 9e15 => Some(*number as i128),
         YamlValue::Text(text) => text.trim().parse().ok(),
         _ => None,
@@ -260,7 +261,7 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
     }
 }
 
-/// One of `count` labels of open registers.
+/// Checks one label of an open register. `count`: the length of its list, because `*` must be the only item.
 fn register_label(text: &str, allows_all: bool, count: usize) -> Result<String, String> {
     let shown = excerpt(text);
     match text {
@@ -295,7 +296,7 @@ fn local_socket(text: &str) -> Result<ApiAddress, String> {
     let Some(path) = path else {
         return Ok(ApiAddress::Tcp(parse_listen_address(text)?));
     };
-    // As a URL it has two slashes more.
+    // The URL form `unix:///path` has two more slashes.
     let path = path.strip_prefix("//").unwrap_or(path);
     let is_path = path.starts_with('/') && path.len() <= SOCKET_PATH_BYTES_MAX && !path.contains('\0');
     is_path.then(|| ApiAddress::Unix(path.into())).ok_or_else(|| {

@@ -1,4 +1,5 @@
-//! The validated configuration.
+//! `Config`, the validated configuration of a peer, and how it is built from the unchecked values of file and environment: each setting is
+//! checked alone or gets its default, then the rules between settings are checked.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -116,7 +117,7 @@ pub struct Nat {
     pub port_mapping: bool,
 }
 
-/// Which registers a peer holds, and who declares private ones.
+/// Which registers (named series of transactions) a peer stores, and whether only the operator may create and change private ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registers {
     /// `registers.hold`: labels of open registers, or only `*` for all.
@@ -247,7 +248,7 @@ pub(crate) fn build(
     Some(config)
 }
 
-/// The checked value of each setting that is right.
+/// The checked values by key. A setting with an invalid value has no entry.
 pub struct Values(BTreeMap<&'static str, CheckedValue>);
 
 impl Values {

@@ -1,4 +1,5 @@
-//! A configuration file as a program writes it, with unchecked values.
+//! `ConfigFile`: the configuration file of a peer as a map from keys to unchecked values. The operator builds one for its peers and writes
+//! it as YAML.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ fn split_key(key: &'static str) -> (&'static str, &'static str) {
     key.split_once('.').unwrap_or(("", key))
 }
 
-/// In the order of the table.
+/// Writes the settings in the order of `SETTINGS`, nested by section.
 impl Serialize for ConfigFile {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut file = serializer.serialize_map(None)?;

@@ -30,7 +30,7 @@ pub const CONFIG_VERSION: i64 = 1;
 /// Longest file that is read, in bytes.
 pub const FILE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Variables that are read in addition to `SORCHA_*`: of each kind the first that is not empty.
+/// The proxy variables, which are read in addition to `SORCHA_*`. Of each pair, the first that is not empty applies.
 pub const VARIABLES: [[&str; 2]; 2] = [proxy::HTTPS_VARIABLES, proxy::EXCEPT_VARIABLES];
 
 /// How unknown keys are handled.

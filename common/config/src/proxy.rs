@@ -19,11 +19,11 @@ pub(crate) const EXCEPT_VARIABLES: [&str; 2] = ["NO_PROXY", "no_proxy"];
 
 /// The value of `proxy.url`.
 pub(crate) enum ProxyChoice {
-    /// There is none.
+    /// No proxy.
     None,
     /// The proxy of the environment, if any.
     Environment,
-    /// The one at this `host:port`.
+    /// The proxy at this `host:port`.
     At(String),
 }
 
@@ -73,7 +73,7 @@ pub enum Credentials {
     /// There are none.
     #[default]
     None,
-    /// These.
+    /// From the proxy's URL in the environment.
     Given {
         /// Without a colon.
         user: String,
@@ -104,7 +104,7 @@ pub struct Except {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Hosts {
     All,
-    /// Addresses that agree with this one in so many leading bits.
+    /// An IP network: an address and its prefix length in bits.
     Block(IpAddr, u8),
     /// This name and all below it.
     Domain(String),
@@ -115,8 +115,8 @@ enum Hosts {
 }
 
 impl Except {
-    /// Reads `*`, an address, a block (`10.0.0.0/8`, `192.168.*`), a name with all below it (`example.org`), only these (`.example.org`,
-    /// `*.example.org`), or all names without a dot (`<local>`); each with a port or without. The error is a sentence
+    /// Reads `*`, an address, an IP network (`10.0.0.0/8`, `192.168.*`), a domain with its subdomains (`example.org`), only the subdomains
+    /// (`.example.org`, `*.example.org`), or all names without a dot (`<local>`); each with or without a port. The error is a sentence
     /// about the text.
     pub fn parse(text: &str) -> Result<Self, String> {
         let refused = |why: &str| Err(format!("'{}' {why}", excerpt(text)));
@@ -148,7 +148,7 @@ impl Except {
         Ok(Self { hosts: if below.is_some() { Hosts::Below(name) } else { Hosts::Domain(name) }, port })
     }
 
-    /// Whether this host is among them; `host` in small letters.
+    /// Whether this entry covers the host. `host` must be in lower case.
     fn matches(&self, host: &str, ip: Option<IpAddr>, port: Option<u16>) -> bool {
         let is_below = |name: &str| host.strip_suffix(name).is_some_and(|rest| rest.ends_with('.'));
         let is_host = match &self.hosts {

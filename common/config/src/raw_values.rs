@@ -1,4 +1,5 @@
-//! Reads the values of file and environment by key, without a check of their kinds.
+//! The first step of loading a configuration: reads the values of the YAML file by key, and lets environment variables override them.
+//! Reports unknown keys and mistyped variables. The values themselves are checked later, in `check.rs`.
 
 use std::collections::BTreeMap;
 
@@ -137,7 +138,7 @@ pub(crate) fn override_from(
         if let Some(setting) = program.settings.iter().find(|it| program.variable(it) == *variable) {
             // A text may hold a number sign: rack #7.
             let text = if setting.kind == ValueKind::Text { raw } else { without_comment(raw) };
-            // An empty variable must not make a peer hold nothing.
+            // The default `*` is that of `registers.hold`: an empty variable must not make a peer store no register.
             let may_be_empty =
                 setting.kind.is_list() && setting.default != "*" || setting.kind == ValueKind::Text;
             if clean_value(text).is_empty() && !may_be_empty {

@@ -60,7 +60,7 @@ impl MetricRegistry {
         collector
     }
 
-    /// Adds a gauge to the list that the program encodes itself.
+    /// Only describes a gauge in the list, without registering it: the program encodes that gauge itself.
     pub fn list_gauge(&mut self, name: &str, help: &str, labels: &[&str]) {
         self.list.push(MetricInfo {
             name: format!("{}{name}", self.prefix),

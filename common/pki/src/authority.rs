@@ -294,7 +294,7 @@ impl Authority {
     }
 }
 
-/// A new authority whose certificate another authority has to sign. Peers need not know that one.
+/// A new authority whose certificate an external authority has to sign. Peers need not trust the external authority.
 pub struct UnsignedAuthority {
     key_pem: Zeroizing<String>,
     request_pem: String,
@@ -315,7 +315,8 @@ impl UnsignedAuthority {
         &self.request_pem
     }
 
-    /// The authority with its signed certificate (PEM). Further certificates of the chain are ignored, since peers trust this one itself.
+    /// Completes the authority with its signed certificate (PEM). Further certificates of the chain are ignored, since peers trust the
+    /// first one directly.
     pub fn signed(&self, certificates: &[u8]) -> Result<Authority, AuthorityError> {
         let certificates = certificates_from_pem(certificates)?;
         let first = certificates.first().ok_or(AuthorityError::SeveralRoots(0))?;

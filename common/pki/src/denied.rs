@@ -100,7 +100,7 @@ impl Denied {
         (denied, error)
     }
 
-    /// Adds the entries of `before`, up to the maximum number.
+    /// Adds the entries of `before`, such as an earlier content of the file. Entries beyond the limits are dropped.
     pub fn add_all(&mut self, before: &Self) {
         for (subject, name) in &before.bans {
             let _full = self.ban(*subject, name.clone());

@@ -1,4 +1,7 @@
 //! What peers and the operator share for enrolment: renewal times, the server's name, the file `enrolment`, and join tokens.
+//!
+//! Enrolment is how a peer gets its certificate: it makes a key, and asks a server of the operator to certify it. A pod proves its identity
+//! with its service-account token, a peer outside the cluster with a join token.
 
 use std::fmt;
 use std::str::FromStr;
@@ -31,7 +34,7 @@ pub fn renew_at(not_before: Timestamp, not_after: Timestamp) -> Timestamp {
     not_before + life / 3
 }
 
-/// The manifest of a network in a cluster. One server enrols peers of several networks.
+/// Identifies a network by the namespace and name of its manifest, since one server enrols peers of several networks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NetworkRef {
     /// `metadata.namespace`.

@@ -1,4 +1,4 @@
-//! The settings of a bridge between a Sorcha installation and a peer.
+//! The settings of `sorcha-bridge`, the program that connects an installation of the Sorcha ledger platform to a peer.
 
 use crate::table::of_file;
 use crate::{NONE, SettingDefinition, ValueKind};

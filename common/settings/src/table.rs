@@ -1,9 +1,10 @@
-//! The table of all settings.
+//! The table of all settings of a peer: key, accepted values, default and meaning. The checks of configuration files, the reference page
+//! and fields of the operator's manifest are derived from it.
 
 use crate::value::{Range, ValueKind};
 use crate::{ENVIRONMENT, HOST_NAME, NONE, REQUIRED, SettingDefinition};
 
-/// A setting that only configuration files and variables have, or that the manifest describes for itself.
+/// A setting from which no field of the manifest is generated: either the manifest has no such field, or it defines the field itself.
 pub(crate) const fn of_file(
     key: &'static str,
     kind: ValueKind,

@@ -1,4 +1,4 @@
-//! What settings accept.
+//! The kinds of values that settings accept, and their ranges. This file only describes them; `sorcha-config` checks values against them.
 
 use std::fmt;
 
@@ -90,7 +90,7 @@ pub struct Range {
 }
 
 impl Range {
-    /// From one to the other.
+    /// From `min` to `max`, both included.
     pub const fn new(min: &'static str, max: &'static str) -> Self {
         Self { min, max }
     }
@@ -107,8 +107,8 @@ impl fmt::Display for Range {
     }
 }
 
-/// The milliseconds of `15m`, the bytes of `64Mi`: for the few forms that this crate writes itself. `sorcha-text` reads what people
-/// write.
+/// Converts a duration (`15m`) to milliseconds, or a size (`64Mi`) to bytes. Reads only the few forms in this crate's tables, and panics on
+/// others; `sorcha-text` parses user input.
 pub(crate) fn number(text: &str) -> u64 {
     let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
     let factor = match unit {

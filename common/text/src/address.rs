@@ -1,4 +1,4 @@
-//! Addresses: `host:port`, IP addresses, networks.
+//! Parses and checks addresses that users write: `host:port`, listen addresses, host names, IP addresses and IP networks.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -25,8 +25,8 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// Reads `host:port`, also as the URL `http://host:port/`. The host is a DNS name or an IP address, one of IPv6 in
-/// brackets. `port`: the one where none is written; without it a port must be there.
+/// Reads `host:port`, also as the URL `http://host:port/`. The host is a DNS name or an IP address, IPv6 in brackets. `port` is the default
+/// port; if it is `None`, the text must have a port.
 pub fn parse_host_port(text: &str, port: Option<u16>) -> Result<HostPort, ValueError> {
     let refused = |advice: &str| ValueError::new(text, "host:port", advice);
     let plain = plain_letters(text);
@@ -130,7 +130,7 @@ pub fn is_host_name(host: &str) -> bool {
     name.len() <= 253 && name.split('.').all(label)
 }
 
-/// Whether a text has only lower-case letters and digits, and between them also these characters.
+/// Whether a text has only lower-case letters, digits and the characters of `between`, and begins and ends with a letter or digit.
 pub fn is_lower_case_name(text: &str, between: &str) -> bool {
     let is_end = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
     let is_known = |letter: char| is_end(letter) || between.contains(letter);
@@ -142,7 +142,7 @@ pub fn is_dns_label(text: &str) -> bool {
     text.len() <= 63 && is_lower_case_name(text, "-")
 }
 
-/// Reads an IP address; one of IPv6 in brackets or without.
+/// Reads an IP address. An IPv6 address may be in brackets.
 pub fn parse_ip(text: &str) -> Result<IpAddr, ValueError> {
     let plain = plain_letters(text);
     let written = plain.trim();
@@ -154,8 +154,8 @@ pub fn parse_ip(text: &str) -> Result<IpAddr, ValueError> {
     read.ok_or_else(|| ValueError::new(text, "an IP address", "write it as 192.0.2.7 or 2001:db8::7"))
 }
 
-/// Reads an IP address, or a network as its address and length: `10.0.0.0/8`, `2001:db8::/32`. An IPv4 address that is
-/// written as one of IPv6 (`::ffff:192.0.2.7`) becomes one of IPv4.
+/// Reads an IP address, or a network as its address and prefix length: `10.0.0.0/8`, `2001:db8::/32`. An IPv4-mapped IPv6 address
+/// (`::ffff:192.0.2.7`) becomes an IPv4 address.
 pub fn parse_network(text: &str) -> Result<(IpAddr, u8), ValueError> {
     let advice = "write it as 192.0.2.7, 10.0.0.0/8 or 2001:db8::/32";
     let refused = || ValueError::new(text, "an address or a network", advice);
@@ -170,7 +170,7 @@ pub fn parse_network(text: &str) -> Result<(IpAddr, u8), ValueError> {
     let Some(length) = length else { return Ok((address, bits_of(&address))) };
     let is_number = !length.is_empty() && length.bytes().all(|byte| byte.is_ascii_digit());
     let length: u8 = is_number.then(|| length.parse().ok()).flatten().ok_or_else(refused)?;
-    // The length of a network that was written as one of IPv6 counts the 96 bits before it.
+    // The prefix length of an IPv4-mapped network includes the 96 bits before the IPv4 address.
     let skipped = if written == address || length <= 32 { 0 } else { 96 };
     let length = length.checked_sub(skipped).ok_or_else(refused)?;
     if length > bits_of(&address) { Err(refused()) } else { Ok((address, length)) }
@@ -192,7 +192,7 @@ pub fn looks_like_address(text: &str) -> bool {
     let others: Vec<&&str> = labels.iter().filter(|label| !is_number(label)).collect();
     match others.as_slice() {
         [] => labels.len() > 1 && text.len() > 1,
-        // One slip of the pen in four numbers: 192.168.1.l7, 10.0.0.x, 10.0.0.1-9.
+        // An IPv4 address with a typo in one of its four numbers: 192.168.1.l7, 10.0.0.x, 10.0.0.1-9.
         [slip] => {
             let begins = |letter: char| letter.is_ascii_digit() || "xXlIoO".contains(letter);
             labels.len() == 4 && slip.len() <= 7 && slip.starts_with(begins) && {

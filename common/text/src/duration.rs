@@ -26,7 +26,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, ValueError> {
         };
     }
     let folded = lower_case_units(written);
-    // The second knows days and weeks, the first knows longer times.
+    // `SignedDuration` parses longer times than `Span`, but only `Span` knows days and weeks.
     let read = folded.parse::<SignedDuration>().or_else(|_| {
         let span: Span = folded.parse()?;
         if span.get_years() != 0 || span.get_months() != 0 {
@@ -54,7 +54,7 @@ fn divides_thousands(text: &str) -> bool {
     })
 }
 
-/// `1H` and `10 Minutes` are meant as they read. A single `M` stays: it could be a month or a minute.
+/// Converts units to lower case, so that `1H` and `10 Minutes` are accepted. A single `M` stays: it could be a month or a minute.
 fn lower_case_units(text: &str) -> String {
     if text.starts_with(['P', 'p', '-', '+']) {
         return text.to_owned();

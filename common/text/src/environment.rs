@@ -1,4 +1,5 @@
-//! Environment variables, as `docker run --env-file`, Compose, systemd and mounted Secrets pass them.
+//! Cleans values of environment variables: removes the quotes, comments and line ends that `docker run --env-file`, Compose, systemd and
+//! mounted Secrets leave in them, and splits lists.
 
 use std::net::Ipv6Addr;
 
@@ -14,7 +15,7 @@ pub fn clean_value(raw: &str) -> &str {
     for quotes in QUOTES {
         let inner = value.strip_prefix(|first| quotes.contains(first));
         let inner = inner.and_then(|rest| rest.strip_suffix(|last| quotes.contains(last)));
-        // Otherwise it is a list of quoted values.
+        // With further quotes inside, the value is a list of quoted items, and keeps its quotes.
         if let Some(inner) = inner.filter(|inner| !inner.contains(|letter| quotes.contains(letter))) {
             return inner.trim_end_matches(['\r', '\n']);
         }

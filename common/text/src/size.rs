@@ -20,7 +20,7 @@ pub fn parse_size(text: &str) -> Result<u64, ValueError> {
     u64::try_from(thousandths.div_ceil(1000)).map_err(too_large)
 }
 
-/// Reads the same in thousandths, as Kubernetes counts processors: `500m` is 500, `2` is 2000.
+/// Like `parse_size`, but returns thousandths, as Kubernetes counts processors: `500m` is 500, `2` is 2000.
 pub fn parse_thousandths(text: &str) -> Result<u128, ValueError> {
     let refused = |advice: &str| ValueError::new(text, "a size", advice);
     let advice = "write a number of bytes or a number with a unit, such as 64Mi or 1G (k M G T P E, Ki Mi Gi Ti Pi Ei)";
@@ -47,7 +47,7 @@ pub fn parse_thousandths(text: &str) -> Result<u128, ValueError> {
     let digits: u128 = format!("{whole}{part}").parse().map_err(|_| refused(advice))?;
     let scale = 10_u128.pow(part.len() as u32).checked_mul(denominator).ok_or_else(too_large)?;
     let numerator = numerator.checked_mul(1000).ok_or_else(too_large)?;
-    // A fraction of a large unit first loses what both share, so that it does not overflow.
+    // Reduce the fraction first, so that a large unit with decimals does not overflow.
     let shared = greatest_common_divisor(numerator, scale);
     let product = digits.checked_mul(numerator / shared).ok_or_else(too_large)?;
     Ok(product.div_ceil(scale / shared))
@@ -70,7 +70,7 @@ fn factor(unit: &str) -> Option<(u128, u128)> {
         let power = 10_u128.pow(exponent.unsigned_abs());
         return Some(if exponent < 0 { (1, power) } else { (power, 1) });
     }
-    // Only a unit of one letter tells thousands from thousandths by its case.
+    // Letter case matters only in units of one letter, where `M` is mega and `m` is milli.
     let is_same = |known: &str| {
         if unit.len() == 1 {
             unit == known || unit == "K" && known == "k"

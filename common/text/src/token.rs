@@ -1,4 +1,4 @@
-//! Tokens in files and headers.
+//! Cleans an access token that was read from a file or an HTTP header.
 
 use crate::environment::clean_value;
 use crate::letters::is_blank;

@@ -1,6 +1,6 @@
-//! YAML as people write and paste it, with the line of every value.
+//! Parses YAML into a tree that keeps the line of every value, for error messages.
 //!
-//! Web pages put non-breaking spaces into indentation, and Markdown puts a fence around it.
+//! Pasted text is repaired first: web pages put non-breaking spaces into the indentation, and Markdown puts a code fence around the text.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -179,7 +179,8 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 }
 
-/// The text as it was meant, with every line in its place. Letters within values stay as they are.
+/// Removes a Markdown fence, and replaces unusual spaces in the YAML syntax by plain ones. Line numbers and the characters within values
+/// stay as they are.
 pub fn plain_yaml(text: &str) -> Cow<'_, str> {
     let fence = fence_of(text);
     if text.is_ascii() && fence.is_none() {
@@ -202,7 +203,7 @@ fn fence_of(text: &str) -> Option<(usize, usize)> {
     (is_fence(first.trim()) && last.trim() == "```").then_some((begin, end))
 }
 
-/// Plain spaces where they divide: before a line, behind its key, and at its end.
+/// Normalises the white space that is syntax in one line: in the indentation, after the key, and at the end.
 fn plain_line(line: &str) -> String {
     let line = line.trim_end_matches(is_blank);
     let value = line.find(|letter: char| !is_blank(letter) && letter != '-').unwrap_or(line.len());
@@ -223,7 +224,7 @@ fn plain_line(line: &str) -> String {
     [&plain(indent), key, &plain(&rest[..begin]), &value].concat()
 }
 
-/// The same between the items of a list or a map that is written on one line.
+/// Normalises the white space between the items of a flow list or map (`[a, b]`, `{a: b}`), outside quotes.
 fn plain_flow(text: &str) -> String {
     let (mut plain, mut quote, mut divides) = (String::with_capacity(text.len()), None, false);
     for letter in text.chars() {

@@ -54,8 +54,8 @@ impl CertificateVerifier {
 
     /// Accepts any certificate, where the caller does not rely on the remote identity.
     pub fn accept_any() -> Self {
-        // Not the process default, which another library could change. AES-128 comes first: it is cheaper, and no attack on it is in
-        // sight.
+        // Not the process's default provider, which another library could change. AES-128 is preferred: it is cheaper than AES-256, and no
+        // practical attack on it is known.
         let mut provider = rustls::crypto::ring::default_provider();
         provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
         Self { provider: Arc::new(provider), trust_check: None }

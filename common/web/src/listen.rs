@@ -1,4 +1,4 @@
-//! TCP listeners of both programs: `[::]` accepts IPv6 and IPv4, as far as the machine has them.
+//! Opens the TCP listeners of the project's servers, so that `[::]` accepts both IPv6 and IPv4, as far as the machine has them.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -64,7 +64,7 @@ pub fn load_file(text: &str) -> Result<Manifest, ManifestError> {
     let (mut networks, mut others): (Vec<YamlNode>, Vec<YamlNode>) = documents.partition(may_be_network);
     others.retain(|other| text_of(other, "kind") != Some("Namespace"));
     if networks.is_empty() && !others.is_empty() {
-        // The check of its header reports the problem.
+        // No document is a network: take the first object, so that the check of `apiVersion` and `kind` reports the problem.
         networks.push(others.remove(0));
     }
     let mut document = match networks.len() {

@@ -1,4 +1,5 @@
-//! Spellings that an API server refuses, in the form that it accepts: `64 MB`, `P30D`, `yes`, `3.0`.
+//! Rewrites values of a manifest that an API server would refuse for their spelling (`64 MB`, `P30D`, `yes`, `3.0`) into the form that it
+//! accepts. The loader calls this before it checks the manifest.
 //!
 //! What cannot be read stays as it is, and is refused when the manifest is checked.
 

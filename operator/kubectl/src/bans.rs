@@ -42,7 +42,7 @@ pub(super) struct UnbanArgs {
     who: String,
 }
 
-/// The peer, address or range as `spec.bans` names it.
+/// Converts the argument to its form in `spec.bans`: an abbreviated peer name is completed; addresses, ranges and URIs stay as they are.
 async fn resolve_target(cluster: &Cluster, network: &str, who: &str) -> Result<String, Failure> {
     if is_network(who) || who.contains("://") {
         return Ok(who.to_owned());

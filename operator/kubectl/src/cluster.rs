@@ -1,4 +1,5 @@
-//! Selects the network and the peer of a command, and lists them.
+//! The plugin's access to the Kubernetes API server: lists networks (`SorchaPeerNetwork` objects) and their peers (pods), and selects the
+//! ones that `--network` and `--peer` name.
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;

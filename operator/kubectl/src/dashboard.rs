@@ -58,7 +58,7 @@ pub(super) async fn dashboard(
             let Ok((mut tcp, _)) = listener.accept().await else { continue };
             let (pods, pod) = (pods.clone(), pod.clone());
             tokio::spawn(async move {
-                // The page reports a closed connection.
+                // Errors are ignored: the connection closes, and the dashboard page reports that.
                 if let Ok(mut stream) = forward(&pods, &pod, port).await {
                     let _ended = tokio::io::copy_bidirectional(&mut tcp, &mut stream).await;
                 }

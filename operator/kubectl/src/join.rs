@@ -1,4 +1,5 @@
-//! `join-token`: lets a peer outside the cluster into the network, once.
+//! `join-token`: creates and prints a single-use token, with which a peer outside the cluster gets its certificate from the operator and
+//! joins the network.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Writes the plan to disk: a folder per peer with its configuration and its certificate.
+//! Writes the files that the planned peer processes need: a folder per peer with its configuration, its bans and revocations, and its
+//! certificate. The supervisor calls this for each new plan, and periodically to renew certificates.
 
 use jiff::Timestamp;
 use sorcha_cli::Failure;

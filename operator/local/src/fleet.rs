@@ -1,6 +1,8 @@
-//! All peers of the network: compares the plan with what runs, and commands the peers' tasks.
+//! All peers of a network on this machine: compares the plan (the processes that the manifest asks for) with what runs, and tells each
+//! peer's task to start, restart or stop its process.
 //!
-//! Reacts to the updates of these tasks and never waits.
+//! The supervisor passes the updates of these tasks in; no method waits. A peer is "linked" when it has all the connections to other peers
+//! that it needs. A peer that is scaled down first "hands over": it copies its transactions to the remaining peers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -77,7 +79,7 @@ pub(super) struct Difference {
 }
 
 impl Fleet {
-    /// `network` sends to the receiver in the context.
+    /// `network` must be the sender of the channel whose receiver is `context.network`.
     pub(super) fn new(context: PeerContext, network: watch::Sender<NetworkTarget>) -> Self {
         Self {
             context,
@@ -276,7 +278,7 @@ impl Fleet {
         (event, Some(Completion { is_first: first, seconds: since.elapsed().as_secs_f64() }))
     }
 
-    /// When the transition is overdue; none once that was reported.
+    /// The time at which the current transition becomes overdue; `None` without a transition, or once it was reported as overdue.
     pub(super) fn deadline(&self, after: Duration) -> Option<Instant> {
         self.transition.as_ref().filter(|it| !it.overdue).map(|it| it.last_start + after)
     }
@@ -415,7 +417,7 @@ impl Member {
         }
     }
 
-    /// It has not answered yet. A peer that waits for a restart does not count, so that it delays no other start.
+    /// Whether the peer has not answered yet. A peer that waits for a restart does not count, so that it delays no other start.
     fn is_starting(&self) -> bool {
         self.status.state.is_empty() && self.ended.is_none() && self.removal.is_none()
     }

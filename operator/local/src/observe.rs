@@ -1,4 +1,5 @@
-//! Observes this machine for the plan: ports assigned earlier, and ports that other programs use or have reserved.
+//! Collects what the planner needs to know of this machine to assign ports to peers: the ports that peers got earlier, and those that other
+//! programs use or have reserved. Also finds removed peers that still have to hand over their transactions.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,6 +1,9 @@
 //! Supervises one peer: starts its process, polls it, restarts it after an exit, and stops it on command.
 //!
 //! Each peer has a task, which receives [`PeerCommand`]s and sends [`PeerUpdate`]s. It knows nothing of the other peers.
+//!
+//! A peer is "linked" when it has all the connections to other peers that it needs. A peer that is told to leave first "hands over": it
+//! copies its transactions to the remaining peers.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
@@ -96,7 +99,7 @@ pub(super) struct PeerContext {
 /// The network-wide settings from the manifest.
 #[derive(Debug, Clone, Default)]
 pub(super) struct NetworkTarget {
-    /// The number of peers decides when a peer is linked.
+    /// The planned number of peers, which decides how many links a peer needs.
     pub(super) peers: usize,
     pub(super) shutdown_deadline: Duration,
     /// SPIFFE URIs of the leaving peers. Transactions that only they hold must be handed over.

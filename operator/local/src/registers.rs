@@ -1,4 +1,7 @@
-//! The task that keeps the private registers of the local network declared.
+//! The background task that makes the private registers of a local network match `spec.registers`, and reports their state as events.
+//!
+//! A private register is a series of transactions that only its member peers get. The operator sets the members by signing a declaration
+//! and sending it to the peers; `Declarer` does that in each pass.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use crate::dashboard::LocalNetwork;
 use crate::event::Event;
 
-/// Time to the next pass while a declaration waits for peers, and otherwise (guesses).
+/// Time to the next pass: `RETRY_AFTER` while a declaration waits for peers, otherwise `REFRESH_AFTER` (guesses).
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 const REFRESH_AFTER: Duration = Duration::from_secs(5);
 /// A pending declaration is reported after this time, because peers that start need a moment (a guess).

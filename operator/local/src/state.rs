@@ -89,7 +89,8 @@ impl PeerFolder<'_> {
         self.0.join("peer.log")
     }
 
-    /// Exists while a removed peer has not handed over what it holds. A later run of the network then continues that.
+    /// A marker file that exists while a removed peer has not handed over its transactions to the remaining peers. A later run of the
+    /// network then continues the handover.
     fn leaving(self) -> PathBuf {
         self.0.join("leaving")
     }

@@ -1,5 +1,8 @@
 //! Supervises a network on this machine: starts the peers, then handles their updates, changes of the manifest, signals and
 //! deadlines until all processes have ended.
+//!
+//! This is the main loop of `sorcha-operator local`. Each valid manifest becomes a plan (names, ports and configuration of the processes),
+//! which `Fleet` carries out. The supervisor also serves the dashboard and enrolment (certificates for peers with a join token).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -89,7 +92,7 @@ pub async fn run(options: Options) -> Result<(), Failure> {
         state,
     };
     supervisor.clear_leftovers().await?;
-    // An error means that a provider is installed already, which is ring as well.
+    // An error only means that a crypto provider is installed already; that provider is `ring` too.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let mut servers = JoinSet::new();
     supervisor.serve_dashboard(&mut servers).await;

@@ -1,4 +1,7 @@
-//! The parts of a running bridge, and what they share.
+//! The state that all tasks of a running bridge share, and the backoff of these tasks.
+//!
+//! A bridge connects an installation of the Sorcha ledger platform to a peer, and so replicates Sorcha's registers (ledgers) between
+//! installations. The one installation that writes a register is its home.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,13 +26,13 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct Bridge {
     pub(crate) peer: PeerApi,
     pub(crate) services: SorchaServices,
-    /// By id, in the order of the configuration.
+    /// The configured registers, in the order of the configuration.
     pub(crate) registers: Vec<Arc<SharedRegister>>,
     /// The other peers of the network.
     pub(crate) peers: RwLock<Vec<PeerInfo>>,
     /// Registers that the Register Service advertises. Only the configuration decides what is replicated.
     pub(crate) advertised: Mutex<BTreeSet<String>>,
-    /// Registers without a configured home that a person has subscribed.
+    /// Ids of registers that a user has subscribed to in Sorcha, but that are not in the bridge's configuration. They are only listed.
     pub(crate) wanted: Mutex<BTreeSet<String>>,
     pub(crate) metrics: Metrics,
     pub(crate) started: Instant,
@@ -77,7 +80,7 @@ impl Bridge {
         loop {
             match self.peer.peers().await {
                 Ok(peers) => *self.peers.write() = peers,
-                // A peer that is away links to no other.
+                // While the bridge's own peer does not answer, show all other peers as not linked.
                 Err(_) => self.peers.write().iter_mut().for_each(|peer| peer.linked = false),
             }
             tokio::time::sleep(PEERS_INTERVAL).await;
@@ -85,7 +88,7 @@ impl Bridge {
     }
 }
 
-/// The pauses between attempts of one part of the bridge, whose error the register shows until the part clears it.
+/// Exponential backoff for one task (`part`) of a register. The register's status shows the task's last error until the task clears it.
 pub(crate) struct Retries<'a> {
     register: &'a SharedRegister,
     part: &'static str,

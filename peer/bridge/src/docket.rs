@@ -1,7 +1,8 @@
-//! Dockets of a Sorcha register: their JSON, and the hashes that tie docket, transactions and payloads together.
+//! Dockets, the numbered blocks of a Sorcha register (ledger): their JSON, and the check of the hashes that tie a docket to its
+//! predecessor, its transactions and their payloads. The hashed texts must match those of Sorcha's .NET code byte for byte.
 //!
-//! The hashes have no key, so they detect damage, not forgery. A replica takes dockets only from the peer that is configured as the
-//! register's home.
+//! The hashes have no key, so they detect damage, not forgery. An installation that copies a register therefore takes dockets only from the
+//! peer of the register's home, the installation that creates them.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
@@ -28,7 +29,7 @@ pub(crate) struct Docket {
     pub(crate) proposer_validator_id: Option<String>,
     /// Empty where it is not known; the Register Service ignores it.
     pub(crate) merkle_root: String,
-    /// As the home's Register Service returned them: nothing that a later Sorcha adds is lost.
+    /// Raw JSON, as the home's Register Service returned it, so that fields of later Sorcha versions are not lost.
     pub(crate) transactions: Vec<Box<RawValue>>,
 }
 
@@ -71,8 +72,8 @@ pub(crate) enum DocketError {
 impl Docket {
     /// Checks every hash, and returns the Merkle root. `previous_hash`: of the docket before it, if that is known.
     ///
-    /// There is no root, and the docket's own hash is not checked, if the hash of a transaction is not stored anywhere: it has no payload,
-    /// or its id is also in an earlier docket.
+    /// Returns `None`, and does not check the docket's own hash, if the hash of one of its transactions is not available: that transaction
+    /// has no payload, or its id is also in an earlier docket.
     pub(crate) fn verify(
         &self,
         register: &str,
@@ -92,7 +93,7 @@ impl Docket {
         Ok(root)
     }
 
-    /// By id, with matching payloads.
+    /// Parses the transactions into a map by id, and checks each one's register, id and payload hashes.
     fn read_transactions(&self, register: &str) -> Result<HashMap<String, Transaction>, DocketError> {
         let number = self.number;
         let listed: HashSet<&String> = self.transaction_ids.iter().collect();
@@ -108,7 +109,7 @@ impl Docket {
                 return Err(DocketError::Unlisted(number, id));
             }
             for (at, payload) in transaction.payloads.iter().flatten().enumerate() {
-                // The first ties the content to the docket; others may have no hash.
+                // The hash of the first payload goes into the Merkle root, so it must match; further payloads may have no hash.
                 if !payload.matches() && (at == 0 || !payload.hash.is_empty()) {
                     return Err(DocketError::Payload(number, id, at + 1));
                 }
@@ -118,7 +119,7 @@ impl Docket {
         Ok(transactions)
     }
 
-    /// None if a transaction is missing, since an earlier docket has it too, or has no payload.
+    /// The Merkle root. `None` if a listed transaction has no payload, or is missing (which happens if an earlier docket has it too).
     fn merkle_root_of(
         &self,
         transactions: &HashMap<String, Transaction>,
@@ -138,7 +139,7 @@ impl Docket {
             return Ok(Some(sha256("")));
         }
         while level.len() > 1 {
-            // An odd last one is paired with itself.
+            // In a level of odd length, the last hash is paired with itself.
             level =
                 level.chunks(2).map(|pair| sha256(format!("{}{}", pair[0], pair[pair.len() - 1]))).collect();
         }
@@ -162,14 +163,15 @@ impl Docket {
 }
 
 impl Payload {
-    /// Whether the data has this hash, as base64 or as text: a Register Service keeps text that is no base64 as it is.
+    /// Whether `hash` is that of the base64-decoded data, or of the data as text: a Register Service stores text that is not base64
+    /// unchanged.
     fn matches(&self) -> bool {
         let plain = self.data.trim_end_matches('=').replace('+', "-").replace('/', "_");
         let decoded = URL_SAFE_NO_PAD.decode(&plain).is_ok_and(|bytes| sha256(bytes) == self.hash_as_hex());
         decoded || sha256(&self.data) == self.hash_as_hex()
     }
 
-    /// A MongoDB store returns a hash that was written in base64 as base64url.
+    /// `hash` in lower-case hexadecimal. It may also be base64 or base64url: a MongoDB store returns a base64 hash as base64url.
     fn hash_as_hex(&self) -> String {
         let is_hex = self.hash.len() == 64 && self.hash.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_hex {

@@ -1,6 +1,9 @@
-//! The home of a register: publishes its dockets, and gives the transactions of replicas to the validator.
+//! The bridge's tasks for a register (ledger) whose home is this Sorcha installation: its validator seals the register's transactions into
+//! dockets (numbered blocks). Other installations keep copies, the replicas.
 //!
-//! The Register Service and the network hold all state, so a bridge that is killed loses nothing.
+//! Three tasks run per register: one publishes each new docket through the peer, one publishes dockets again when a replica asks, and one
+//! passes transactions submitted at replicas to the validator. Sorcha's Register Service and the peer network hold all state, so a bridge
+//! that is killed loses nothing.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -23,14 +26,15 @@ use crate::registers::SharedRegister;
 use crate::services::{Register, ServiceError};
 use crate::submitted::Submitted;
 
-/// How often the register's height is read. The validator's messages are quicker, but some dockets are sealed without one.
+/// How often the register's height (its number of dockets) is polled. A message of the validator ends the wait early, but some dockets are
+/// sealed without such a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Dockets that are read ahead. Each has at most 30 MB.
 const READ_AHEAD: usize = 4;
 /// Sorcha's validator seals within 10 s. If it is unknown whether the validator got a transaction, it is sent again only if no docket has
 /// it by then: otherwise it could be sealed twice.
 const SEALED_WITHIN: Duration = Duration::from_secs(60);
-/// Between questions whether a transaction is sealed, and between attempts to reach the validator.
+/// Pause between checks whether a transaction is sealed, and between attempts to reach the validator.
 const VALIDATOR_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +143,7 @@ impl Home {
     /// Publishes dockets again that a replica lacks.
     async fn answer_requests(&self) -> Result<Infallible, HomeError> {
         let mut requests = self.follow(Topic::Requests, "requests").await?;
-        // The first docket, and when the last was published.
+        // Of the last answer: the number of its first docket, and when it was finished. It also covers requests that arrived before then.
         let mut published: Option<(u64, u64)> = None;
         loop {
             let Some(Message { header, body }) = requests.next().await? else { continue };
@@ -192,7 +196,8 @@ impl Home {
         }
     }
 
-    /// Returns whether the validator has accepted it now. `is_repeated`: it has accepted the same id a moment ago.
+    /// Passes a transaction to the validator, retrying until it is accepted, refused or sealed. Returns whether the validator accepted it
+    /// in this call. `is_repeated`: the validator has accepted the same id within `SEALED_WITHIN`.
     async fn submit(
         &self,
         submitted: &Submitted,
@@ -205,7 +210,7 @@ impl Home {
             self.tell(message, id, Stage::Refused, reason).await?;
             return Ok(false);
         }
-        // If the replica was told before, an earlier attempt may have reached the validator.
+        // If `Arrived` was published before, an earlier attempt may have reached the validator.
         let mut is_uncertain = self.tell(message, id, Stage::Arrived, String::new()).await? || is_repeated;
         loop {
             if is_uncertain && self.is_sealed_soon(id).await? {
@@ -224,7 +229,7 @@ impl Home {
                         return Ok(false);
                     }
                     status => {
-                        // At a conflict the validator's pool holds it already, or is full.
+                        // 409 means that the validator's pool has the transaction already, or is full.
                         is_uncertain = status == StatusCode::CONFLICT || status.is_server_error();
                         format!("the validator answered {status}: {}", reason_of(&answer))
                     }
@@ -239,7 +244,7 @@ impl Home {
         }
     }
 
-    /// Waits until a docket has the transaction, at most as long as that takes.
+    /// Waits up to `SEALED_WITHIN` for the transaction to appear in a docket, and returns whether it did.
     async fn is_sealed_soon(&self, id: &str) -> Result<bool, HomeError> {
         let end = Instant::now() + SEALED_WITHIN;
         loop {
@@ -253,7 +258,7 @@ impl Home {
         }
     }
 
-    /// Tells the replica how far the submission in `message` is, once. Returns whether it was told before.
+    /// Publishes the stage of the submission in `message` for the replica, once per stage. Returns whether this stage was published before.
     async fn tell(
         &self,
         message: &Message,
@@ -281,7 +286,7 @@ impl Home {
     }
 }
 
-/// Whether a validator would answer the same again.
+/// Whether this status is a permanent refusal, which a retry would not change.
 fn is_final(status: StatusCode) -> bool {
     [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY]
         .contains(&status)

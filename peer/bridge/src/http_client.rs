@@ -18,14 +18,14 @@ use tower::util::MapResponse;
 
 use crate::quick_ack::QuickAck;
 
-/// Longest answer: Sorcha takes requests of 30 MB, and returns them with a little more around.
+/// Longest response: Sorcha accepts requests of 30 MB, and returns their content with some added fields.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Guess: a service that writes a large docket to a busy disk.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The services run beside the bridge.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// No answer.
+/// Why a request got no complete response.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum HttpError {
     /// The service has not got the request.
@@ -105,7 +105,7 @@ impl HttpClient {
     }
 }
 
-/// Without `Content-Length`, as .NET's clients send JSON: Sorcha refuses more than 10 MiB where the header is there.
+/// A chunked body, as .NET's clients send JSON: Sorcha refuses more than 10 MiB in a request that has `Content-Length`.
 fn chunked(bytes: Bytes) -> UnsyncBoxBody<Bytes, Infallible> {
     StreamBody::new(stream::once(async { Ok(Frame::data(bytes)) })).boxed_unsync()
 }

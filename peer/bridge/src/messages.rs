@@ -1,4 +1,8 @@
-//! What bridges tell one another, as transactions of the peer-to-peer network. Each kind has a register of its own there.
+//! The messages between bridges, which travel as JSON in transactions of the peer-to-peer network.
+//!
+//! Each concerns one Sorcha register (ledger). Its home is the installation that seals its dockets (numbered blocks); replicas are the
+//! installations that copy them. The peer network also calls its named series of transactions registers: each topic of each Sorcha register
+//! has its own.
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +23,7 @@ pub(crate) enum Topic {
 }
 
 impl Topic {
-    /// The register of the network for this topic.
+    /// The label under which the peer network carries this topic of a Sorcha register.
     pub(crate) fn label(self, sorcha_register: &str) -> String {
         let topic = match self {
             Self::Dockets => "dockets",
@@ -42,7 +46,7 @@ pub(crate) struct DocketMessage {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DocketRequest {
-    /// The first that the replica lacks.
+    /// Number of the first docket that the replica lacks.
     pub(crate) next: u64,
 }
 
@@ -57,13 +61,13 @@ pub(crate) struct Outcome {
     pub(crate) reason: String,
 }
 
-/// How far a submission has come at the home. Whether it is sealed, a docket says.
+/// How far a submission has come at the home. There is no stage for sealed: the replica sees that in a docket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Stage {
     /// The home's bridge has it.
     Arrived,
-    /// The validator has accepted it. It may still refuse it without a word.
+    /// The validator has accepted it, but may still drop it without notice.
     Accepted,
     /// The validator has refused it.
     Refused,

@@ -1,4 +1,5 @@
-//! Prometheus metrics of the registers.
+//! The Prometheus metrics of a bridge. The gauges are set from the status of each register (a Sorcha ledger, made of blocks called dockets)
+//! whenever the metrics are scraped.
 
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
@@ -14,7 +15,7 @@ pub(crate) struct Metrics {
     behind: IntGaugeVec,
     failed: IntGaugeVec,
     submissions: IntGaugeVec,
-    /// Questions of Sorcha's validator, which shows that it uses this bridge.
+    /// Counts the validator's requests for the list of peers; they show that Sorcha's validator is configured to use this bridge.
     pub(crate) validator_calls: IntCounter,
     pub(crate) refused_dockets: IntCounterVec,
 }

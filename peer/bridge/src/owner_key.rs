@@ -1,7 +1,8 @@
-//! Signs as the owner of a replica's record.
+//! Signs the owner's attestation that Sorcha requires when the bridge creates a replica: the local copy of another installation's register
+//! (ledger).
 //!
-//! Sorcha wants an owner's signature for every new register, and accepts any key. A replica is changed by its home alone, so the key is
-//! made for one signature and forgotten.
+//! Sorcha accepts any key for this signature. A replica only receives what the other installation has written, so the key is never needed
+//! again: it is generated for one signature and dropped.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,7 +16,7 @@ pub(crate) fn sign(attestation: &RawValue, digest: &str) -> Value {
     let document =
         Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("the system has random numbers");
     let key = Ed25519KeyPair::from_pkcs8(document.as_ref()).expect("it was just made");
-    // What is no hexadecimal is refused by Sorcha, whose message says more.
+    // An invalid digest is signed as empty; Sorcha then refuses the signature, with a more helpful message.
     let signature = key.sign(&hex::decode(digest).unwrap_or_default());
     json!({
         "attestationData": attestation,

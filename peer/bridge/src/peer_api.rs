@@ -1,4 +1,7 @@
-//! The peer beside this bridge: publishes messages, and delivers those of other bridges.
+//! The bridge's client for the local API of its peer: publishes messages as transactions, and subscribes to those of other bridges.
+//!
+//! A label names the series of transactions that a message belongs to. A cursor is a name under which the peer stores how far a subscriber
+//! has acknowledged.
 
 use std::time::Duration;
 
@@ -22,7 +25,7 @@ use crate::config::Config;
 
 /// The largest part of a body in `SubmitStream` (node.proto).
 const PART_BYTES: usize = 1 << 20;
-/// The peer's default for `limits.bodyBytesMax`, and what a subscription may assemble.
+/// Largest body that a subscription assembles from parts: the peer's default for `limits.bodyBytesMax`.
 const BODY_BYTES_MAX: usize = 64 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest pause between attempts while the peer is busy.
@@ -30,7 +33,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(200);
 /// Acknowledgements that wait to be sent.
 const ACKS_QUEUED_MAX: usize = 64;
 
-/// An idempotency key for these words. The peer shares its keys with other programs.
+/// An idempotency key: the hash of these words. They must be specific, since all programs that use the peer share one space of keys.
 pub(crate) fn key_of(words: &[&str]) -> String {
     hex::encode(Sha256::digest(words.join(" ")))
 }
@@ -69,7 +72,7 @@ pub(crate) struct Message {
 }
 
 impl PeerApi {
-    /// Connects. The connection is renewed by itself later.
+    /// Connects. The gRPC channel reconnects by itself after a later failure.
     pub(crate) async fn connect(config: &Config) -> Result<Self, PeerError> {
         let client = Client::connect(&config.peer_api, config.peer_token_file.as_deref(), CONNECT_TIMEOUT);
         client.await.map(Self).map_err(PeerError::Unreachable)
@@ -83,8 +86,8 @@ impl PeerApi {
         Ok(self.0.node().list_peers(ListPeersRequest {}).await?.into_inner().peers)
     }
 
-    /// Publishes a message, and waits while the peer is busy. Returns whether `key` was used before: then this message is dropped. An empty
-    /// key is never the same as another.
+    /// Publishes a message, retrying while the peer is busy. Returns whether the idempotency key was used before, in which case the peer
+    /// drops this message. An empty key turns deduplication off.
     pub(crate) async fn publish(&self, label: &str, key: &str, body: Bytes) -> Result<bool, PeerError> {
         loop {
             match self.publish_once(label, key, body.clone()).await {
@@ -163,7 +166,8 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// The next message; none once everything that was there at the beginning has been delivered. May be dropped while it waits.
+    /// The next message. Returns `None` when the subscription has caught up with the stored messages; new ones follow in later calls.
+    /// Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Message>, PeerError> {
         loop {
             let event = self.events.message().await?.ok_or(PeerError::Ended)?;

@@ -1,4 +1,7 @@
-//! What this bridge knows of each register. Sorcha's calls, the command line, the page and metrics are answered from it.
+//! The in-memory state of each configured Sorcha register (ledger). The bridge's tasks update it; Sorcha's calls, the command line, the
+//! status page and metrics are answered from it.
+//!
+//! A register is a chain of dockets (numbered blocks). One installation, its home, seals them; the other installations keep replicas.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -10,7 +13,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::submissions::{SubmissionStatus, Submissions};
 
-/// The part of this installation in a register.
+/// The role of this installation for a register.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Role {
@@ -67,7 +70,7 @@ pub(crate) struct RegisterStatus {
     pub(crate) submissions: Vec<SubmissionStatus>,
 }
 
-/// One register.
+/// The state of one register, shared by its tasks and the servers.
 #[derive(Debug)]
 pub(crate) struct SharedRegister {
     pub(crate) id: String,
@@ -76,7 +79,8 @@ pub(crate) struct SharedRegister {
     pub(crate) role: Role,
     /// Woken when Sorcha says that a docket was sealed.
     pub(crate) sealed: Notify,
-    /// A person in Sorcha may unsubscribe a replica, until the next start or until it is subscribed again.
+    /// Whether a replica is being copied. False after a user has unsubscribed in Sorcha, until the user subscribes again or the bridge
+    /// restarts.
     pub(crate) is_subscribed: watch::Sender<bool>,
     /// Whether the Register Service has sent a genesis transaction for this replica.
     pub(crate) has_genesis: AtomicBool,
@@ -89,14 +93,14 @@ pub(crate) struct SharedRegister {
 struct Progress {
     /// The name and the counters. [`SharedRegister::status`] fills in the other fields.
     status: RegisterStatus,
-    /// Number of the next docket at the home, at least; none: unknown.
+    /// The highest known number of dockets at the home; `None` while it is unknown.
     head: Option<u64>,
-    /// By the part of the bridge that failed.
+    /// The current error of each task that has failed, by the task's name.
     errors: BTreeMap<&'static str, String>,
 }
 
 impl SharedRegister {
-    /// `own_uri`: of the peer beside this bridge, from which names are completed.
+    /// `own_uri`: the SPIFFE URI of the bridge's own peer. A home that is given by name is a peer of the same network.
     pub(crate) fn new(RegisterHome { id, peer }: &RegisterHome, own_uri: &str) -> Self {
         let network = own_uri.rsplit_once('/').map_or("", |(network, _)| network);
         let is_uri = peer.starts_with("spiffe://");
@@ -117,12 +121,12 @@ impl SharedRegister {
         name.clone_into(&mut self.progress.lock().status.name);
     }
 
-    /// The next docket here, as its Register Service says.
+    /// Sets the number of the next docket to write (replica) or to publish (home).
     pub(crate) fn set_next(&self, next: u64) {
         self.progress.lock().status.dockets = next;
     }
 
-    /// The home has dockets up to this number, without it.
+    /// Notes that the home has at least this many dockets.
     pub(crate) fn raise_head(&self, head: u64) {
         let mut progress = self.progress.lock();
         progress.head = progress.head.max(Some(head));
@@ -151,7 +155,7 @@ impl SharedRegister {
             format!("docket {number} of {origin}, which is not the register's home");
     }
 
-    /// This part works.
+    /// Clears the error of a part of the bridge that works again.
     pub(crate) fn clear_error(&self, part: &str) {
         let mut progress = self.progress.lock();
         progress.errors.remove(part);

@@ -1,6 +1,8 @@
-//! A replica of a register: writes each docket of its home once, in order, and reads it back.
+//! The bridge's task for a replica: this installation's copy of a Sorcha register (ledger) that another installation, the home, writes. The
+//! task receives the home's dockets (numbered blocks) through the peer, writes each to the local Register Service once and in order, and
+//! reads it back to check it. It parks (buffers) dockets that arrive early, and asks the home for missing ones.
 //!
-//! What the Register Service holds is the only state. Whatever is killed or lost, the next docket is the one after its latest.
+//! The Register Service holds the only durable state: after any crash or loss, the task continues after the latest docket stored there.
 
 mod parked;
 
@@ -117,17 +119,17 @@ async fn read_back_submissions(bridge: &Bridge, register: &SharedRegister) -> Re
 struct Replica<'a> {
     bridge: &'a Bridge,
     register: &'a SharedRegister,
-    /// Whether the Register Service has a record.
+    /// Whether the register exists in the local Register Service.
     has_record: bool,
     /// Number of the next docket.
     next: u64,
     /// Hash of the docket before it; empty if it is the first.
     previous_hash: String,
-    /// Dockets that came before the next one.
+    /// Dockets that arrived early, and wait for docket `next`.
     parked: ParkedDockets,
-    /// A docket of the home was refused: it may publish a right one when it is asked.
+    /// An invalid docket of the home was refused, so the home is asked to publish it again.
     has_refused: bool,
-    /// Since when dockets are missing before those that are here.
+    /// Since when a missing or refused docket has blocked progress.
     gap_since: Option<Instant>,
     /// When the home was last asked for missing dockets.
     asked_at: Option<Instant>,
@@ -142,7 +144,7 @@ impl<'a> Replica<'a> {
     async fn open(bridge: &'a Bridge, register: &'a SharedRegister) -> Result<Self, ReplicaError> {
         let record = bridge.services.register(&register.id).await?;
         let mut next = record.as_ref().map_or(0, |record| record.height);
-        // A docket was written, and its Register Service ended before it raised the height.
+        // The height (number of dockets) is too low if the Register Service ended between storing a docket and raising the height.
         while record.is_some() && bridge.services.docket_hash(&register.id, next).await?.is_some() {
             next += 1;
         }
@@ -182,7 +184,7 @@ impl<'a> Replica<'a> {
                 Ok(message) => match message? {
                     Some(message) => {
                         self.handle(&message).await?;
-                        // What is parked is delivered again after a restart.
+                        // Acknowledge nothing while dockets are parked, so that the peer delivers them again after a restart.
                         if self.parked.is_empty() {
                             messages.acknowledge(message.header.position).await?;
                         }
@@ -192,7 +194,7 @@ impl<'a> Replica<'a> {
                 Err(_) => self.check_height().await?,
             }
             if messages.take_gap() {
-                // The newest docket may be among the missing messages, and no later one would show that.
+                // Ask the home at once: the newest docket may be among the missing messages, and no later docket would reveal that.
                 self.asked_at = None;
             }
             if has_caught_up {
@@ -202,7 +204,7 @@ impl<'a> Replica<'a> {
     }
 
     async fn handle(&mut self, message: &Message) -> Result<(), ReplicaError> {
-        // The dockets' hashes have no key: only what the home's peer has signed is true.
+        // Any peer can compute the hashes of a docket, so only messages that the home's peer has signed are trusted.
         let (origin, is_from_home) = (&message.header.origin, message.header.origin == self.register.home);
         if message.header.register != Topic::Dockets.label(&self.register.id) {
             if is_from_home {
@@ -255,20 +257,21 @@ impl<'a> Replica<'a> {
         Ok(())
     }
 
-    /// Goes on without a docket of the home, which is asked for it again.
+    /// Records that a docket of the home is invalid. `ask_for_missing` then requests it again.
     fn refuse(&mut self, error: &str) {
         tracing::warn!(register = self.register.id, "refused: {error}");
         self.register.set_error("dockets", error.to_owned());
         self.has_refused = true;
     }
 
-    /// Creates the record from that of the home.
+    /// Creates the register in the local Register Service, from the home's record of it.
     async fn create_record(&mut self, record: &Register) -> Result<(), ReplicaError> {
         let record = Register { id: self.register.id.clone(), ..record.clone() };
         self.register.has_genesis.store(false, Ordering::Relaxed);
         self.bridge.services.create_register(&record).await?;
         if !self.register.has_genesis.load(Ordering::Relaxed) {
-            // Its validator would seal a docket in a few seconds, and none of the home's would fit any more.
+            // The genesis transaction went to a real validator, not to this bridge. That validator would seal a first docket of its own
+            // within seconds, and the home's dockets would no longer fit.
             self.bridge.services.delete_register(&record).await?;
             return Err(ReplicaError::OtherValidator);
         }
@@ -304,8 +307,8 @@ impl<'a> Replica<'a> {
         Ok(())
     }
 
-    /// Writes a docket, and returns whether it is there. The answer alone says nothing: 201 comes for a docket that was dropped, and 500 for
-    /// one that is there.
+    /// Writes a docket, reads it back, and returns whether it is stored. The HTTP status is not reliable: the Register Service may answer
+    /// 201 for a docket that it dropped, and 500 for a docket that it stored.
     async fn write_once(&self, docket: &Docket) -> Result<bool, ReplicaError> {
         let (id, services) = (&self.register.id, &self.bridge.services);
         let number = docket.number;

@@ -1,4 +1,5 @@
-//! `sorcha-bridge run`.
+//! `sorcha-bridge run`: connects to the peer, starts the tasks of each configured register (as its home, which publishes it, or as a
+//! replica, which copies it), and serves HTTP and gRPC until a signal.
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
         tracing::info!(http = %config.listen_http, grpc = %config.listen_grpc, "serving");
         serve(&config, &bridge).await
     };
-    // Every write is complete or made good at the next start, so nothing is waited for.
+    // No graceful shutdown is needed: the next start repairs an interrupted write.
     tokio::select! {
         () = signalled => Ok(()),
         served = serving => {

@@ -1,4 +1,5 @@
-//! The services of the Sorcha installation beside this bridge: tokens, registers, dockets, and the validator.
+//! The bridge's HTTP client for the services of its Sorcha installation: the Register Service stores registers (ledgers) and their dockets
+//! (numbered blocks), the validator takes new transactions, and the Tenant Service issues access tokens.
 
 use std::time::{Duration, Instant};
 
@@ -19,12 +20,12 @@ use crate::owner_key;
 const ID_BYTES_MAX: usize = 256;
 /// A token is renewed this long before it ends, as Sorcha's services do.
 const TOKEN_RENEWED_BEFORE: Duration = Duration::from_secs(300);
-/// Of the validator; also served by this bridge.
+/// The validator's path for submitting a transaction. The bridge serves the same path.
 pub(crate) const VALIDATE_PATH: &str = "/api/v1/transactions/validate";
 const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// What a service did not do.
+/// Why a call to a service failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum ServiceError {
     #[error(transparent)]
@@ -86,7 +87,7 @@ struct Attestation {
 pub(crate) struct SorchaServices {
     http: HttpClient,
     config: Services,
-    /// The header, and when to renew it.
+    /// The cached `Authorization` header, and when to renew it.
     token: Mutex<Option<(HeaderValue, Instant)>>,
 }
 
@@ -184,7 +185,7 @@ impl SorchaServices {
         self.send(Method::POST, &url, Some(body)).await
     }
 
-    /// The same for another service, with its authorization.
+    /// Like `submit`, on behalf of another Sorcha service: sends that service's `Authorization` header instead of the bridge's token.
     pub(crate) async fn forward(
         &self,
         body: Bytes,

@@ -1,4 +1,7 @@
-//! Transactions that were submitted at a replica, until the home has sealed or refused them.
+//! Tracks transactions that were submitted at this installation for a register (ledger) that another installation, its home, writes.
+//!
+//! An entry follows the home's reports, and is removed when the transaction arrives sealed in a docket (block). Refused ones stay, so that
+//! the status shows the reason. The list is in memory only.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -8,7 +11,8 @@ use crate::messages::{Outcome, Stage};
 
 /// Submissions of one register that are remembered; the oldest are forgotten first. Guess: a day of a busy installation's refusals.
 const REMEMBERED_MAX: usize = 10_000;
-/// A validator seals every 10 s or after 50 transactions. What it has not sealed by then, it has refused without an answer.
+/// An accepted transaction that is not sealed within this time counts as refused: a validator seals every 10 s or after 50 transactions,
+/// and does not report later refusals.
 const SEALED_WITHIN_MS: u64 = 5 * 60_000;
 /// Validators refuse transactions that are older, in their default settings.
 const AGE_MAX_MS: u64 = 60 * 60_000;
@@ -133,7 +137,8 @@ impl Submissions {
 }
 
 impl Submission {
-    /// A validator that has accepted a transaction may still refuse it, and tells only its log.
+    /// The status to show: an accepted transaction becomes refused after `SEALED_WITHIN_MS`, because a validator reports a later refusal
+    /// only in its log.
     fn shown(&self, now: u64) -> SubmissionStatus {
         if self.status.state != SubmissionState::Accepted || now < self.since_unix_ms + SEALED_WITHIN_MS {
             return self.status.clone();

@@ -1,4 +1,4 @@
-//! A transaction as Sorcha's services submit it to a validator.
+//! Parses the JSON of a transaction that Sorcha's services submit to a validator, as far as the bridge needs it for routing and tracking.
 
 use serde_json::{Map, Value};
 

@@ -1,4 +1,7 @@
-//! Invitations: a person copies one line to the new member's machine, which proves with it that it was invited.
+//! Single-use invitations, by which a new peer joins a network without an operator.
+//!
+//! The inviting peer stores an `IssuedInvitation`, and a person copies the `Invitation`, one line of text, to the new machine. The new peer
+//! sends its public key with an HMAC under the invitation's secret, which proves that it was invited.
 
 use std::fmt;
 use std::str::FromStr;
@@ -24,11 +27,11 @@ const BYTES_MAX: usize = 4 * 1024;
 pub struct Invitation {
     /// The new member.
     pub uri: SpiffeId,
-    /// By which it recognises the network.
+    /// The network's public key, by which the new member recognises the network.
     pub network_key: [u8; 32],
     /// Identifies the invitation; not secret.
     pub id: [u8; 8],
-    /// Proves that the new member was invited. It never leaves its machine.
+    /// The HMAC key that proves the invitation. The join request does not contain it.
     secret: [u8; 16],
     /// Addresses of peers, `host:port`, the best first.
     pub addresses: Vec<String>,
@@ -68,7 +71,7 @@ pub enum JoinError {
     /// Too late.
     #[error("the invitation expired at {0:.0}: create a new one with `sorcha-peer invite`")]
     Expired(Timestamp),
-    /// With another key.
+    /// The invitation was already redeemed with another key.
     #[error(
         "the invitation was used by another machine, and is valid once: create a new one with `sorcha-peer invite`"
     )]
@@ -76,7 +79,7 @@ pub enum JoinError {
 }
 
 impl Invitation {
-    /// A new one, and what its creator stores. `None` if the system has no entropy.
+    /// Creates an invitation, and the record that the inviting peer stores. `None` if the system has no entropy.
     pub fn create(
         uri: SpiffeId,
         network_key: [u8; 32],

@@ -1,4 +1,8 @@
-//! A peer that certifies members.
+//! The work of an issuer: a peer that issues the members' certificates in a network without an operator.
+//!
+//! Each issuer has its own root certificate, and its own signed list of members in the roster, the document that all peers share. It
+//! admits, renews and removes members by signing a new version of that list. The network key, which a person keeps, decides which peers are
+//! issuers.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +16,10 @@ use sorcha_pki::{
 use crate::network_key::NetworkKey;
 use crate::roster::{IssuerEntry, Member, MemberCertificate, RootDigest, Roster, RosterError};
 
-/// How much later than the issuer of a certificate the next one renews it. Guess: long enough for a restart, and a network with four
-/// issuers still renews ten days before the end.
+/// Each issuer waits this much longer than the one before it in the roster until it renews a due certificate. Guess: long enough for a
+/// restart, and a network with four issuers still renews ten days before the end.
 const TAKEOVER_DELAY: SignedDuration = SignedDuration::from_hours(48);
-/// Further issuers take over at the same time.
+/// Most multiples of `TAKEOVER_DELAY` that an issuer waits; all further issuers wait equally long.
 const TAKEOVERS_MAX: i32 = 5;
 
 /// Issues certificates with its own root, and signs which members it has certified.
@@ -94,7 +98,7 @@ impl Issuer {
         })
     }
 
-    /// Admits a peer with this key. If another key had the name before, certificates for that one are no longer valid.
+    /// Admits a peer with this key. If the name had another key before, certificates for the old key are no longer valid.
     pub fn admit(
         &self,
         roster: &mut Roster,
@@ -120,8 +124,8 @@ impl Issuer {
         Ok(true)
     }
 
-    /// Renews the certificates that are due after a third of their validity, and takes members that other issuers have admitted into its own
-    /// list, which outlives theirs. Returns the names of the members with new certificates.
+    /// Renews the certificates that are past a third of their validity. Also copies members that other issuers have admitted into this
+    /// issuer's list, so that they stay members if those issuers are removed. Returns the names of the members with new certificates.
     pub fn renew(
         &self,
         roster: &mut Roster,
@@ -153,8 +157,8 @@ impl Issuer {
         Ok(renewed)
     }
 
-    /// Removes another issuer: its certificates are no longer valid, and its members get new ones. What it alone has said about members is kept
-    /// for those that `keeps` selects.
+    /// Removes another issuer: its certificates are no longer valid, and its members get new ones. A member that only the removed issuer
+    /// has listed stays if `keeps` selects it, and is removed otherwise.
     pub fn replace_issuer(
         &self,
         roster: &mut Roster,

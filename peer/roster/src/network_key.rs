@@ -1,4 +1,5 @@
-//! The key of a network, which decides who issues certificates, and the code from which a person restores it.
+//! The network key of a network without an operator: an Ed25519 key that signs which peers may issue certificates. It is derived from a
+//! recovery code, 28 letters and digits that a person writes down.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 use sorcha_text::plain_letters;
 use zeroize::Zeroizing;
 
-/// Random bytes of a code: too many to try.
+/// Random bytes of a code: 120 bits, too many for a brute-force search.
 const CODE_BYTES: usize = 15;
 /// Letters for the random bytes, of 5 bits each.
 const CODE_LETTERS: usize = CODE_BYTES * 8 / 5;
@@ -33,7 +34,7 @@ pub enum RecoveryCodeError {
     /// It has another length or other letters.
     #[error("a recovery code has 7 groups of 4 letters and digits, such as 7K2M-...: copy all of them")]
     Form,
-    /// The last letters do not belong to the others.
+    /// The checksum in the last letters does not match.
     #[error("the recovery code has a typing error: compare it letter by letter")]
     Mistyped,
 }

@@ -1,4 +1,8 @@
-//! The signed list of issuers and members, as every peer of the network has it.
+//! The roster: the signed list of issuers and members that every peer of a network without an operator stores and passes on.
+//!
+//! An issuer is a peer that issues certificates with its own root. The network key, which a person keeps, signs one statement per issuer.
+//! Each issuer signs its own versioned list of members. Merging two rosters keeps the newest list of each issuer, and the removal of an
+//! issuer always wins. If lists disagree about a member, `Member::rank` decides.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +18,11 @@ use crate::network_key::{NetworkKey, is_signed_by};
 /// SHA-256 of an issuer's root (DER).
 pub(crate) type RootDigest = [u8; 32];
 
-/// Issuers of a network, with removed ones: as many roots as a peer trusts.
+/// Most issuers of a network, including removed ones: as many roots as a peer can trust.
 const ISSUERS_MAX: usize = 64;
-/// Members in the list of one issuer, with removed ones. Guess: larger networks have an operator.
+/// Most members in the list of one issuer, including removed ones. Guess: larger networks have an operator.
 const MEMBERS_MAX: usize = 500;
-/// Names of the signed messages, which keep signatures of one kind from being taken for another.
+/// Prefixes of the signed bytes, so that a signature for one kind of message is not valid for the other.
 const ISSUER_STATEMENT: &[u8] = b"IssuerStatement\0";
 const MEMBER_LIST: &[u8] = b"MemberList\0";
 
@@ -27,7 +31,7 @@ const MEMBER_LIST: &[u8] = b"MemberList\0";
 pub struct Roster {
     network_key: [u8; 32],
     issuers: BTreeMap<RootDigest, IssuerEntry>,
-    /// Of issuers that are not removed.
+    /// The member list of each issuer that is not removed.
     lists: BTreeMap<RootDigest, MemberList>,
 }
 
@@ -122,7 +126,8 @@ impl MemberCertificate {
 }
 
 impl Member {
-    /// Of two entries for a name the higher one is valid, whatever the order in which they arrive.
+    /// Orders the entries for one name; the highest applies, in whatever order they arrive. A later generation wins (it grows when the name
+    /// is admitted with a new key or after a removal), then a removal, then the greater key and the later expiry.
     fn rank(&self) -> impl Ord + '_ {
         let certificate = self.certificate.as_ref().map(|it| (&it.key, it.not_after, &it.der));
         (self.generation, certificate.is_none(), certificate)
@@ -259,7 +264,7 @@ impl Roster {
         self.lists.retain(|digest, _| is_active(digest));
     }
 
-    /// The certificate of a member that has a trusted root and is valid now, and ends last.
+    /// Of the certificates for a member's current key that have a trusted root and are valid now, the one that expires last.
     pub fn valid_certificate(&self, name: &str, now: Timestamp) -> Option<&MemberCertificate> {
         let member = self.member(name)?;
         let key = &member.certificate.as_ref()?.key;

@@ -1,4 +1,5 @@
-//! Sorcha's gRPC calls to a Peer Service.
+//! The gRPC services of Sorcha's Peer Service, which the bridge replaces. Sorcha's validator calls them to list peers and to announce
+//! dockets (ledger blocks). The service for docket synchronisation only reports that it is unavailable.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::serve::peer_service::host_and_port;
 
 /// A validator's message holds a whole docket.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
-/// If a request names no limit.
+/// Most peers in a response, if the request names no limit.
 const PEERS_MAX: usize = 100;
 
 struct SorchaCalls(Arc<Bridge>);
@@ -61,7 +62,8 @@ impl PeerDiscovery for SorchaCalls {
 
 #[async_trait]
 impl PeerCommunication for SorchaCalls {
-    /// A docket was proposed or sealed: the registers are read at once, for the message itself is not signed.
+    /// The validator has proposed or sealed a docket. The message is not signed, so its content is ignored: it only wakes the tasks that
+    /// read new dockets from the Register Service.
     async fn send_message(&self, _: Request<PeerMessage>) -> Result<Response<MessageAck>, Status> {
         self.0.registers.iter().for_each(|register| register.sealed.notify_one());
         Ok(Response::new(MessageAck { received: true, timestamp: now_unix_ms().cast_signed() }))

@@ -1,7 +1,8 @@
 //! What the bridge serves: Sorcha's calls to a Peer Service over gRPC and HTTP, and its own status, page and metrics.
 //!
-//! Sorcha's Validator waits for these answers without a deadline, so each is given at once, from memory. Only a transaction for a replica
-//! waits, until the peer has it on disk.
+//! The bridge replaces that service in a Sorcha installation. Sorcha's validator waits for its answers without a deadline, so they come at
+//! once, from memory. Only a submitted transaction waits: until the peer has it on disk if another installation writes its register,
+//! otherwise until the local validator has answered.
 
 mod grpc;
 mod own;

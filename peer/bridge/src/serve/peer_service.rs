@@ -1,4 +1,7 @@
-//! The HTTP routes of Sorcha's Peer Service, as its gateway, command line and pages call them.
+//! The HTTP routes of Sorcha's Peer Service, which the bridge replaces. Sorcha's gateway, command line and pages call them.
+//!
+//! They present the bridge's in-memory state in the JSON that Sorcha expects; fields without a counterpart here get fixed values. A
+//! register is a Sorcha ledger, a docket one of its blocks, and its home the installation that writes it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use sorcha_proto::v1::PeerInfo;
 use crate::bridge::Bridge;
 use crate::registers::{RegisterStatus, Role, SharedRegister, State as RegisterState};
 
-/// Ids that are remembered of requests.
+/// Limit on the register ids from requests that are kept in `advertised` and in `wanted`.
 const REMEMBERED_MAX: usize = 10_000;
 
 type Shared = State<Arc<Bridge>>;
@@ -48,7 +51,7 @@ fn problem(status: StatusCode, message: &str) -> Response {
     (status, Json(json!({ "error": message }))).into_response()
 }
 
-/// The whole text as JSON, with names in lower case, because .NET reads them in any case.
+/// The fields of a JSON object, with names in lower case because .NET reads them in any case. Empty if the body is not an object.
 fn fields_of(body: &[u8]) -> Map<String, Value> {
     let fields: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
     fields.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()
@@ -60,7 +63,7 @@ fn milliseconds(peer: &PeerInfo) -> f64 {
     peer.rtt_us as f64 / 1e3
 }
 
-/// 0 to 100, with Sorcha's word for it.
+/// A score from 0 to 100, and Sorcha's rating for it: 100 less the peer's penalty points, or 0 without a link.
 fn quality(peer: &PeerInfo) -> (u32, &'static str) {
     let score = if peer.linked { 100_u32.saturating_sub(peer.points) } else { 0 };
     let rating = match score {
@@ -72,7 +75,7 @@ fn quality(peer: &PeerInfo) -> (u32, &'static str) {
     (score, rating)
 }
 
-/// Registers that are sealed beside this peer.
+/// The registers whose home is the installation of this peer.
 fn registers_of(bridge: &Bridge, peer: &PeerInfo) -> Vec<Value> {
     let is_home = |register: &&Arc<SharedRegister>| register.home == peer.uri;
     let entry = |register: &Arc<SharedRegister>| {
@@ -131,7 +134,7 @@ fn count_submissions(bridge: &Bridge) -> usize {
 async fn peers_health(State(bridge): Shared) -> Json<Value> {
     let peers = bridge.peers.read();
     let (healthy, total, _) = count_peers(&peers);
-    // A lone installation is in order; with 0, Sorcha's gateway would show an alert.
+    // An installation without other peers is healthy; with 0, Sorcha's gateway would show an alert.
     let percentage = if total == 0 { 100.0 } else { 100.0 * healthy as f64 / total as f64 };
     let entry = |peer: &PeerInfo| {
         let (address, port) = host_and_port(&peer.address);
@@ -154,7 +157,7 @@ async fn peers_health(State(bridge): Shared) -> Json<Value> {
 
 async fn connected_peers(State(bridge): Shared) -> Json<Value> {
     let (connected, ..) = count_peers(&bridge.peers.read());
-    // Sorcha's dashboard reads only the second.
+    // Sorcha's dashboard reads only the capitalised name.
     Json(json!({ "connectedPeerCount": connected, "ConnectedPeerCount": connected }))
 }
 
@@ -218,7 +221,7 @@ async fn health(State(bridge): Shared) -> Json<Value> {
 
 // Registers
 
-/// The Register Service names all registers that others may see. Which are shared, the configuration says.
+/// The Register Service announces its public registers. They are only remembered: the bridge's configuration decides which are replicated.
 async fn advertise_all(State(bridge): Shared, body: Bytes) -> Json<Value> {
     let fields = fields_of(&body);
     let items = fields.get("advertisements").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);

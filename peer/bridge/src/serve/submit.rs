@@ -1,6 +1,7 @@
-//! The validator's route, to which Sorcha's services submit transactions.
+//! The route by which Sorcha's services submit transactions to their validator. The bridge serves it in the validator's place.
 //!
-//! What is for a replica goes to the validator of its home. Everything else goes to the validator beside this bridge.
+//! If the transaction's register (ledger) is a replica here, the transaction travels through the peer network to the register's home, the
+//! installation that writes it. Every other request is forwarded to the local validator.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,7 +34,7 @@ async fn submit(State(bridge): State<Arc<Bridge>>, headers: HeaderMap, body: Byt
         (register.role == Role::Replica).then_some((submitted, register))
     });
     match replica {
-        // The first docket comes from the home, so no validator here may make one.
+        // The replica's first docket (block) comes from the home, so its genesis transaction is acknowledged and dropped.
         Some((submitted, register)) if submitted.is_genesis => {
             register.has_genesis.store(true, Ordering::Relaxed);
             accepted(submitted)
@@ -53,10 +54,11 @@ async fn send_home(
     let id = &submitted.transaction_id;
     let (refused_attempt, is_new) = {
         let (mut submissions, now) = (register.submissions.lock(), now_unix_ms());
-        // Before it is sent, since the home may answer at once.
+        // Record the submission before it is sent, since the home may answer at once.
         (submissions.refused_attempt(id, now), submissions.add(id, now))
     };
-    // The id of an action is the hash of its payload, so it is the same when a refused one is submitted again.
+    // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id when it is submitted again.
+    // The time of the refused attempt makes the idempotency key differ.
     let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
     let key = key_of(&["submission", &register.id, id, &attempt]);
     match bridge.peer.publish(&Topic::Submissions.label(&register.id), &key, body).await {
@@ -84,7 +86,7 @@ async fn send_home(
     }
 }
 
-/// As a validator answers.
+/// The response that a validator gives for an accepted transaction.
 fn accepted(submitted: &Submitted) -> Response {
     let Submitted { transaction_id, register_id, .. } = submitted;
     let answer = json!({
