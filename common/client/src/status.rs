@@ -9,7 +9,7 @@ use crate::client::Ask;
 
 /// Failing bootstrap addresses that are shown.
 const BOOTSTRAP_LINES_MAX: usize = 5;
-/// The expiry of a certificate is a warning from this time before it. Renewal starts 10 days before.
+/// A certificate that expires within this time is shown as a warning. Renewal starts 10 days before expiry, or earlier.
 const CERTIFICATE_WARNS_MS: u64 = 7 * 24 * 3600 * 1000;
 
 /// `status`.

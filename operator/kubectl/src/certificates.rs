@@ -13,7 +13,7 @@ use sorcha_pki::{certificates_from_pem, describe};
 use super::cluster::{Cluster, Network};
 use super::{MANAGER, PROGRAM, status};
 
-/// Warn if a peer's certificate expires sooner than this: peers renew theirs 10 days before expiry.
+/// Warn if a peer's certificate expires sooner than this: peers get a new one 10 days before expiry, or earlier.
 const PEER_WARNS_MS: u64 = 9 * 24 * 3600 * 1000;
 /// The same threshold for a root, which the operator replaces when a third of its ten years is left.
 const ROOT_WARNS_MS: u64 = 3 * 365 * 24 * 3600 * 1000;
