@@ -1,4 +1,5 @@
-//! A declaration: who is a member, writer or owner of one private register, with every change since it was founded.
+//! A declaration: who is a member, writer or owner of one private register, with every change since it was founded. A private register is a
+//! named series of transactions that only its members get. This file has the data and the rules to query, merge and validate it.
 //!
 //! The changes of one peer in one role alternate: granted, removed, granted. Two declarations merge entry by entry, and the longer
 //! list of changes counts (a causal-length set: Yu and Rostad, PaPoC 2020). So a removal wins over everything that did not know of it.
@@ -44,7 +45,7 @@ impl Role {
 /// The place of a transaction among those of its origin in one register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct TransactionNumber {
-    /// Number of the origin's start.
+    /// Identifies one start of the origin, the peer that published the transaction.
     pub incarnation: u64,
     /// From 1 in each incarnation.
     pub sequence: u64,
@@ -70,18 +71,19 @@ pub struct Change {
     pub number: u32,
     /// When it was made, by that owner's clock.
     pub at_unix_ms: u64,
-    /// Of a removal: the peer's last transaction that stays valid, if it had published any. Boxed, because few changes have one.
+    /// Set only in a removal: the peer's last transaction that stays valid, if it had published any. Boxed, because few changes have one.
     pub last_valid: Option<Box<TransactionNumber>>,
 }
 
 impl Change {
-    /// Of two versions of the same step the higher rank counts: the one that keeps more transactions, then the earlier one.
+    /// Decides between two changes at the same position in the history of a peer and role. The higher rank wins the merge: the change that
+    /// keeps more transactions valid, then the earlier change.
     fn rank(&self) -> impl Ord {
         (&self.last_valid, Reverse(self.at_unix_ms), self.number, &self.by)
     }
 }
 
-/// How long members keep a register's transactions. Of two values the later one counts, then the longer one.
+/// How long members keep a register's transactions. In a merge the value set by the higher-numbered declaration wins, then the longer age.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Retention {
     /// `None`: for ever.
@@ -229,7 +231,7 @@ impl Declaration {
         self.history.chunk_by(|one, other| (&one.peer, one.role) == (&other.peer, other.role))
     }
 
-    /// A digest by which two members find out whether they know the same.
+    /// A digest that two members compare to find out whether their merged declarations are equal.
     pub fn digest(&self) -> u64 {
         let mut hash = Sha256::new().chain_update(self.id().0).chain_update(self.signer.as_bytes());
         let (set_in, age_ms) = self.retention.rank();

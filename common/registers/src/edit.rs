@@ -1,4 +1,7 @@
-//! Makes the next declaration of a register from the wanted members and their roles.
+//! Makes the next declaration of a private register: the history of its members, writers and owners, which an owner signs.
+//!
+//! The caller describes the wanted state in an `Edit`. `Declaration::edited` checks that the signer may make the change, and adds a grant
+//! or removal to the history for each role that differs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,19 +26,19 @@ pub struct Roles {
     pub is_owner: bool,
 }
 
-/// What a register shall be.
+/// The wanted state of a register.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Edit {
     /// All members, by SPIFFE URI. Any other member is removed.
     pub members: BTreeMap<String, Roles>,
     /// How long transactions are kept; `None`: for ever.
     pub retention_age_ms: Option<u64>,
-    /// The last transaction of each writer that the signer knows of. Later ones of a writer that is removed are not valid.
+    /// The last transaction of each writer that the signer knows of. If the edit removes a writer, its later transactions are not valid.
     pub last_numbers: BTreeMap<String, TransactionNumber>,
 }
 
 impl Edit {
-    /// The register as it is.
+    /// The current state of the register: an edit that changes nothing.
     pub fn of(declaration: &Declaration) -> Self {
         let roles = |peer| Roles {
             is_writer: declaration.has(peer, Role::Writer),

@@ -1,5 +1,7 @@
-//! The bytes of a declaration: the messages `Declaration` and `RoleChange` of register.proto. They are repeated here so that the core,
-//! which knows no other protobuf, can keep declarations encoded.
+//! Encodes and decodes a declaration (the history of a private register's members and their roles) as protobuf.
+//!
+//! The structs repeat the messages `Declaration` and `RoleChange` of register.proto, so that `peer/core`, which knows no other protobuf,
+//! can keep declarations encoded. Each URI is written once, in `uris`; the other fields refer to a URI by its index.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,7 +57,7 @@ struct EncodedChange {
     last_sequence: u64,
 }
 
-/// A declaration as it is signed.
+/// Encodes a declaration into the bytes that its owner signs.
 pub fn encode(declaration: &Declaration) -> Bytes {
     let Declaration { founder, signer, history, retention, .. } = declaration;
     let named = history.iter().flat_map(|change| [&change.peer, &change.by]).chain([founder, signer]);

@@ -1,4 +1,5 @@
-//! Names and ids of registers.
+//! Names and ids of registers, the named series of transactions. An open register has a free label, and any peer may hold it. A private
+//! register is named `<trust domain>/<name>`, and only its members get it.
 
 use std::fmt;
 

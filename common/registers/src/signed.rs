@@ -1,7 +1,10 @@
-//! The signed declarations that a peer keeps of one register, which further ones it admits, and what they say together.
+//! The signed declarations that a peer keeps of one private register: which further ones it admits, and their merged result. A declaration
+//! is the history of the register's members, writers and owners, signed by one owner. Owners sign independently, so a peer may keep several
+//! declarations.
 //!
-//! A declaration counts if a chain of owners leads to its signer, and no owner has removed that signer. The chain begins with the
-//! founder. A new member that cannot verify the founder's declaration begins with the first one that it got.
+//! A declaration *counts* (is part of the merged result) if a chain of owner grants leads to its signer, and no owner has removed that
+//! signer. The chain begins with the founder. A new member that cannot verify the founder's declaration begins the chain with the first
+//! declaration that it got.
 
 use std::sync::Arc;
 
@@ -12,9 +15,10 @@ use crate::declaration::{Change, Declaration, Role};
 /// Domain separation of the signatures of declarations.
 pub const DECLARATION_DOMAIN: &[u8] = b"sorcha-declaration-v1";
 
-/// Declarations kept that their signer has not replaced: about one for each owner. A further one is refused.
+/// Limit on current declarations, those that their signer has not replaced: about one for each owner. A further one is refused.
 const CURRENT_MAX: usize = 32;
-/// Of those, by one signer, which has several only after it lost its state. So one owner cannot take the room of the others.
+/// Limit on the current declarations of one signer, so that one owner cannot fill `CURRENT_MAX`. A signer has several only after it lost
+/// its state.
 const CURRENT_PER_SIGNER_MAX: usize = 8;
 /// Replaced declarations that are kept because they removed a member, which may not know it yet, or changed an owner. The oldest is
 /// dropped.
@@ -38,7 +42,7 @@ pub struct SignedDeclaration {
 pub enum Admission {
     /// It is kept.
     Kept,
-    /// It, or a later one of its signer, was there before.
+    /// The declaration, or a later one by the same signer that contains it, is kept already.
     Known,
     /// It is not kept, for this reason.
     Refused(String),
@@ -47,7 +51,7 @@ pub enum Admission {
 /// The declarations of one register. All have a verified signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Declarations {
-    /// In the order of admission, except that one that replaces the first takes its place.
+    /// In the order of admission, except that a declaration that replaces the first entry takes its place.
     kept: Vec<Arc<SignedDeclaration>>,
     merged: Arc<Declaration>,
 }
@@ -65,7 +69,7 @@ impl Declarations {
         Some(restored)
     }
 
-    /// What the declarations that count say together.
+    /// The merge of all declarations that count.
     pub fn merged(&self) -> &Arc<Declaration> {
         &self.merged
     }
@@ -88,19 +92,20 @@ impl Declarations {
         self.with_grants(self.removal_of(peer), peer)
     }
 
-    /// The same for a peer that takes itself for a member by the declaration `believed`, because an owner was removed while it changed
-    /// the register. Empty if the peer is a member, or if [`Declarations::notice_of_removal`] will convince it.
+    /// The declarations to send to a peer that wrongly takes itself for a member by the declaration `believed`. This happens if an owner
+    /// was removed while that owner changed the register. Empty if the peer is a member, or if [`Declarations::notice_of_removal`] will
+    /// convince it.
     pub fn correction(&self, believed: &Declaration, peer: &str) -> Vec<Arc<SignedDeclaration>> {
         if !believed.has(peer, Role::Member) || self.merged.has(peer, Role::Member) {
             return Vec::new();
         }
         let changes = self.merged.changes(peer, Role::Member);
         let correction = if believed.changes(peer, Role::Member).len() > changes.len() {
-            // Its grant is void: it needs the removal of the owner that signed it.
+            // The peer's grant is void: the peer needs the removal of the owner that signed the grant.
             let removal = self.merged.changes(&believed.signer, Role::Owner).get(1);
             removal.and_then(|removal| self.that_made(removal))
         } else if changes.last().is_some_and(|removal| believed.is_removed_owner(&removal.by)) {
-            // It refuses the owner that removed it: it needs another owner's word.
+            // The peer knows the owner that removed it as a removed owner, and refuses its declarations. Send one that still counts.
             let counted = self.counted();
             self.earliest(|one| {
                 counted.iter().any(|other| ***other == *one)
@@ -124,7 +129,7 @@ impl Declarations {
         })
     }
 
-    /// A declaration, after the earlier ones that made its signer an owner while `peer` was a member.
+    /// The declaration `next`, preceded by the earlier declarations that made its signer an owner while `peer` was a member.
     fn with_grants<'a>(
         &'a self,
         mut next: Option<&'a Arc<SignedDeclaration>>,
@@ -190,8 +195,8 @@ impl Declarations {
         Admission::Kept
     }
 
-    /// Whether a declaration is by a removed owner, and may be the link to a later one. It must say nothing new, because a removed
-    /// owner can sign with any number.
+    /// Whether a declaration by a removed owner is admitted, because the chain of grants to a later owner may lead through it. It must not
+    /// change the merged result, because a removed owner can sign with any number.
     fn is_link(&self, signed: &Arc<SignedDeclaration>) -> bool {
         let (merged, link) = (&self.merged, &signed.declaration);
         let changes_nothing = || {
@@ -256,7 +261,7 @@ fn removes(one: &Declaration, owner: &str) -> bool {
     &*one.signer != owner && one.is_removed_owner(owner)
 }
 
-/// The same, unless that owner has resigned.
+/// As `removes`, but `false` if that owner has removed itself.
 fn deposes(one: &Declaration, owner: &str) -> bool {
     removes(one, owner) && &*one.changes(owner, Role::Owner)[1].by != owner
 }

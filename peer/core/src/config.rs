@@ -1,4 +1,5 @@
-//! The core's configuration: plain values that are checked already. `common/config` reads the file.
+//! The configuration and identity that the peer's state machine starts with, and the choice of its incarnation (the number of a start). The
+//! values are checked already: `common/config` reads the file.
 
 use std::time::Duration;
 
@@ -27,7 +28,7 @@ pub struct Config {
     pub heartbeat_interval: Duration,
     /// A member that could not be reached for this long is forgotten.
     pub forget_after: Duration,
-    /// How often a round of reconciliation is opened with a random linked peer.
+    /// How often this peer compares its transactions with those of a random linked peer (a round of reconciliation).
     pub sync_interval: Duration,
     /// Longest body accepted from local applications, in bytes. Bodies from other peers are accepted up to
     /// `BODY_BYTES_MAX`, or the peers would never converge.
@@ -36,8 +37,8 @@ pub struct Config {
     pub links_max: usize,
     /// Submissions in progress at most; one more is refused as busy.
     pub submissions_max: usize,
-    /// Row count of the grid, instead of the one that follows from the number of members; a power of two. For tests
-    /// and simulations of peers whose views differ.
+    /// Overrides the row count of the grid (the groups of peers through which transactions spread), which otherwise follows from the number
+    /// of members; a power of two. For tests and simulations of peers whose views differ.
     pub rows: Option<u32>,
     /// Bodies being fetched may take this much memory together; further ones wait.
     pub fetch_bytes_max: u64,
@@ -117,7 +118,8 @@ impl Identity {
     }
 }
 
-/// How far an incarnation may lie after its start, in ms; `entropy` chooses within. Short enough that a start a minute later has a higher one.
+/// How far an incarnation may exceed the wall time of its start, in ms; `entropy` picks the offset. Small enough that a start a minute
+/// later has a higher incarnation.
 pub const INCARNATION_SPREAD_MS: u64 = 1 << 16;
 /// 2025-01-01T00:00:00Z, in ms. A clock that shows less has not been set since the machine was switched on.
 const CLOCK_IS_SET_FROM_MS: u64 = 1_735_689_600_000;

@@ -1,5 +1,8 @@
-//! State shared by all subsystems: configuration, identity, the time of the current input, outputs, timers, operation tokens and
-//! signals to other subsystems.
+//! `Context`: the state that `Peer` passes to every subsystem. It holds the configuration, the identity, the time of the current input, the
+//! timers, and the queues of outputs, evidence and signals to other subsystems.
+//!
+//! An *effect* is an output, such as a store write, that the driver (the code that does the I/O) carries out and answers with a later
+//! input. `Operations` tracks a subsystem's unanswered effects by token.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,9 +27,9 @@ const EVIDENCE_CHARS_MAX: usize = 200;
 pub(crate) enum Phase {
     #[default]
     Running,
-    /// Its leaving record is being signed.
+    /// The record that tells other peers to forget this peer is being signed.
     Leaving,
-    /// It has said goodbye on every link.
+    /// The peer has said goodbye on every link.
     Disconnected,
 }
 
@@ -50,14 +53,15 @@ pub(crate) struct StoreStatus {
     /// Transactions of open registers that were written since the start, and losses by damage. Private ones do not count, because
     /// every linked peer can see when this number changes.
     pub(crate) open_changes: u64,
-    /// Transactions published before this are not accepted, and are kept only if they are in the outbox.
+    /// Transactions published before this are not accepted. They are kept only if they are in the outbox, that is, if no other peer is
+    /// known to hold them.
     pub(crate) floor: WallTime,
     /// Why nothing can be written.
     pub(crate) fault: Option<StoreFault>,
 }
 
 impl StoreStatus {
-    /// Records that a transaction was written; `private` as in its header.
+    /// Records that a transaction was written. `private`: the id of its register, if that is private.
     pub(crate) fn note_transaction(&mut self, private: Option<RegisterId>) {
         self.open_changes += u64::from(private.is_none());
     }

@@ -1,4 +1,7 @@
-//! Transactions and records as signed values: read once by `peer/wire`, stored and relayed verbatim.
+//! The two signed values that peers exchange. An *envelope* is a transaction's header with the signature and certificate of its origin, the
+//! peer that published it. A *record* is a peer's description of itself.
+//!
+//! `peer/wire` decodes each once. The signed bytes are kept beside the decoded form, and are stored and relayed verbatim.
 
 use std::sync::{Arc, OnceLock};
 
@@ -25,7 +28,8 @@ pub struct Header {
     pub register: String,
     /// The id of the register, if it is private.
     pub private: Option<RegisterId>,
-    /// As `sequence`, within one open register; partial peers deliver in this order. 0: not numbered, or of a private register.
+    /// As `sequence`, within one open register. Peers that hold only some open registers deliver in this order. 0: not numbered, or of a
+    /// private register.
     pub register_sequence: u64,
     /// When the origin accepted it. It was published at the same time, unless no peer was reachable.
     pub published: WallTime,
@@ -145,7 +149,7 @@ impl Envelope {
         self.digest.get_or_init(|| certificate_digest(&self.certificate))
     }
 
-    /// The same with the digest of its certificate, which then is not computed again.
+    /// Sets the cached digest of the certificate, so that it is not computed again.
     #[must_use]
     pub fn with_certificate_digest(self, digest: Hash) -> Self {
         Self { digest: digest.into(), ..self }
@@ -340,8 +344,8 @@ impl SignedRecord {
     }
 }
 
-/// SHA-256 of (peer, incarnation, sequence), the numbers as 8 bytes little-endian each: a record as a summand of the digest
-/// that a `RecordsRequest` carries.
+/// Identifies one version of a peer's record: SHA-256 of (peer, incarnation, sequence), the numbers as 8 bytes little-endian each. The
+/// digest in a `RecordsRequest` is the sum of these marks.
 pub fn mark(peer: &PeerId, record: &Record) -> TxId {
     let numbers = [record.incarnation.to_le_bytes(), record.sequence.to_le_bytes()];
     TxId::from_bytes(sha256(&[peer.as_bytes(), &numbers[0], &numbers[1]]))

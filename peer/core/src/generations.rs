@@ -1,9 +1,12 @@
-//! A map that forgets its oldest entries, a whole generation at a time. Removing them one by one would cost a cache miss each.
+//! A bounded map that forgets its oldest entries, a whole generation at a time. Removing them one by one would cost a cache miss each.
+//!
+//! New keys go into `young`. When that has `N` keys it becomes `old`, and the previous `old` is dropped.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 
-/// Keeps the last `N` new keys, and at most twice as many. Hash tables are filled to seven eighths, so such an `N` wastes least.
+/// Keeps the last `N` new keys, and at most twice as many. A hash table grows when it is seven eighths full, so an `N` of seven eighths of
+/// a power of two wastes least memory.
 #[derive(Debug)]
 pub(crate) struct Generations<K, V, const N: usize> {
     // tidy: never iterated

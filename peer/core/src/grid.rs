@@ -1,4 +1,7 @@
-//! Rows of the grid: how many there are, which peer is in which, and which links they ask for (docs/internals/dissemination.md).
+//! The grid: how many rows there are, which peer is in which, and which peers to dial (docs/internals/dissemination.md).
+//!
+//! A *row* is a group of peers. A peer links to all peers of its own row and to a few of every other row. A transaction thus spreads in two
+//! hops: its origin pushes it to a *head* in each row, and the head relays it to the rest of that row.
 //!
 //! Row = H(peer id) mod R, R a power of two near the square root of the number of peers, as in Kelips'
 //! affinity groups. Pure arithmetic over ids.
@@ -19,7 +22,7 @@ pub(crate) fn rows(peers: usize, standing: u32) -> u32 {
     if peers < peers_min {
         return 1;
     }
-    // Between R and 2R rows the middle, on the scale of ratios, is 2R² peers.
+    // R rows suit R² peers and 2R rows suit 4R². The count changes around their geometric mean, 2R² peers.
     let mut rows = if standing > 1 { standing } else { 4 };
     while rows < ROWS_MAX && peers * 100 > 2 * (rows as usize).pow(2) * (100 + HYSTERESIS_PERCENT) {
         rows *= 2;
@@ -108,8 +111,8 @@ pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
 }
 
-/// A transaction's rank of a candidate in its row: the smallest is the head. Depends on both ids alone, so
-/// that every peer can tell afterwards which one the origin must have chosen.
+/// The rank of a peer as head for this transaction: in each row the smallest rank wins. Depends on the two ids alone, so that every peer
+/// can tell afterwards which head the origin must have chosen.
 pub fn rank(tx: &TxId, peer: &PeerId) -> u64 {
     mix(tx.prefix() ^ peer.prefix().rotate_left(32))
 }
@@ -121,7 +124,7 @@ pub(crate) fn heads(tx: &TxId, row: u32, mean: f64) -> usize {
     mean.floor() as usize + usize::from(lot < mean.fract())
 }
 
-/// A peer's own order of the candidates of a row: spreads links evenly.
+/// Sort key by which `me` prefers the peers of a row, smallest first. It differs from peer to peer, which spreads links evenly.
 pub(crate) fn preference(me: &PeerId, other: &PeerId) -> u64 {
     mix(me.prefix() ^ other.prefix().rotate_left(17))
 }

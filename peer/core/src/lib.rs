@@ -1,4 +1,5 @@
-//! The peer as a pure state machine: `peer.rs` says which subsystem handles what.
+//! The protocol of one peer in a peer-to-peer transaction network, as a pure state machine. Start at `peer.rs`, which says which subsystem
+//! handles what.
 //!
 //! This crate uses no socket, disk, clock or entropy: time and a random seed are passed in, and all side effects are returned as
 //! values. The same code runs in the real peer (`sorcha-peer`) and, by the thousand, in the simulator (`sorcha-peer-sim`).

@@ -95,7 +95,7 @@ pub enum Message {
     },
     /// A transaction.
     Push(Push<Carried>),
-    /// The sender holds these.
+    /// The sender holds these transactions.
     Announce {
         /// Salt of the short ids.
         salt: u64,
@@ -140,7 +140,7 @@ pub enum Message {
         /// All chunks that it has so far.
         chunks: ChunkSet,
     },
-    /// The sender does not hold these.
+    /// The sender does not hold these transactions.
     Unavailable {
         /// What was asked for.
         ids: Vec<TxId>,
@@ -170,7 +170,7 @@ pub enum Message {
         records: Vec<Arc<SignedRecord>>,
         /// Whether the receiver should forward them.
         news: bool,
-        /// They are renewals that travel along the rows of the grid, not by gossip.
+        /// The records are periodic renewals that travel along the rows of the grid, not by gossip.
         routed: bool,
     },
     /// Reports members that did not answer a dial.
@@ -268,7 +268,7 @@ pub struct Hello {
     pub quiet: bool,
 }
 
-/// What a ping tells a peer that supports quiet links.
+/// What a ping tells a peer that supports quiet links, which are pinged seldom while they are idle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PingNotice {
     /// The receiver is to keep the heartbeat on this link, so that it notices when the sender fails.
@@ -360,7 +360,7 @@ impl Push {
 }
 
 impl<E> Push<E> {
-    /// The same with another envelope, or the same envelope in another form.
+    /// This push with another envelope, or with the same envelope in another form.
     pub fn with<F>(self, envelope: F) -> Push<F> {
         let Self { envelope: _, body, rows, head, hops, chunks_follow } = self;
         Push { envelope, body, rows, head, hops, chunks_follow }
@@ -379,7 +379,7 @@ impl From<Push> for Message {
 pub struct Sync {
     /// Chosen by the initiator.
     pub round: u64,
-    /// Adjacent or not, in order.
+    /// The ranges to compare, in order; there may be gaps between them.
     pub ranges: Vec<SyncRange>,
     /// What the round compares.
     pub scope: Scope,

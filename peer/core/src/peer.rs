@@ -1,4 +1,5 @@
-//! One peer: which subsystem handles which input, timer, message and signal.
+//! `Peer`, the state machine of one peer. This file dispatches each input, timer, message and signal to the subsystem that handles it. The
+//! driver (the code that does the I/O) calls `handle`, then drains `poll_output` and waits for the next input or `poll_deadline`.
 //!
 //! Each subsystem owns its state and may read and call lower-level subsystems. Anything that concerns higher-level ones is routed
 //! here, or in `peer/procedures` if several take part.
@@ -220,7 +221,8 @@ impl Peer {
             Timer::Offers => dissemination.exchange_offers(&mut membership.network(links, ctx)),
             Timer::HeldBack => dissemination.release_held_back(links, ctx),
             Timer::SyncPeriodic => {
-                // A digest neither empties the outbox nor shows that this peer has caught up.
+                // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this peer has caught up, or
+                // that another peer holds the transactions in the outbox.
                 if !sync.agreement.skip_round(&ctx.store) || !sync.is_caught_up || durability.outbox.len() > 0
                 {
                     sync.enqueue_random(links, ctx);
@@ -303,7 +305,7 @@ impl Peer {
         let Self { context: ctx, links, membership, dissemination, sync, durability, registers, .. } = self;
         let is_offered = links.get(link).is_some_and(|session| session.knows_registers);
         match message {
-            // The answers would be frames that the hello of the remote peer does not offer.
+            // Ignored if the remote peer's hello announced no support for these messages: it could not read the answers.
             Message::RegisterDigest { .. }
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }

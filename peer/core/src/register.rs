@@ -1,4 +1,7 @@
-//! The values by which the core, the store and the wire speak of registers (docs/internals/registers.md).
+//! Types about registers that the core, the store and the wire format share (docs/internals/registers.md).
+//!
+//! A *register* is a named series of transactions. Any peer may hold an *open* register. Only members get a *private* register, and its
+//! signed *declarations* say which peers are members and writers.
 
 use std::sync::Arc;
 
@@ -84,7 +87,7 @@ pub enum Presence {
 }
 
 impl Presence {
-    /// Of a stored transaction; `private` as in its header.
+    /// The presence of a stored transaction. `private`: the id of its register, if that is private.
     pub fn of(private: Option<RegisterId>) -> Self {
         private.map_or(Self::Open, Self::Private)
     }
@@ -104,11 +107,11 @@ pub struct StoredRegister {
 pub struct RegisterUpdate {
     /// The register.
     pub id: RegisterId,
-    /// Replace the stored ones. None: the register is forgotten.
+    /// Replace the stored declarations. Empty: the register is forgotten.
     pub declarations: Vec<Arc<SignedDeclaration>>,
-    /// The last valid transaction of each origin, by origin. The store sets later ones aside, and all of other origins: it then
-    /// neither serves, compares nor delivers them, and those of this peer return to the outbox. Transactions that were set aside
-    /// and are valid again are restored, as new arrivals.
+    /// The last valid transaction of each origin (publishing peer), sorted by origin. The store sets aside later transactions, and all
+    /// transactions of origins that are not listed: it then neither serves, compares nor delivers them, and those of this peer return to
+    /// the outbox. Transactions that were set aside and are valid again are restored, as new arrivals.
     pub last_valid: Vec<(PeerId, TransactionNumber)>,
 }
 
@@ -119,7 +122,7 @@ impl RegisterUpdate {
     }
 }
 
-/// What a declaration makes of [`RegisterUpdate::last_valid`].
+/// Computes [`RegisterUpdate::last_valid`] from a declaration.
 pub fn last_valid_by(declaration: &Declaration) -> Vec<(PeerId, TransactionNumber)> {
     let last_of = |peer| Some((PeerId::of_uri(peer), declaration.last_valid(peer)?));
     let mut last_valid: Vec<_> = declaration.peers().filter_map(last_of).collect();

@@ -1,5 +1,6 @@
-//! The private registers that this peer is or was a member of. Every subsystem asks this table before it sends or accepts anything
-//! of a private register.
+//! The private registers that this peer is or was a member of. A private register is a named series of transactions that only its members
+//! get; signed *declarations* list its members, writers and owners. Every subsystem asks this table before it sends or accepts anything of
+//! a private register.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,16 +17,17 @@ use crate::register::{
 use crate::types::{PeerId, Time, WallTime};
 use crate::view::Size;
 
-/// Registers beyond which only those of this peer's trust domain are admitted, so that a partner cannot take all room.
+/// Once the table has this many registers, only those of this peer's trust domain are admitted, so that a partner cannot fill it.
 const FOREIGN_UP_TO: usize = REGISTERS_MAX / 4 * 3;
 
 /// A name conflict ends when the other register was not offered for this long. Its members offer it again a minute after a refusal.
 const CONFLICT_ENDS_AFTER: Duration = Duration::from_secs(600);
 
-/// The members of a register, by id. Registers with the same members share one.
+/// The members of a register, sorted by id. Registers with the same members share one allocation.
 pub(crate) type HolderSet = Arc<[PeerId]>;
 
-/// Values of one kind that are shared at a time; registers with further ones keep their own copy. Guess: many more than holder sets.
+/// Values that one `SharedValues` remembers. When it is full it starts again empty, which costs only duplicate copies. Guess: many more
+/// than there are holder sets.
 const SHARED_MAX: usize = 1024;
 
 /// One copy of values that many registers have in common.
@@ -65,11 +67,11 @@ pub(crate) struct NameConflict {
     id: RegisterId,
     /// The signer of its declaration.
     pub(crate) signer: Arc<str>,
-    /// `None`: it was offered since the last [`RegisterTable::expire_conflicts`].
+    /// When the conflict ends. `None`: the other register was offered since the last [`RegisterTable::expire_conflicts`].
     ends: Option<Time>,
 }
 
-/// One private register: its encoded declarations, and what they say that is needed for each transaction.
+/// One private register: its encoded declarations, and the facts from them that are needed for each transaction.
 #[derive(Debug)]
 pub(crate) struct Register {
     encoded: Box<[EncodedDeclaration]>,
@@ -131,7 +133,7 @@ impl Register {
 pub(crate) struct Admitted {
     /// Members before the change that are none any more.
     pub(crate) removed: Vec<PeerId>,
-    /// A peer's register of the same name that the operator's has replaced.
+    /// Another register of the same name that the new one has replaced: it was no longer in use here, or the new one is the operator's.
     pub(crate) replaced: Option<RegisterId>,
 }
 
@@ -209,7 +211,7 @@ impl RegisterTable {
         shared
     }
 
-    /// Whether `peer` may be sent anything about a transaction; `private` as in its header.
+    /// Whether `peer` may be sent anything about a transaction. `private`: the id of the transaction's register, if that is private.
     pub(crate) fn may_tell(&self, private: Option<RegisterId>, peer: &PeerId) -> bool {
         private.is_none_or(|id| self.get(&id).is_some_and(|register| register.is_shared_with(peer)))
     }

@@ -1,4 +1,5 @@
-//! Penalty points for misbehaving peers, which decay over time.
+//! Penalty points for misbehaving peers. Each piece of evidence (a bad signature, body or frame) adds points, which decay over time. A peer
+//! with many points is first graylisted, then banned temporarily.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

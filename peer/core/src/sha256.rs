@@ -1,4 +1,5 @@
-//! SHA-256 (FIPS 180-4), by which ids, trees and certificates are named. Peers spend much of their time on it.
+//! SHA-256 (FIPS 180-4) for ids, Merkle trees and certificate digests. Peers spend much of their time on it, so a program can install a
+//! faster implementation with `hash_by`.
 
 use std::sync::OnceLock;
 

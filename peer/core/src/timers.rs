@@ -1,11 +1,12 @@
-//! Deadlines of all subsystems, each for one purpose.
+//! The deadlines of all subsystems, at most one for each `Timer`. Subsystems set them through `Context`. `Peer` reports the earliest to its
+//! driver, and on `Input::Tick` runs the handler of each timer that is due.
 
 use litemap::LiteMap;
 
 use crate::event::Wake;
 use crate::types::Time;
 
-/// What a deadline is for, in the order in which those that are due fire.
+/// What a deadline is for. Timers that are due together fire in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     Dial,

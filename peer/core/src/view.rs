@@ -10,7 +10,7 @@ use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 /// How well the peer is linked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum State {
-    /// Linked as the grid wants, or alone by configuration.
+    /// All links that the grid (the rows of peers through which transactions spread) needs are up, or the peer is alone by configuration.
     Online,
     /// Fewer links than the grid wants.
     Degraded,
@@ -56,7 +56,7 @@ pub struct StatusView {
     pub store_fault: Option<String>,
     /// Transactions accepted here that no other peer is known to hold durably.
     pub outbox: u64,
-    /// Of those, the ones of open registers, as far as they are tracked in memory.
+    /// The part of `outbox` that is in open registers, as far as it is tracked in memory.
     pub outbox_open: u64,
     /// Since this start one round of reconciliation has ended with nothing missing here, or no other peer is known.
     pub caught_up: bool,
@@ -85,13 +85,13 @@ pub struct StatusView {
 pub struct RegisterCounts {
     /// This peer is a member.
     pub held: usize,
-    /// It is a member, and the operator has founded the register.
+    /// This peer is a member, and the operator has founded the register.
     pub of_operator: usize,
-    /// It is the only member, so its disk holds the only copy.
+    /// This peer is the only member, so its disk holds the only copy.
     pub single_holder: usize,
     /// There are other members, and none is linked.
     pub unlinked: usize,
-    /// It was removed, and keeps what it had.
+    /// This peer was removed as a member, and keeps the transactions that it had.
     pub removed: usize,
     /// Another register of the same name lists this peer, and is ignored.
     pub conflicts: usize,
@@ -147,11 +147,11 @@ pub struct OutboxView {
     pub id: TxId,
     /// How long it has been waiting.
     pub age: Duration,
-    /// How often a linked peer has said that it does not hold it.
+    /// How often a linked peer has answered that it does not hold the transaction.
     pub denied: u32,
     /// Why it is considered undeliverable; empty while it waits for links or is in flight.
     pub undeliverable: String,
-    /// It has returned because this peer was removed as a writer. Discarding it deletes it.
+    /// The transaction is back in the outbox because this peer was removed as a writer. Discarding it deletes it.
     pub is_returned: bool,
     /// The full name of its register, if that is private.
     pub private: Option<String>,

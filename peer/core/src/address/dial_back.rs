@@ -17,7 +17,7 @@ const RESULT_AGE_MAX: Duration = Duration::from_secs(3600);
 const RESULTS_MAX: usize = 64;
 /// Peers asked in quick succession after a change, before the ordinary interval begins. Guess: one may be wrong, two may disagree.
 const QUICK_REQUESTS: usize = 3;
-/// Pause between these.
+/// Pause between the first `QUICK_REQUESTS` requests.
 const QUICK_INTERVAL: Duration = Duration::from_secs(2);
 /// Addresses advertised at most: a record has room for eight, and a remote peer tries one after the other.
 const ADVERTISED_MAX: usize = 4;

@@ -1,4 +1,7 @@
-//! Inputs of the core: external events and the results of effects.
+//! Inputs of the core, the peer's state machine without I/O. The driver (the code that does the I/O) passes each to `Peer::handle`.
+//!
+//! An input is an external event, or the result of an *effect*: an output that asked the driver to sign, verify, store, load or dial. A
+//! result carries the token `op` of its effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +57,7 @@ pub enum Input {
     },
     /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
     CertificateChanged,
-    /// Send these transactions to other peers now. Those not in the outbox are skipped.
+    /// Send these transactions to other peers now. Those not in the outbox (no other peer is known to hold them) are skipped.
     RetryOutbox {
         /// The transactions.
         ids: Vec<TxId>,
@@ -243,7 +246,7 @@ pub struct OutboxItem {
     pub key: SyncKey,
     /// Its register, if that is private.
     pub private: Option<RegisterId>,
-    /// It is set aside, because this peer was removed as a writer of the register.
+    /// The transaction is set aside, because this peer was removed as a writer of the register.
     pub is_returned: bool,
 }
 
@@ -341,7 +344,7 @@ pub enum StoreFault {
 /// One step of retention.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RetentionStep {
-    /// Transactions published before this are removed and not accepted again. Moves back only to `floor_max`.
+    /// Transactions published before this are removed and not accepted again. Moves back only to `RetentionLimits::floor_max`.
     pub floor: WallTime,
     /// Transactions removed by this step.
     pub removed: u64,

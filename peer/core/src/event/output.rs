@@ -1,4 +1,7 @@
-//! What the core wants done, and when it wants to be woken.
+//! Outputs of the core, the peer's state machine without I/O: what its driver shall do, and why the core wants to be woken.
+//!
+//! The driver takes them from `Peer::poll_output`. An output with a token `op` is an *effect*: the driver answers it with an input that
+//! carries the same token.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,15 +55,15 @@ pub enum Output {
         /// Human-readable reason, for the log.
         reason: String,
     },
-    /// The remote peer of a link that this peer dialled may have a new certificate. If the link was opened with another one, open a new
-    /// link and keep the old one meanwhile; not answered.
+    /// The remote peer of a link that this peer dialled may have a new certificate. If the link was opened with a different certificate,
+    /// open a new link and keep the old link meanwhile; not answered.
     RenewLink {
         /// The link.
         link: LinkId,
         /// The new certificate, DER.
         certificate: Bytes,
     },
-    /// Sign the header of a transaction. One signature may cover several headers, but only of the same `private`.
+    /// Sign the header of a transaction. One signature may cover several headers, but only if their field `private` is equal.
     Sign {
         /// Answered by `Signed`.
         op: OpId,
@@ -341,7 +344,7 @@ pub enum SubmitRefused {
     TooFewHolders {
         /// Its full name.
         register: String,
-        /// The submission's level.
+        /// The number of other peers that the submission wanted as holders.
         wanted: u32,
         /// Other members.
         others: usize,
@@ -376,7 +379,8 @@ pub struct RetentionLimits {
     pub bytes_max: u64,
     /// Transactions published at or after this are kept, regardless of the other limits.
     pub keep_from: WallTime,
-    /// A later floor was caused by a clock that was ahead, and is moved back to this.
+    /// Upper bound of the floor, the publication time before which nothing is kept or accepted. A later floor was caused by a clock that
+    /// was ahead, and is moved back to this.
     pub floor_max: WallTime,
 }
 

@@ -1,7 +1,9 @@
-//! Flow control for bulk data (chunks and reconciliation), paced by acknowledgements, per link and in total.
+//! Flow control for bulk data: chunks of large bodies, and stored transactions that a remote peer has requested. Each link has a `Bulk`
+//! queue. An item is loaded from the store and sent only while the unacknowledged bytes fit the link's window. `table.rs` applies a second
+//! window to all links together. Pings sent beside the data (*probes*) measure the queueing delay and resize both windows.
 //!
-//! Live items go first on their link and are exempt from the total limit. They are chunks that follow their header, and
-//! transactions fetched after an announcement.
+//! *Live* items go first on their link and are exempt from the total limit. They are chunks that follow their header, and transactions
+//! fetched after an announcement.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -46,7 +48,7 @@ pub(crate) enum Item {
     Envelope(TxId),
     /// An envelope requested after an announcement: urgent.
     Fetched(TxId),
-    /// The same by short id. The remote peer may not be entitled to the whole id.
+    /// As `Fetched`, but requested by short id. The remote peer may not be entitled to the whole id.
     Announced(TxId),
     /// An envelope with its full certificate, because the remote peer could not resolve the reference.
     Whole(TxId),
@@ -91,7 +93,7 @@ pub(crate) struct Bulk {
     /// Set if large data broke the last link to this peer. Chunks wait until this time, and then the first is a trial. While it is
     /// set, at most one frame is in flight.
     pub(super) careful_until: Option<Time>,
-    /// Whether the last large frame was acknowledged; `None`: none was sent.
+    /// Whether the last large frame was acknowledged; `None`: no large frame has been acknowledged or has timed out yet.
     pub(super) large_passed: Option<bool>,
     /// This link's share of the total bytes in flight.
     pub(super) counted: u32,
@@ -127,7 +129,7 @@ impl Bulk {
         let items = if live { &mut self.live } else { &mut self.queue };
         let first = match self.careful_until {
             None => 0,
-            // Chunks wait until then, and go after all others.
+            // Chunks wait until `careful_until`, and go after all other items.
             Some(until) => {
                 let small = items.iter().position(|item| !matches!(item, Item::Chunk(..)));
                 small.or((now >= until).then_some(0))?

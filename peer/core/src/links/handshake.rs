@@ -1,4 +1,8 @@
-//! Opening and closing of links, and the rules for all messages: hello comes first and only once, and messages are acknowledged.
+//! Opens and closes links (connections to other peers), sends messages on them, and checks each received frame before a subsystem sees it.
+//! `Peer` calls these methods of `Links`.
+//!
+//! The side that dialled sends a hello, and the other side answers with its own. No other message but a goodbye or an acknowledgement may
+//! come before the hello, and a second hello is a protocol violation. Numbered frames are acknowledged.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +55,7 @@ impl Links {
         }
     }
 
-    /// Sends a message that is usually numbered, so that the remote peer does not acknowledge it.
+    /// Sends a message without its usual sequence number, so that the remote peer does not acknowledge it.
     pub(crate) fn send_unnumbered(
         &mut self,
         link: LinkId,

@@ -1,4 +1,7 @@
-//! Link timers: heartbeats, pings and their timeouts, delayed acknowledgements, and the clock check.
+//! Timers of the links to other peers: heartbeats, pings and their timeouts, delayed acknowledgements, and the clock check.
+//!
+//! Most idle links are *quiet*: they are pinged seldom. Each peer asks one linked peer, its *watcher*, to keep the usual heartbeat. A
+//! missing pong raises an *alarm*, which spreads in pings and makes every peer check all its links (see `quiet.rs`).
 
 use std::time::Duration;
 
@@ -49,7 +52,7 @@ impl Links {
                     }
                     Liveness::Ping if phase == LinkPhase::Ready => {
                         pings.push((link, session.ping(members, now)));
-                        // The link may end, or have another notice, before its next heartbeat.
+                        // The link may time out, or have a further `PingNotice` to send, before its next heartbeat.
                         lower(if let Liveness::Fine(at) = session.liveness(now, interval) {
                             at
                         } else {
@@ -88,9 +91,9 @@ impl Links {
         }
     }
 
-    /// Chooses the responsive linked peer with the next id as this peer's watcher. The watched links thus form long chains, and if a
-    /// peer fails together with its watcher, the failure of another one raises the alarm. Peers that can be dialled go
-    /// first: any other may have no second link to carry its alarm.
+    /// Chooses the responsive linked peer with the next id as this peer's watcher. The watched links thus form long chains: if a peer fails
+    /// together with its watcher, the first live peer along the chain raises the alarm. Peers that can be dialled go first: any other peer
+    /// may have no second link to carry its alarm.
     fn choose_watcher(&mut self, ctx: &Context) {
         let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
         let able =
@@ -123,8 +126,8 @@ impl Links {
         }
     }
 
-    /// Handles the loss of the last link to a peer: remembers that it may have been cut because it was idle, and raises an alarm if a
-    /// watcher's link broke.
+    /// Handles the loss of the last link to a peer: remembers that the network may have cut the link because it was idle, and raises an
+    /// alarm if one of the two peers was the other's watcher.
     pub(crate) fn end_quiet(&mut self, session: &Session, ctx: &mut Context) {
         let is_lost = !session.unused && !session.superseded && !self.is_linked(&session.peer.id);
         let Some(quiet) = session.quiet.as_ref().filter(|_| is_lost) else { return };
@@ -179,7 +182,7 @@ impl Links {
         self.send(link, SendPriority::Control, ping, ctx);
     }
 
-    /// Follows the notice of a ping, and notes whose turn it is.
+    /// Handles a received ping: applies its notice (watch, unwatch or alarm), and notes which side pings next.
     pub(crate) fn take_ping(&mut self, link: LinkId, notice: Option<PingNotice>, ctx: &mut Context) {
         let now = ctx.now.time;
         if notice == Some(PingNotice::Alarm) && !self.quiet_limits.is_alarmed(now) {

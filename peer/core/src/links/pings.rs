@@ -1,4 +1,5 @@
-//! Callers that wait for the answer to a ping.
+//! Tracks the pings that callers have requested with `Input::Ping` to measure a round trip, until the pong arrives or the link ends.
+//! Heartbeat pings are not tracked here.
 
 use std::collections::VecDeque;
 
@@ -9,7 +10,7 @@ const WAITING_MAX: usize = 256;
 
 #[derive(Debug)]
 struct PendingPing {
-    /// Names the caller.
+    /// Comes back in the reply to the caller.
     token: u64,
     link: LinkId,
     sent_at: Time,

@@ -1,4 +1,5 @@
-//! Decides how long a link may be idle without a ping (docs/internals/discovery.md#quiet-links).
+//! Decides how long a link may be idle without a ping (docs/internals/discovery.md#quiet-links). A *quiet* link is pinged only once in
+//! several heartbeat intervals, which saves most heartbeats of a peer with many links.
 //!
 //! Each peer asks one linked peer to watch it, and only that link keeps the usual heartbeat. A peer that misses a pong raises an alarm,
 //! which pings carry over all links of the network: every peer then checks all its links, as if none had been quiet.
@@ -12,10 +13,10 @@ use crate::view::Size;
 
 /// Heartbeat intervals between the pings of a quiet link.
 const QUIET_INTERVALS: u32 = 9;
-/// Upper bound of that time, unless the interval is longer: below the 50 s of haproxy's packaged configuration, and the 60 s of nginx,
-/// of AWS's load balancers and of the transport's HTTP/2 pings.
+/// Upper bound of the time between the pings of a quiet link, unless the heartbeat interval is longer: below the 50 s of haproxy's packaged
+/// configuration, and the 60 s of nginx, of AWS's load balancers and of the transport's HTTP/2 pings.
 const QUIET_MAX: Duration = Duration::from_secs(45);
-/// How long a new link is not quiet: the transport moves to another rung if a link is cut within this time.
+/// How long a new link is not quiet: if a link is cut within this time, the peer moves to another kind of transport.
 const NEW_FOR: Duration = Duration::from_secs(10);
 /// Heartbeat intervals for which no link is quiet after an alarm, and no further alarm is relayed. Frequent alarms, true or false, thus
 /// cost little more than the usual heartbeats. Guess: twice the time until a silent link ends.
@@ -42,7 +43,7 @@ pub(crate) struct QuietLink {
     turn: Turn,
     /// The first ping since the remote peer was last heard.
     probed: Option<Time>,
-    /// The missing answer to that ping has raised an alarm.
+    /// When the remote peer was last heard, if the silence since then has raised an alarm.
     reported: Option<Time>,
     /// The longest silence that the link has survived.
     proved: Duration,
@@ -68,7 +69,7 @@ impl QuietLink {
         let is_quiet = heard >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
         let pause =
             if is_quiet { (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval) } else { interval };
-        // The lead is longer than most one-way delays: 0.3 s or more by default.
+        // The side whose turn it is pings a sixteenth earlier. That lead is longer than most one-way delays: 0.3 s or more by default.
         if self.turn == Turn::Local { pause * 15 / 16 } else { pause }
     }
 
@@ -155,7 +156,7 @@ impl QuietLimits {
 
     /// The heartbeat of a new link to this incarnation of a peer.
     pub(super) fn start_link(&self, peer: &PeerId, incarnation: u64, now: Time) -> QuietLink {
-        // If the peer was restarted, its end explains the lost link.
+        // If the peer has restarted since, the restart explains the lost link, and the limit does not apply.
         let cut = self.cut.get(peer).filter(|(cut, _)| *cut == incarnation);
         let quiet_from = cut.map_or(self.alarm_until, |(_, until)| self.alarm_until.max(*until));
         QuietLink { quiet_from: quiet_from.max(now + NEW_FOR), ..QuietLink::default() }
@@ -186,8 +187,8 @@ impl QuietLimits {
         now < self.alarm_until
     }
 
-    /// Raises an alarm on these links. If one is in force already, the linked peers almost certainly know of it, so that no additional
-    /// ping is sent.
+    /// Raises an alarm on these links. If an alarm is in force already, the linked peers almost certainly know of it, so the notice waits
+    /// for the next regular ping.
     pub(super) fn raise_alarm<'a>(
         &mut self,
         links: impl Iterator<Item = &'a mut QuietLink>,

@@ -1,4 +1,5 @@
-//! State of one link: sequence numbers, acknowledgements, round-trip time and liveness.
+//! `Session`: the state of one link (a connection to another peer): sequence numbers, acknowledgements, round-trip time, liveness, and what
+//! the remote peer's hello has announced. `Links` holds all sessions and sends the frames that they build.
 //!
 //! A frame is acknowledged by [`Session::mark`]: at once for most frames, and for a transaction only when it is durable here.
 
@@ -152,12 +153,12 @@ pub(crate) enum Liveness {
     Dead,
 }
 
-/// How a peer is told that it is no member of a private register.
+/// How a peer is told that it is not a member of a private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RemovalNotice {
     /// By the declaration that removed it.
     Usual,
-    /// By what corrects a declaration that it has sent.
+    /// By declarations that correct an outdated one that the peer has sent (`Declarations::correction`).
     Correction,
 }
 
@@ -171,11 +172,11 @@ pub(crate) struct Session {
     pub(crate) transport: TransportKind,
     pub(crate) since: Now,
     pub(crate) phase: LinkPhase,
-    /// The row count that the remote peer last sent.
+    /// The remote peer's count of rows (the groups of peers through which transactions spread), as it last sent it.
     pub(crate) rows: u32,
-    /// Incarnation from its hello.
+    /// The number of the remote peer's current start, from its hello.
     pub(crate) incarnation: u64,
-    /// Set with `LinkPhase::Closing`: when it is closed if the other side does not do so first.
+    /// Set with `LinkPhase::Closing`: when this peer closes the link if the remote peer does not do so first.
     pub(crate) close_at: Option<Time>,
     /// The last sign of life.
     pub(crate) heard: Now,
@@ -189,21 +190,21 @@ pub(crate) struct Session {
     pub(crate) asks: RequestWindow,
     /// The other side can be dialled, as far as its record says.
     pub(crate) reachable: bool,
-    /// It has been the active link to its peer.
+    /// This link is or was the active link to its peer.
     pub(crate) stood: bool,
-    /// It was opened to a bootstrap address or to check that its peer is alive, not because the grid needs it.
+    /// The link was opened to a bootstrap address or to check that its peer is alive, not because the grid of rows needs it.
     pub(crate) visit: bool,
     /// The remote peer said goodbye because it has another link to this identity.
     pub(crate) superseded: bool,
-    /// It was closed on purpose, usually because the grid does not need it. That does not count as a failure of the peer.
+    /// The link was closed on purpose, usually because the grid does not need it. That does not count as a failure of the peer.
     pub(crate) unused: bool,
     /// The remote peer stores durably, so it counts as a holder.
     pub(crate) keeps: bool,
-    /// The remote peer supports private registers, chosen ones and relays.
+    /// The remote peer supports private registers, peers that hold only some open registers, and relayed links.
     pub(crate) knows_registers: bool,
     /// Both peers read offers of chunks.
     pub(crate) reads_offers: bool,
-    /// The last announcement of the remote peer was not numbered, so few other peers got it.
+    /// The remote peer's last announcement had no sequence number, which means that it went to only a few peers.
     pub(crate) announces_sparsely: bool,
     /// The open registers that the remote peer holds.
     pub(crate) holds: OpenRegisters,
@@ -220,7 +221,7 @@ pub(crate) struct Session {
     /// When the last ping was sent; `asked` is the first ping since the last pong.
     pinged: Option<Time>,
     asked: Option<Time>,
-    /// `None` if the remote peer expects a heartbeat, or no hello has arrived.
+    /// State for pinging an idle link seldom. `None` if the remote peer expects the usual heartbeat, or no hello has arrived.
     pub(super) quiet: Option<QuietLink>,
     /// Frames sent since the remote peer was last heard; `owes_since` is since when it owes an acknowledgement.
     unanswered: u32,
@@ -232,11 +233,11 @@ pub(crate) struct Session {
     watched: VecDeque<Watched>,
     /// This peer's own transaction that was pushed last, with or without its body.
     pub(crate) last_own: Option<TxId>,
-    /// Why this side ended it.
+    /// Why this side ended the link.
     pub(crate) ended: Option<String>,
     /// The remote peer violated the protocol.
     pub(crate) misbehaved: bool,
-    /// Transactions that were refused.
+    /// The latest transactions from the remote peer that this peer refused, so that each counts against it only once.
     refused: VecDeque<TxId>,
 }
 
@@ -280,7 +281,7 @@ impl Session {
         }
     }
 
-    /// Whether the remote peer holds the register of this transaction. Nothing of a transaction is sent to any other peer.
+    /// Whether the remote peer holds the register of this transaction. If not, it is sent nothing about the transaction.
     pub(crate) fn takes(&self, header: &Header, ctx: &Context) -> bool {
         match header.private {
             None => self.holds.contains(&header.register),
@@ -288,7 +289,7 @@ impl Session {
         }
     }
 
-    /// Whether the remote peer may learn that a transaction exists; `private` as in its header.
+    /// Whether the remote peer may learn that a transaction exists. `private`: the id of the transaction's register, if that is private.
     pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
         private.is_none() || self.knows_registers && ctx.registers.may_tell(private, &self.peer.id)
     }
@@ -345,7 +346,7 @@ impl Session {
         Frame { sequence, ack, ack_bits, message: message.for_reader_of(self.codings) }
     }
 
-    /// Any byte is a sign of life.
+    /// Records that something arrived from the remote peer, which counts as a sign of life.
     pub(crate) fn heard_at(&mut self, time: Time, wall: WallTime) {
         if let Some(quiet) = &mut self.quiet {
             quiet.note_heard(self.heard.time, time);
@@ -413,7 +414,7 @@ impl Session {
         }
     }
 
-    /// Whether the remote peer relays a routed renewal of a record to its row.
+    /// Whether the remote peer relays the periodic renewal of a peer record to its row. Support for quiet links implies that.
     pub(crate) fn relays_renewals(&self) -> bool {
         self.quiet.is_some()
     }
@@ -481,7 +482,7 @@ impl Session {
         self.refers_from.is_some_and(|from| from <= now)
     }
 
-    /// The remote peer could not resolve a reference: it gets full certificates until `from`.
+    /// The remote peer could not resolve a certificate reference: it gets full certificates until `from`.
     pub(crate) fn refer_later(&mut self, from: Option<Time>) {
         self.refers_from = self.refers_from.and(from);
     }

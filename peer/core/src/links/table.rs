@@ -1,7 +1,9 @@
-//! All sessions, and the active ("standing") link to each peer.
+//! `Links`: the state (`Session`) of every connection to another peer, and the one active ("standing") link to each peer. It also schedules
+//! acknowledgements, and shares the limit on bulk data among the links, round-robin.
 //!
-//! If two peers have two links, both keep the one on the better transport. On the same transport they keep the one dialled by the
-//! lower peer id, or the newer one if the same side dialled both. So both decide alike without negotiating.
+//! If there are two links to a peer, the link to its later process wins. Otherwise both peers keep the link on the better transport. On the
+//! same transport they keep the link dialled by the lower peer id, or the newer link if the same side dialled both. So both decide alike
+//! without negotiating.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, VecDeque};
@@ -31,7 +33,7 @@ pub(crate) struct Links {
     acks_due: BTreeSet<(Time, LinkId)>,
     /// A superset of the links that still wait for a hello.
     greeting: Vec<LinkId>,
-    /// Number of links, in any phase, that the grid does not need; usually zero.
+    /// Number of *visits*, in any phase: links opened only to bootstrap or to check that a peer is alive. Usually zero.
     visits: usize,
     mean_rtt_us: u64,
     /// Callers that wait for a pong.
@@ -157,7 +159,7 @@ impl Links {
         self.standing().filter(|session| session.visit).map(|session| session.peer.id).collect()
     }
 
-    /// Whether there is a visit: a link that the grid does not need.
+    /// Whether there is a visit: a link that is not needed for spreading transactions.
     pub(crate) fn has_visits(&self) -> bool {
         self.visits > 0
     }
@@ -196,7 +198,7 @@ impl Links {
         self.sessions.iter_mut().map(|(_, session)| session.as_mut())
     }
 
-    /// Ends the silence of all quiet links, and has their peers told.
+    /// Returns all quiet (seldom pinged) links to the usual heartbeat for a while, and has a ping tell their peers of the alarm.
     pub(super) fn raise_alarm(&mut self, now: Time, interval: Duration) {
         let links = self.sessions.iter_mut().filter_map(|(_, session)| session.quiet.as_mut());
         self.quiet_limits.raise_alarm(links, now, interval);
@@ -281,7 +283,7 @@ impl Links {
         }
     }
 
-    /// The next live item to be loaded for this link.
+    /// The next urgent ("live") item to load from the store for this link. Such items are exempt from the total window.
     pub(crate) fn next_live(&mut self, link: LinkId, now: Time) -> Option<Item> {
         let item = self.sessions.get_mut(&link)?.bulk.next(true, now)?;
         self.count_bulk(link);

@@ -11,7 +11,8 @@ use crate::types::bounds::IDS_PER_FRAME_MAX;
 
 /// Queueing delay that bulk data may add. RFC 6817 § 2.5 allows 100 ms; half still fills a path, because windows adjust at once.
 const TARGET: Duration = Duration::from_millis(50);
-/// A minimum expires after two such periods, because a path may get longer (RFC 6817 § 4.2, ten minutes).
+/// Length of one period of `RecentMinimum`. A minimum expires after two periods, because a path may get longer (RFC 6817 § 4.2, ten
+/// minutes).
 const LEAST_HOLDS: Duration = Duration::from_secs(300);
 /// One ping grows the window to at most twice the bytes in flight, as in TCP (RFC 5681 § 3.1), or shrinks it to no less than a
 /// quarter. Guess: it then converges in two or three pings.

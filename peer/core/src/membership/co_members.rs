@@ -1,5 +1,8 @@
-//! Links to the peers that hold the same registers, beyond those of the grid. A member that cannot be dialled is reached through a
-//! peer that is linked to both.
+//! Dials *co-members*: peers that hold the same registers (named series of transactions) as this peer. `Membership` calls this after the
+//! dials for the grid, the rows of peers through which transactions spread, whose links ignore registers.
+//!
+//! Links are wanted to the other members of private registers and, if some peers are *partial* (hold only some open registers), to peers
+//! that hold all open registers. A co-member that cannot be dialled is reached through a relay: a peer that is linked to both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +31,7 @@ const FULL_HOLDERS: usize = 3;
 #[derive(Debug, Default)]
 struct Target {
     retry: Retry,
-    /// Since when it has been without the link; `None` while it has it.
+    /// Since when the link to this peer has been missing; `None` while the link exists.
     missing_since: Option<Time>,
     /// Incarnation of its record at the last attempt. A peer that has started again is dialled at once.
     incarnation: Option<u64>,
@@ -53,7 +56,8 @@ fn neighbours_in(set: &[PeerId], me: &PeerId) -> Vec<PeerId> {
     distances.flat_map(|distance| [set[(own + distance) % len], set[(own + len - distance) % len]]).collect()
 }
 
-/// While some peers are partial, the grid no longer connects those that hold everything, nor every partial peer to one of them.
+/// The peers with all open registers that this peer should link to; empty if no peer is partial. With partial peers, the grid alone
+/// connects neither the full peers to each other nor every partial peer to a full peer.
 fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     let is_partial = ctx.config.holds.is_partial();
     if !is_partial && directory.roster.members.partial == 0 {
@@ -70,7 +74,8 @@ fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     neighbours_in(&full, &ctx.me)
 }
 
-/// Links through which `peer` may be reached, best first: it is linked to every peer of its row that can be dialled.
+/// Links to the peers that may relay to `peer`, best first. Those in its row come first, because `peer` is linked to every peer of its row
+/// that can be dialled.
 fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links) -> Vec<&'a Session> {
     let serves = |session: &&Session| session.knows_registers && session.transport != TransportKind::Relayed;
     let mut relays: Vec<&Session> = links.standing().filter(serves).collect();
@@ -158,7 +163,7 @@ impl CoMembers {
             if std::mem::replace(&mut target.incarnation, incarnation) != incarnation {
                 target.retry.reset();
             }
-            // The side that can dial goes first; of two equals the lower id.
+            // The side that can dial the other goes first; if both or neither can, the lower id does.
             let goes_first = (addresses.is_empty(), ctx.me) < (ctx.config.advertise.is_empty(), *peer);
             let is_for_grid = !addresses.is_empty() && directory.wanted.rows <= 1;
             let wait = YIELD_FOR * (u32::from(!goes_first) + u32::from(is_for_grid));

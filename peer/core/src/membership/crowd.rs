@@ -1,4 +1,5 @@
-//! Chooses which members to evict from a full roster.
+//! Chooses which members to evict when the roster, this peer's bounded table of known peers, is full. A member's *introducer* is the peer
+//! that first sent its record.
 //!
 //! A peer that introduces thousands of members, real or fake, must not crowd out those that other peers introduce. So members are
 //! grouped by introducer, and those of the most frequent introducer by the network of their address. The largest group loses a

@@ -1,4 +1,8 @@
-//! Decides what to dial and when: bootstrap addresses, members that the grid needs, and members that may be gone.
+//! Decides what to dial and when: bootstrap addresses, members (known peers) that the grid needs, and members that may be gone.
+//! `Membership` calls `Dialer::dial` whenever `Timer::Dial` fires.
+//!
+//! The *grid* divides the peers into rows. A peer needs a link to every member of its own row, and a few links into each other row. A link
+//! that the grid does not need is a *visit*. The peer's connectivity state follows from whether the needed links are up.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +27,8 @@ pub(super) const HIGHER_ID_WAIT: Duration = Duration::from_secs(1);
 /// While the grid lacks links, candidates are recomputed at least this often: a member that was skipped because of a pending dial
 /// may be needed after all. Guess.
 const MISSING_AGAIN: Duration = Duration::from_secs(10);
-/// The same interval after a new link. It may have been the last one missing, and the reported state depends on that. Guess.
+/// Delay from a new link until the candidates are recomputed. The link may have been the last one missing, and the reported state depends
+/// on that. Guess.
 const LOOKED_AFTER_LINK: Duration = Duration::from_secs(1);
 
 /// What a dial is for.

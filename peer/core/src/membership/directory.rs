@@ -1,4 +1,5 @@
-//! The members of the network, and the rows of the grid that follow from them.
+//! `Directory`: this peer's view of the network, which other subsystems read. It holds the records (signed self-descriptions) of all known
+//! peers, and the *grid* that follows from them: the division of the peers into rows, through which transactions spread.
 //!
 //! When the row count changes, links for the new count are dialled at once and the old links are kept, so both sets exist for a
 //! while (docs/internals/dissemination.md). Transactions are routed by the old count until the new links are up.

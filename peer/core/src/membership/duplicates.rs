@@ -1,4 +1,5 @@
-//! Detects two processes that run under one identity, distinguishes that from a restart, and rate-limits the reports.
+//! Detects two processes that run under one identity, distinguishes that from a restart, and rate-limits the reports. `rivals.rs` acts on
+//! the results. Each start of a process has a number, its *incarnation*, which it puts in its *record*, its signed self-description.
 //!
 //! Of two starts of one identity the later one wins: on every peer its record and links replace those of the earlier one. But a
 //! restarted peer also leaves records and links behind, and after a clock was set back they may even look later. So only the
@@ -32,7 +33,7 @@ const ENDED_AFTER: Duration = Duration::from_secs(20);
 /// A link that is being closed in favour of one to a later process of the same identity.
 #[derive(Debug)]
 pub(crate) struct SupersededLink {
-    /// When both were sent a ping.
+    /// When both processes were sent a ping.
     at: Time,
     /// The link to the later process.
     later: LinkId,
@@ -85,8 +86,8 @@ impl Duplicates {
         mine.max(self.shown)
     }
 
-    /// When a known start with a higher incarnation can be considered ended. Other peers keep its record until they get a still
-    /// higher one. This happens if the store has lost that start and the clock was set back since.
+    /// When a known start with a higher incarnation can be considered ended. Other peers keep its record until they get one with a still
+    /// higher incarnation. Such a start exists if the store has lost its incarnation and the clock was set back since.
     pub(crate) fn outlives(&self, mine: u64) -> Option<Time> {
         let shown = self.shown(mine);
         let later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > shown;
@@ -99,7 +100,7 @@ impl Duplicates {
         self.shown = self.shown.max(rival.record.record.incarnation.saturating_add(1));
     }
 
-    /// Whether a record of an earlier start was signed after this one, `mine`, had begun.
+    /// Whether the record of an earlier start was signed after this start, with incarnation `mine`, had begun.
     fn both_run(&self, earlier: &Record, mine: u64) -> bool {
         // An incarnation is slightly after its start time, or long after it if the clock was set back.
         let in_step = mine.saturating_sub(self.began) <= INCARNATION_SPREAD_MS + 1;
@@ -124,7 +125,8 @@ impl Duplicates {
         is_other && self.rival.as_ref().is_none_or(|rival| record.record.is_newer_than(&rival.record.record))
     }
 
-    /// Stores such a record after verification. Returns whether its process is certain to be running.
+    /// Stores a verified record that another process signed under this peer's identity. Returns whether that process is certain to be
+    /// running.
     pub(crate) fn met(&mut self, record: Arc<SignedRecord>, mine: u64, now: Time) -> bool {
         let knew = self.rival.as_ref().is_some_and(|rival| rival.runs);
         let runs = knew || record.record.incarnation < mine;

@@ -1,4 +1,5 @@
-//! State of record gossip: signing this peer's record, queued news (new records to forward), and rate limits for requests.
+//! State and rate limits for spreading *records*, the signed self-descriptions by which peers learn of each other. `Exchange` tracks the
+//! signing of this peer's record, and queues *news* (new records to forward) and reports of missing members. `records.rs` sends them.
 //!
 //! Each peer forwards news once to a few of its links, so that it reaches all peers in a few hops. A periodic exchange with a
 //! random peer repairs what gossip missed. Its interval is short after an exchange that found something and doubles otherwise, as
@@ -194,7 +195,7 @@ impl Exchange {
         Some(self.news_from.max(now + NEWS_BATCH))
     }
 
-    /// Remembers for `lasting` a report about a missing peer that is not known here. Returns whether the report is new.
+    /// Remembers, for the duration `lasting`, a report about a missing peer that is not known here. Returns whether the report is new.
     pub(crate) fn note_stranger(&mut self, missing: Missing, now: Time, lasting: Duration) -> bool {
         let is_known = |(_, at): &(Missing, Time)| now.since(*at) < lasting;
         if self.missed_strangers.get(&missing.peer).is_some_and(is_known) {

@@ -1,4 +1,7 @@
-//! Failure detection for members: failed dials, lost links, and how long each member has been unreachable.
+//! Failure detection for members (the other known peers): failed dials, lost links, and how long each member has been unreachable.
+//! `Membership` records these in `Contacts`, and asks it when a member may be dialled again and when to forget a member.
+//!
+//! `forget_after` is the configured time after which an unreachable member is forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +18,8 @@ const SLOW_TIMES: u32 = 5;
 /// Divisor of `forget_after` for a member that other peers also report missing. Guess: with 15 s until a silent link is closed,
 /// plus the time for the report to spread, all peers forget it within a minute.
 pub(crate) const MISSED_SHARE: u32 = 4;
-/// Divisor of `forget_after`: the time that an undialable member has to reconnect before it is reported missing. Guess: it redials
-/// within seconds. Adding the 15 s above and 15 s until a silent link is closed, all peers forget it within a minute too.
+/// Divisor of `forget_after`: the time that an undialable member has to reconnect before it is reported missing. Guess: it redials within
+/// seconds. Adding the 15 s from `MISSED_SHARE` and 15 s until a silent link is closed, all peers forget it within a minute too.
 pub(crate) const UNHEARD_SHARE: u32 = 8;
 
 /// Backoff for dialling a member that prefers another process with this peer's identity; doubles up to `SUPERSEDED_WAIT_MAX`. Dials
@@ -38,7 +41,7 @@ pub(crate) struct Contact {
     address: usize,
     /// Since when neither a dial nor a link worked.
     unreachable: Option<Time>,
-    /// A dial since then was not answered, or the member cannot be dialled.
+    /// A dial since `unreachable` was not answered, or the member cannot be dialled.
     pub(super) is_gone: bool,
     /// The member cannot be dialled, its link was lost, and it has not been reported missing yet.
     is_unheard: bool,

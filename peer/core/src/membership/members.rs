@@ -1,4 +1,5 @@
-//! The map of all members except the local peer.
+//! The map of all members (known peers) except the local peer, each with its newest record, the description that it has signed of itself.
+//! Digests and counts over the members are updated with each change.
 //!
 //! Peers that start with the same records share one map, copied on write. This matters only in the simulator, where thousands of
 //! peers would otherwise each build and keep a map of thousands of members.
@@ -22,7 +23,7 @@ pub(crate) struct Member {
     pub(super) heard: Time,
     /// Whether the record has an address. Cached, so that a scan of thousands of members reads no record.
     pub(crate) is_reachable: bool,
-    /// The peer that first sent its record, see [`super::crowd::introducer`].
+    /// One-byte hash of the peer that first sent its record, see [`super::crowd::introducer`].
     pub(super) introducer: u8,
     /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at startup.
     pub(super) certificate_since_s: u32,

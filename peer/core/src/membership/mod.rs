@@ -1,4 +1,8 @@
-//! Network membership: discovers peers, exchanges their records, dials them and forgets unreachable ones.
+//! Network membership: discovers peers, exchanges their records (signed self-descriptions), dials them and forgets unreachable ones. `Peer`
+//! calls `Membership` on timers, dial results, link events and membership messages.
+//!
+//! The known peers, or *members*, are kept in the *roster*. They are divided into the rows of a *grid*, which decides which links this peer
+//! needs: to all of its own row, and a few into each other row. A link that the grid does not need is a *visit*.
 
 mod bootstrap;
 mod co_members;
@@ -42,7 +46,7 @@ pub(crate) use self::directory::Directory;
 pub use self::members::KnownRecords;
 pub(crate) use self::records::RecordSource;
 
-/// What dissemination needs of the network: its members, and the links to some of them.
+/// What the subsystem that spreads transactions needs of the network: its members, and the links to some of them.
 pub(crate) struct Network<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) links: &'a mut Links,
@@ -280,8 +284,8 @@ impl Membership {
         let Some(session) = links.get_mut(link) else { return };
         let peer = session.peer.id;
         match reason {
-            // The other link takes over when its hello arrives, unless it leads to another process with this peer's identity.
-            // A relayed link says nothing of that: its replacement may fail with the relay.
+            // The other link takes over when its hello arrives, unless it leads to another process with this peer's identity. A relayed
+            // link is no sign of such a process, because its replacement may fail with the relay.
             GoodbyeReason::Duplicate
                 if stands
                     && session.phase == LinkPhase::Ready

@@ -1,4 +1,8 @@
-//! Peer records: signs this peer's record, verifies, stores and forwards those of other peers, and compares rosters.
+//! Peer records, the signed self-descriptions (addresses, site, software) by which peers learn of each other. These methods of `Membership`
+//! sign this peer's record, and verify, store and forward those of other peers.
+//!
+//! New records spread by gossip, as *news*. A periodic comparison of rosters (the sets of known records) with a random linked peer repairs
+//! what gossip missed. Each peer renews its record periodically, and a member whose record is not renewed is forgotten.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +29,7 @@ const NEWS_LINKS: usize = 4;
 /// Fan-out of the records of leaving peers, which no exchange repairs. With 12 copies six peers in a million are missed (e^-12;
 /// with 8 the soak test found one peer in 150 networks that missed one).
 const FAREWELL_LINKS: usize = 12;
-/// A routed record that follows the one before it sooner than this is treated as gossip, whose rate is limited. Guess.
+/// A routed record that arrives sooner than this after the same peer's previous record is treated as gossip, whose rate is limited. Guess.
 const RELAY_PAUSE: Duration = Duration::from_secs(10);
 /// Longer than the transport takes for a dial (20 s) and a hello.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(40);
@@ -46,7 +50,7 @@ pub(crate) enum RecordSource {
     Response,
     /// As news, or in a hello.
     Gossip,
-    /// As a renewal along the rows of the grid.
+    /// As a periodic renewal, sent to one peer of each row (group of peers) and relayed within the row; see `renewals.rs`.
     Routed,
 }
 
@@ -234,7 +238,7 @@ impl Membership {
             if from_itself {
                 renewals::relay(record, &self.directory, links, ctx);
             }
-            // The sender cannot keep anything but a renewal from being forwarded.
+            // Only a plain renewal stops here. Any other record is gossiped too, even if the sender marked it as routed.
             if periodic {
                 return;
             }

@@ -1,4 +1,7 @@
-//! Sends the periodic renewal of a record along the rows of the grid, so that each peer gets one copy where gossip brings four or more.
+//! Spreads the periodic renewal of a peer's record (its signed self-description), which shows that the peer is still alive.
+//!
+//! Peers are divided into *rows*. The renewing peer sends the record to its own row and to one peer of every other row, the *head*, which
+//! relays it within that row. So each peer gets one copy, where gossip brings four or more.
 //!
 //! Nothing is resent. A peer that is missed gets the renewal in its next exchange of records, before the earlier one expires.
 
@@ -46,7 +49,7 @@ pub(super) fn send_own(
     true
 }
 
-/// Relays a renewal that came from its own peer to this peer's row, unless that peer is in the row.
+/// Relays a renewal, received directly from the peer that it describes, to this peer's row. Does nothing if both are in the same row.
 pub(super) fn relay(record: &Arc<SignedRecord>, directory: &Directory, links: &mut Links, ctx: &mut Context) {
     let grid = &directory.in_use;
     let own_row = grid.row(&ctx.me);

@@ -1,4 +1,8 @@
-//! Handles two processes under one identity: the later one stays, the earlier one backs off, and the conflict is reported.
+//! Handles two processes under one identity: the later one stays, the earlier one backs off, and the conflict is reported. `duplicates.rs`
+//! holds the state and the rules of detection.
+//!
+//! Each start of a process has a number, its *incarnation*, which it puts in its *record*, its signed self-description. A link is
+//! *superseded* when a peer closes it in favour of a link to a later process of the same identity.
 
 use std::sync::Arc;
 use std::time::Duration;

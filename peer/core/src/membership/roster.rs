@@ -1,4 +1,6 @@
-//! Verified records of all members, and tombstones of those that are gone.
+//! `Roster`: the newest verified record (signed self-description) of every known peer, or *member*, and tombstones of those that are gone.
+//! It decides whether a received record changes anything. This table is local; it is not the signed roster of a network without an
+//! operator.
 //!
 //! Knows nothing of links. A tombstone keeps a forgotten member from coming back with a record that is
 //! not newer than the one it was forgotten with; a newer record, or the peer itself on a link, revives it.

@@ -1,4 +1,8 @@
-//! Procedures that several subsystems take part in, each with its steps in order.
+//! The methods of `Peer` that coordinate several subsystems, each with its steps in order: opening and ending links, results of store
+//! writes, reconciliation, bans, draining and shutdown. `peer.rs` calls them when it dispatches inputs and timers.
+//!
+//! In a *round* of reconciliation two peers compare their transactions and exchange the difference. A *drain* hands all transactions over
+//! to other peers.
 
 use super::Peer;
 use crate::ban::{Ban, Subject};
@@ -274,7 +278,8 @@ impl Peer {
         let Self { context: ctx, links, dissemination, durability, .. } = self;
         ctx.lifecycle.phase = Phase::Disconnected;
         if !ctx.registers.is_empty() {
-            // No member answers questions about them if this peer is removed from a register while it is stopped.
+            // Take delivered transactions out of the stored outbox now. If this peer is removed from a private register while it is
+            // stopped, no member will confirm later that it holds them.
             durability.tell_delivered(ctx);
         }
         dissemination.send_announcements(links, ctx);

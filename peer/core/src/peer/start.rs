@@ -1,4 +1,4 @@
-//! The state that a peer is started with.
+//! The state that the driver passes to `Peer::new`: mostly what it has read from the store.
 
 use crate::ban::Ban;
 use crate::membership::KnownRecords;
@@ -14,9 +14,9 @@ pub struct Start {
     pub seed: u64,
     /// Records kept from earlier runs, already verified.
     pub known: KnownRecords,
-    /// Transactions in the store.
+    /// Number of transactions in the store.
     pub held: u64,
-    /// Those of them that no other peer is known to hold, see [`Output::ListOutbox`](crate::Output::ListOutbox).
+    /// Number of stored transactions that no other peer is known to hold, see [`Output::ListOutbox`](crate::Output::ListOutbox).
     pub outbox: u64,
     /// What was published before this was removed by retention.
     pub floor: WallTime,

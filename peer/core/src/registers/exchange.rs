@@ -1,6 +1,8 @@
-//! How two members find the declarations that one of them lacks: digests, then a list of the part that differs, then declarations.
+//! Brings two linked peers to the same declarations (signed histories of members and roles) of the private registers that both belong to.
+//! One peer sends digests, the other lists its registers in the part of the id space that differs, and the first then sends and requests
+//! declarations. This file also tells a removed member of its removal.
 //!
-//! No step keeps state, and each is bounded. A peer that has admitted something sends a digest again, until both know the same.
+//! No step keeps state, and each is bounded. A peer that has admitted a declaration sends a digest again, until both know the same.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -38,7 +40,7 @@ fn bytes_of(signed: &SignedDeclaration) -> usize {
 }
 
 impl Outgoing {
-    /// The declarations of those of these registers that are shared with `peer`, as many as one answer takes.
+    /// The declarations of the registers in `ids` that are shared with `peer`, up to the limits of one answer.
     pub(super) fn of(ids: impl Iterator<Item = RegisterId>, peer: &PeerId, ctx: &Context) -> Self {
         let shared =
             ids.filter_map(|id| ctx.registers.get(&id)).filter(|register| register.is_shared_with(peer));
@@ -80,8 +82,8 @@ impl Outgoing {
     }
 }
 
-/// Sends the remote peer of a link the declarations that removed it from any of these registers. A member is sent those
-/// that removed this peer: if this peer has removed itself, no other may have them.
+/// Sends the remote peer of a link the declarations that removed it from any of these registers. If the remote peer is still a member, it
+/// is sent the declarations that removed this peer: if this peer has removed itself, no other peer may have them.
 pub(super) fn tell_if_removed(
     link: LinkId,
     ids: impl IntoIterator<Item = RegisterId>,
@@ -173,8 +175,8 @@ pub(crate) fn answer_list(
     tell_if_removed(link, other, links, ctx);
 }
 
-/// Tells the remote peer of a link that it is no member, if the declaration that it has sent shows that it needs more than the usual
-/// notice.
+/// Tells the remote peer of a link that it is not a member, if the declaration `sent` by it shows that `tell_if_removed` would not convince
+/// it.
 pub(super) fn tell_if_misled(link: LinkId, sent: &Declaration, links: &mut Links, ctx: &mut Context) {
     let id = sent.id();
     let (Some(session), Some(register)) = (links.get_mut(link), ctx.registers.get(&id)) else { return };

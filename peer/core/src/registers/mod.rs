@@ -1,6 +1,8 @@
-//! Keeps the declarations of private registers: verifies, admits and saves them, and tells the other members.
+//! Keeps the declarations of private registers: verifies, admits and saves them, and tells the other members. A private register is a named
+//! series of transactions that only its members get. A declaration is the signed history of its members, writers and owners; it comes from
+//! another peer, the local API or the operator.
 //!
-//! The table itself is in the context, because every subsystem asks it. `exchange` repairs what a member has missed.
+//! The `RegisterTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a member has missed.
 
 mod exchange;
 
@@ -72,7 +74,7 @@ impl Registers {
         ]
     }
 
-    /// Has a declaration verified, unless it is known or cannot count.
+    /// Requests verification of a declaration, unless it is already known or is refused at once.
     pub(crate) fn consider(
         &mut self,
         signed: Arc<SignedDeclaration>,
@@ -130,7 +132,7 @@ impl Registers {
         let token = if let Source::Caller(token) = source { Some(token) } else { None };
         let admitted = match admitted {
             Err(reason) => return refuse(&signed, source, reason, links, ctx),
-            // The caller is answered when it is durable, which an earlier write may not have achieved.
+            // The declaration is known, but an earlier write may have failed. Save again: the caller is answered only once it is durable.
             Ok(None) if token.is_some() => return self.save(id, token, ctx),
             Ok(None) => return,
             Ok(Some(admitted)) => admitted,
@@ -171,7 +173,7 @@ impl Registers {
             if removed.contains(peer) {
                 exchange::tell_if_removed(link, [id], links, ctx);
             } else if is_urgent {
-                // Also by a peer that has just removed itself: no other may know of it.
+                // This applies also if this peer has just removed itself: no other peer may know of that yet.
                 Outgoing { declarations: current.clone(), ..Outgoing::default() }.send(link, links, ctx);
             }
             self.to_tell.insert(*peer);
@@ -255,7 +257,8 @@ fn refuse(signed: &SignedDeclaration, source: Source, reason: String, links: &mu
             ctx.output(Output::DeclareReply { token, result });
         }
         Source::Link(link, from) => {
-            // The same answer for an unknown register and for one that is none of the sender's business.
+            // The answer is the same for an unknown register and for one that is not shared with the sender, so it does not reveal which
+            // registers exist.
             if !ctx.registers.may_tell(Some(id), &from) {
                 Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
                 exchange::tell_if_removed(link, [id], links, ctx);

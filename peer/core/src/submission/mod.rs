@@ -1,7 +1,9 @@
-//! Transactions of local applications: admitted, numbered, signed, durable, answered.
+//! Takes a transaction from a local application through these steps: check the limits, look up its idempotency key (if it has one), number
+//! it, sign it, store it durably, and reply. The driver performs the lookup, the signing and the write; `Peer` passes each result back
+//! here, and publishes the stored transaction.
 //!
-//! A submission takes the lowest free sequence number when it is signed. If it fails, the number is freed for the next submission. A gap
-//! remains if no further submission follows in this incarnation, or if the store cannot tell whether anything was written.
+//! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number is freed for the next one. A
+//! gap remains if no further submission follows before the peer restarts, or if the store cannot tell whether anything was written.
 
 mod numbers;
 mod permission;
@@ -143,7 +145,7 @@ impl Submissions {
             register: register.clone(),
             private,
             register_sequence: numbers.register_sequence,
-            // A clock that was set back must not produce a transaction that is already below the floor.
+            // A clock that was set back must not produce a transaction that is already older than retention allows (the floor).
             published: if private.is_some() { ctx.now.wall } else { ctx.now.wall.max(ctx.store.floor) },
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
@@ -197,7 +199,7 @@ impl Submissions {
     /// Refuses the submission of a transaction that could not be persisted. Returns its id.
     pub(crate) fn not_persisted(&mut self, op: OpId, fault: StoreFault, ctx: &mut Context) -> Option<TxId> {
         let submission = self.take(op)?;
-        // After a device error it may have been written anyway, and its number must not be used for two transactions.
+        // After a device error the transaction may have been written anyway, and its number must not be used twice.
         if !matches!(fault, StoreFault::Failed(_)) {
             self.numbering.free(submission.numbers);
         }
@@ -206,7 +208,7 @@ impl Submissions {
     }
 }
 
-/// Refuses a submission because the network is overloaded, with `pending` callers that wait for it.
+/// Refuses a submission because the network is overloaded. `pending`: the callers that are already waiting for other peers.
 pub(crate) fn refuse_as_busy(submit: &Submit, pending: usize, ctx: &mut Context) {
     let result = Err(SubmitRefused::Busy { pending, retry_after: RETRY_AFTER });
     ctx.output(Output::SubmitReply { token: submit.token, result });

@@ -1,13 +1,15 @@
-//! Gives submissions their sequence numbers: one series for all open registers together, and one for each register.
+//! Gives submitted transactions their sequence numbers, which restart at 1 with each start of the peer. A transaction of an open register
+//! (a named series that any peer may hold) gets two: one among all open registers, and one within its register. A transaction of a private
+//! register is numbered only within its register.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::register::RegisterId;
 
-/// Open registers with a series of their own, 1 MB; transactions of further ones have no number in their register.
+/// Limit on open registers with a series of their own, about 1 MB of memory. Transactions of further registers get `register_sequence` 0.
 const OPEN_SERIES_MAX: usize = 16_384;
 
-/// Numbers from 1.
+/// Hands out numbers from 1, freed ones first.
 #[derive(Debug, Default)]
 struct Series {
     last: u64,
@@ -42,7 +44,8 @@ pub(super) struct Numbering {
 }
 
 impl Numbering {
-    /// The lowest free numbers for a transaction; `private` and `label` as in its header.
+    /// Takes the lowest free numbers for a transaction. `private`: the id of its register, if that is private; `label`: the register's
+    /// name.
     pub(super) fn take(&mut self, private: Option<RegisterId>, label: &str) -> Numbers {
         if let Some(register) = private {
             let sequence = self.of_private.entry(register).or_default().take();

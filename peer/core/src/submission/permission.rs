@@ -1,4 +1,5 @@
-//! Decides whether a submission goes to an open or a private register, and whether this peer may publish there.
+//! Decides whether a submitted transaction goes to an open register (any peer may hold it) or a private one (members only), and whether
+//! this peer may publish there.
 
 use sorcha_registers::trust_domain_of;
 
@@ -6,8 +7,8 @@ use crate::context::Context;
 use crate::event::{Submit, SubmitRefused};
 use crate::register::RegisterId;
 
-/// Whether a label is meant as the name of a private register. Case and blanks do not matter here, so that a slip of the pen is
-/// refused instead of published to all peers.
+/// Whether a label is meant as the name of a private register. Case and blanks are ignored here, so that a transaction with a mistyped name
+/// is refused instead of published to all peers.
 fn looks_private(label: &str, ctx: &Context) -> bool {
     if !label.contains('/') || ctx.config.open_labels.iter().any(|open| open == label) {
         return false;
@@ -19,7 +20,7 @@ fn looks_private(label: &str, ctx: &Context) -> bool {
         || ctx.registers.named(&name).is_some()
 }
 
-/// The id of the submission's register, if that is private.
+/// Checks that this peer may publish the submission. Returns the id of its register if that is private.
 pub(super) fn check(submit: &Submit, ctx: &Context) -> Result<Option<RegisterId>, SubmitRefused> {
     let register = || submit.register.clone();
     let Some((id, private)) = ctx.registers.named(&submit.register) else {

@@ -1,4 +1,5 @@
-//! Active bans, by subject and authority.
+//! The table of active bans. A ban has a subject (a peer or an IP network) and an authority (evidence of misbehaviour, a user, or the
+//! configuration).
 
 use core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};

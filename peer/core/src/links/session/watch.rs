@@ -1,4 +1,7 @@
-//! Tracks frames that await acknowledgement, and decides which to resend.
+//! Tracks the frames sent on one link that await acknowledgement, and decides which to resend.
+//!
+//! Only *pushes*, the frames that carry a transaction, are resent. Other frames are watched to release their share of the bulk data window,
+//! or to learn that the remote peer holds a transaction of this peer.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,8 +16,9 @@ pub(super) const WATCHED_MAX: usize = 4096;
 const LOOKED_AT_MAX: usize = 64;
 /// Shortest wait for an acknowledgement: the other side verifies and syncs to disk before it acknowledges.
 const RESEND_AFTER_MIN: Duration = Duration::from_millis(300);
-/// More unacknowledged pushes than this probably wait in a queue of the remote peer, where second copies would double its load just when it
-/// has too much. The wait before a resend grows with each further one. Guesses.
+/// If more pushes than this are unacknowledged, they probably wait in a queue of the remote peer, where second copies would double its load
+/// just when it is overloaded. Each further push lengthens the wait before a resend by `TIME_PER_QUEUED_PUSH`, up to `QUEUE_TIME_MAX`.
+/// Guesses.
 const PUSHES_WITHOUT_QUEUE: usize = 16;
 const TIME_PER_QUEUED_PUSH: Duration = Duration::from_millis(10);
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -22,7 +26,8 @@ const QUEUE_TIME_MAX: Duration = Duration::from_secs(3);
 /// are more common than slow peers (simulated, ten peers, a fifth of all frames lost, 60 seeds: the last of 10,800 deliveries took
 /// 1.8 s; with two evenly spaced, 4.8 s).
 pub(crate) const SENDS_MAX: u8 = 6;
-/// If a head has not acknowledged a transaction after this many sends, another peer replaces it as head for that transaction.
+/// A head is the peer that is asked to relay a transaction to its group of peers. If it has not acknowledged the transaction after this
+/// many sends, another peer replaces it as head for that transaction.
 pub(crate) const HEAD_SENDS: u8 = 2;
 
 /// A frame that awaits acknowledgement.
@@ -59,8 +64,8 @@ pub(crate) struct Overdue {
 }
 
 impl Session {
-    /// Watches the frame just stamped. `again`: the push to resend if no acknowledgement arrives. `own`: this peer's own
-    /// transaction, if the frame carries all of it.
+    /// Watches the frame that was numbered last, and returns when to check it; `None` if too many frames are watched. `again`: the push to
+    /// resend if no acknowledgement arrives. `own`: this peer's own transaction, if the frame carries all of it.
     pub(crate) fn watch(
         &mut self,
         now: Time,
