@@ -1,4 +1,5 @@
-//! Bans of peers and networks: those that people set, those of the file `denied`, and saving both across restarts.
+//! Parses, loads and saves the bans of peers and IP networks. A ban is set by a person, by the core on evidence of misbehaviour, or by the
+//! file `denied` beside the configuration file.
 //!
 //! The core decides which peers are banned. Bans that are not configured are saved in `bans.json` in the state directory, for people to read.
 //! The last valid content of the file `denied` is saved beside it, for a start with a file that cannot be understood in full.
@@ -34,7 +35,8 @@ struct SavedBan {
     until_unix_ms: Option<u64>,
 }
 
-/// Parses the subject of a ban and its name: the SPIFFE URI of a peer, its name in the network of `own`, or its id; an address; a network.
+/// Parses the target of a ban, and returns it with its name. The text is a peer (SPIFFE URI, name in the network of `own`, or id), an IP
+/// address or an IP network.
 pub(crate) fn parse_subject(text: &str, own: &SpiffeId) -> Result<(Subject, String), String> {
     let text = text.trim();
     if text.len() == 64

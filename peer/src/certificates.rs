@@ -20,14 +20,14 @@ use crate::transport::Transport;
 const FILES_INTERVAL: Duration = Duration::from_secs(2);
 /// How often links are checked for expired certificates (guess: certificates are renewed ten days before).
 const LINKS_INTERVAL: Duration = Duration::from_secs(60);
-/// How often the peer checks its own certificate, whose end it logs.
+/// How often the peer checks whether its own certificate has expired, to log that.
 const OWN_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The parts of the peer that depend on certificates.
 pub(crate) struct CertificateUsers {
     pub(crate) readiness: Readiness,
     pub(crate) transport: Transport,
-    /// The driver; it may have ended.
+    /// Sends inputs to the core through the main loop, which may have ended.
     pub(crate) inputs: Completions,
     /// Where the denied peers are saved.
     pub(crate) state_directory: PathBuf,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use sorcha_peer_core::types::{Now, Time, WallTime};
 
-/// Uptime after which the clock of a machine without a battery-backed one is right, if the machine can reach a time server.
+/// Uptime in seconds after which a machine without a hardware clock has set its time, if it can reach a time server.
 const STEADY_AFTER_S: f64 = 600.0;
 
 /// Reads both clocks.

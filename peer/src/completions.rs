@@ -1,5 +1,6 @@
-//! The results of effects on their way to the driver. A thread adds all results of a batch and then wakes the driver once, so that the
-//! frames and answers that follow from them are written together.
+//! The queue that carries the results of effects (store writes, signatures, reads) and other inputs from background work to the driver, the
+//! peer's main loop. A thread adds all results of a batch and then wakes the driver once, so that the resulting frames and responses are
+//! written together.
 
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ impl Completions {
         }
     }
 
-    /// Waits until inputs may be there. Has one caller.
+    /// Waits for a wake-up, after which the queue may still be empty. Only the driver calls this.
     pub(crate) async fn wait(&self) {
         self.0.ready.notified().await;
     }

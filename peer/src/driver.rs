@@ -1,4 +1,5 @@
-//! The main loop of a peer. It waits for an input, hands it to the core, and carries out the outputs.
+//! The main loop of a peer. It waits for an input, hands it to the core (the protocol's state machines, which do no I/O), and carries out
+//! the outputs: replies to API callers, events, and effects such as sending a frame or writing to the store.
 //!
 //! Nothing here blocks. Effects run on other threads, except the signing of headers, and their results come back as inputs. The loop works
 //! in turns: a turn handles the inputs that wait before it starts a signature or a commit, so that many transactions share one.
@@ -128,7 +129,7 @@ impl Driver {
         self.effects.transport.stop_new_links();
         self.handle(Input::Shutdown { leaving: stop.leaving });
         loop {
-            // The core drops a link once its goodbye is queued; the transport still has to send it.
+            // The core forgets a link once its closing frame is queued; the transport still has to send that frame.
             let links = self.effects.transport.link_count();
             if links == 0 && self.core.status().submissions_pending == 0 {
                 return;
@@ -169,7 +170,8 @@ impl Driver {
         }
         let commands = command.into_iter().chain(std::iter::from_fn(|| inputs.commands.try_recv().ok()));
         let stop = commands.take(BATCH_MAX).find_map(|command| self.handle_command(command));
-        // Not left to the timer, which fires up to a millisecond late: what these inputs made due is sent with their other frames.
+        // Tick now, because the timer fires up to a millisecond late: frames that these inputs made due are then sent with their other
+        // frames.
         if self.deadline().is_some_and(|deadline| deadline <= Instant::now()) {
             self.handle(Input::Tick);
         }
@@ -277,7 +279,7 @@ impl Driver {
             if !self.refusals.admit(register, *from, Instant::now()) {
                 return;
             }
-            // It may quote the declaration or its certificate.
+            // The reason may quote the remote peer's declaration or certificate, so it is made safe to print.
             *reason = printable(reason);
         }
         crate::log::log_event(&event);

@@ -1,4 +1,5 @@
-//! Carries out the outputs of the core and sends the results back as inputs.
+//! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to it as inputs. The driver calls
+//! `Effects::start` for each output of the core, and `Effects::flush` before it waits again.
 //!
 //! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool. The core bounds
 //! how many of each are in progress.
@@ -42,7 +43,7 @@ pub struct Effects {
     pub transport: Transport,
     /// Counts sent frames.
     pub metrics: Metrics,
-    /// Verifies, and signs records.
+    /// Verifies signatures, and signs this peer's record (what it tells other peers about itself).
     pub signatures: SignaturePool,
     /// Signs transactions.
     pub signer: HeaderSigner,
@@ -128,7 +129,7 @@ impl Effects {
         }
     }
 
-    /// Has the store wake the driver once it has answered a whole group.
+    /// Has the store wake the driver once after each group commit, when the results of all its writes are queued.
     pub(crate) fn connect_store(&self) {
         let completions = self.completions.clone();
         self.store.after_replies(move || completions.wake());
@@ -140,7 +141,7 @@ impl Effects {
             let signed = self.signer.sign_waiting(now).into_iter();
             self.completions.send_all(signed.map(|(op, result)| Input::Signed { op, result }));
         }
-        // A store whose queue is full has answered on this thread.
+        // If its queue was full, the store has already added a refusal on this thread, without waking the driver.
         self.completions.wake();
         let Batch { loads, lookups, keys, checks } = std::mem::take(&mut self.batch);
         if !checks.is_empty() {

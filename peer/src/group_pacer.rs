@@ -1,4 +1,5 @@
-//! Decides how long requests wait for others with which they share one signature or one commit. The current time is a parameter.
+//! Decides how long requests wait to form a group that shares one signature or one commit. The store's write queue and the signer of
+//! transaction headers each have a pacer. It reads no clock: the current time is a parameter.
 //!
 //! A group costs hardly more than a single request, so under load it pays to wait. But a caller that sends its next request only when it
 //! has an answer cannot add to the group, and waiting would only slow it down. A group therefore starts as soon as it has as many requests

@@ -1,4 +1,5 @@
-//! Recent events and the origins of recent transactions, in memory, for people.
+//! Keeps recent events of the core, and how recent transactions arrived, in memory. The driver adds to the history; the local API reads it
+//! to show events and to trace a transaction.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,9 +28,9 @@ pub struct NodeEvent {
 pub enum ArrivalPath {
     /// A client submitted it here.
     Submitted,
-    /// This peer pushed it, with this number of hops from its origin.
+    /// The given remote peer sent it unasked; with the number of hops from the peer that published it.
     Pushed(PeerId, u32),
-    /// It was fetched from this peer after an announcement, or reconciled with it.
+    /// It was fetched from the given remote peer after an announcement, or received in a reconciliation with it.
     Repaired(PeerId),
 }
 

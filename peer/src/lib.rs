@@ -1,4 +1,4 @@
-//! The Sorcha peer: everything around the pure core that does input and output.
+//! The Sorcha peer: all input and output around the core (`sorcha_peer_core`), whose state machines implement the protocol without any I/O.
 //!
 //! `driver` is the main loop: it passes inputs to the core and its outputs to `effects`. Transport, store, signatures and the local APIs run
 //! beside it and exchange messages with it.

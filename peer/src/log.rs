@@ -97,7 +97,7 @@ fn flush_within(jobs: &SyncSender<Job>, timeout: Duration) {
     }
 }
 
-/// Other peers can cause warnings of this library at any rate. The end of their links is logged anyway.
+/// Silences the warnings of `h2`, which other peers can cause at any rate. The end of their links is logged anyway.
 const DEFAULT_FILTER: &str = "h2=error";
 
 /// Starts logging. Returns an error for an invalid filter.
@@ -131,7 +131,7 @@ pub fn log_event(event: &Event) {
             tracing::info!(peer = peer.uri, dialled, "linked");
         }
         Event::LinkEnded { peer, reason, .. } => tracing::info!(peer = peer.uri, reason, "link ended"),
-        // Ever less often, so that a user who waits for the first link sees why there is none.
+        // Logged at the 1st, 2nd, 4th, ... failure, so that a user who waits for the first link sees why there is none.
         Event::DialFailed { address, peer: None, failures, error } if failures.is_power_of_two() => {
             tracing::info!(%address, failures, "dialling a bootstrap address failed: {error}");
         }

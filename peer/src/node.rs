@@ -1,4 +1,5 @@
-//! A handle to the running peer for its own APIs: requests to the driver, and access to the store.
+//! `NodeHandle`, through which the APIs and background tasks use the running peer. Most methods send a `Command` to the driver (the main
+//! loop, which owns the protocol state) and wait for its reply; the store and the settings are read directly.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +56,7 @@ pub enum Command {
         body: Arc<Body>,
         /// Empty: none.
         idempotency_key: String,
-        /// Other peers that the caller will wait for.
+        /// How many other peers the caller will wait for to hold the transaction.
         holders_wanted: u32,
         /// Gets the result.
         reply: oneshot::Sender<Result<Accepted, SubmitRefused>>,
@@ -96,7 +97,8 @@ pub enum Command {
     Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
     /// Lists the full names of the private registers that this peer owns.
     OwnedRegisters(oneshot::Sender<Vec<String>>),
-    /// Hands over a declaration. The reply comes once it is admitted and durable, or says why it is not.
+    /// Passes a declaration (the signed members and roles of a private register) to the core. The reply comes once it is admitted and
+    /// durable, or says why it is not.
     Declare(Arc<SignedDeclaration>, oneshot::Sender<Result<(), String>>),
     /// Lists the bans.
     Bans(oneshot::Sender<Vec<Ban>>),
@@ -206,7 +208,7 @@ pub struct NodeHandle {
 }
 
 impl NodeHandle {
-    /// A handle that sends its requests to `commands`, and what happens to `events`.
+    /// A handle that sends its requests to `commands`. Its history broadcasts the peer's events on `events`.
     pub fn new(
         commands: mpsc::Sender<Command>,
         events: broadcast::Sender<Arc<NodeEvent>>,

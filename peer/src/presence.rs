@@ -1,4 +1,5 @@
-//! Decides from this peer's own links and dials whether another peer is there. It says so sooner than the core closes a silent link.
+//! Decides from this peer's own links and dials whether another peer is reachable, for the list of members and for the reports that peers
+//! exchange. It notices a silent link sooner than the core closes it.
 
 use std::time::Duration;
 

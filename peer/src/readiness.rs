@@ -1,5 +1,7 @@
-//! The state of the local API and of the certificate, for `/readyz`. Links are not part of it: otherwise a partition
-//! would stop the applications beside the peer.
+//! The checks of `/readyz`: the store accepts transactions, the peer is not draining, the local API serves, and the certificate is valid.
+//! `Readiness` holds the state for the last two.
+//!
+//! Links to other peers are not checked: otherwise a network partition would stop the applications beside the peer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -30,7 +32,7 @@ pub struct Certificate {
 #[derive(Debug)]
 struct Inner {
     is_serving: bool,
-    /// The certificate, or why other peers refuse it at any time.
+    /// The validity period, or why other peers refuse the certificate regardless of the time.
     certificate: Result<Certificate, String>,
     renewal_fault: Option<String>,
     started: Instant,
@@ -69,7 +71,7 @@ impl Readiness {
         self.0.lock().certificate = Ok(certificate);
     }
 
-    /// The same, with the credentials.
+    /// Records the validity of newly loaded credentials, or why other peers refuse them.
     pub fn set_credentials(&self, credentials: &Credentials) {
         let wall =
             |at: jiff::Timestamp| WallTime::from_unix_ms(u64::try_from(at.as_millisecond()).unwrap_or(0));
@@ -83,7 +85,7 @@ impl Readiness {
         };
     }
 
-    /// The last certificate that was loaded, unless other peers refuse it at any time.
+    /// The validity of the last loaded certificate; `None` if there is none, or other peers refuse it regardless of the time.
     pub fn certificate(&self) -> Option<Certificate> {
         self.0.lock().certificate.clone().ok()
     }

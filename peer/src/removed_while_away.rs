@@ -17,10 +17,10 @@ const LOOK_BACK: usize = 16_384;
 /// Transactions read at a time.
 const PAGE: usize = 1_024;
 
-/// An origin and its incarnation.
+/// A publishing peer (origin) and its incarnation, the number of its start. Sequence numbers count within one incarnation.
 type Origin = (PeerId, u64);
 
-/// The removed sequence numbers, in runs. Clones share them.
+/// The removed sequence numbers of each origin, as inclusive ranges. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct RemovedWhileAway(Arc<Mutex<BTreeMap<Origin, Vec<Run>>>>);
 
@@ -37,7 +37,8 @@ impl RemovedWhileAway {
         runs.is_some_and(|runs| runs.iter().any(|(first, last)| *first <= from && to <= *last))
     }
 
-    /// Computes them from the transactions around `start`, the last position before this run. Call this once the peer has caught up.
+    /// Computes the removed numbers from the transactions around `start`, the last position before this run. Call this once the peer has
+    /// caught up.
     pub(crate) async fn compute(&self, store: Store, start: u64, own: PeerId) {
         match tokio::task::spawn_blocking(move || find_removed(&store, start, own)).await {
             Ok(Ok(removed)) if !removed.is_empty() => {

@@ -1,4 +1,5 @@
-//! Asks linked peers for their state and answers their requests, so that any peer can show the whole network.
+//! Asks linked peers for a report of their state (transactions, outbox, certificate, problem), and answers their requests, so that any peer
+//! can list the members of the whole network. One request to all linked peers is a round; its result is cached briefly.
 //!
 //! Any peer of the network may ask, so an answer holds nothing that changes with the transactions or members of private registers.
 
@@ -38,7 +39,7 @@ pub struct Reports {
     readiness: Readiness,
     admin_address: String,
     heartbeat: Duration,
-    /// The last round without and with the reports that linked peers pass on.
+    /// The cached round for `collect(false)` and for `collect(true)`.
     rounds: [Mutex<Option<Arc<Round>>>; 2],
 }
 
@@ -64,7 +65,7 @@ impl Reports {
         Self { node, transport, readiness, admin_address, heartbeat, rounds: Default::default() }
     }
 
-    /// The known peers, and the means to tell which of them are there.
+    /// The known peers, and a `Presence` that tells which of them are reachable.
     pub(crate) async fn peers(&self) -> Result<(Vec<PeerView>, Presence), Stopped> {
         let status = self.node.status().await?;
         let peers = self.node.peers().await?.into_iter().map(|known| known.peer).collect();

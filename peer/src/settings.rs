@@ -30,7 +30,7 @@ pub(crate) fn is_path(key: &str) -> bool {
     setting(key).kind == ValueKind::Path
 }
 
-/// The path itself if there is no working directory.
+/// Makes a path absolute; returns it unchanged if that fails.
 pub(crate) fn absolute_path(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -1,4 +1,4 @@
-//! Delivers early answers to clients that send their whole request before they read.
+//! Middleware of the HTTP APIs that lets an early response, such as a refusal, reach a client that sends its whole request before it reads.
 //!
 //! A request is often refused before its body has been read. If the server then closes the connection, it is reset, and the client loses the
 //! answer (RFC 9112 § 9.6). Therefore the rest of the body is read and discarded once the answer has begun, within limits. The connection can
@@ -62,8 +62,8 @@ struct WatchedBody {
 enum Side {
     /// Hands over the rest of the body if it is dropped before its end. `None` once it is read.
     Request(Option<oneshot::Sender<Body>>),
-    /// Discards that rest once the answer is being sent. An earlier read would make a client send its body that waits for
-    /// `100 Continue`.
+    /// Discards that rest once the answer is being sent. Reading earlier would send `100 Continue`, and so make a waiting client send its
+    /// body.
     Answer { unread: oneshot::Receiver<Body>, bytes_max: u64 },
 }
 

@@ -1,5 +1,8 @@
-//! Signs and verifies on threads of their own. The queue of the pool is bounded, so that a flood of signatures delays only other signatures.
-//! This peer's headers are signed apart from it ([`HeaderSigner`]), so that verification does not delay submissions.
+//! Signs and verifies for the core: transactions, peer records (what a peer says about itself) and declarations (the members of a private
+//! register). Verification and the signing of records run in a thread pool.
+//!
+//! The pool's queue is bounded, so that a flood of signatures delays only other signatures. This peer's transaction headers are signed
+//! outside the pool ([`HeaderSigner`]), so that verification does not delay submissions.
 
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -26,8 +29,8 @@ pub(crate) use self::signature_cache::SignatureCache;
 use crate::clock::wall_now;
 use crate::tls::{Credentials, TlsState};
 
-/// Jobs in the queue. A further one is answered as not verified, without blame, and reconciliation brings its transaction again. Above the
-/// core's limit of operations in progress.
+/// Jobs in the queue; above the core's limit of operations in progress. A further job is answered as not verified, which does not count
+/// against the sender, and reconciliation brings its transaction again.
 const QUEUE_MAX: usize = 16_384;
 /// Items in one job. Those that share a signature arrive together, and one thread should get them all (guess: 5 ms if each needs its own
 /// verification).
@@ -118,7 +121,7 @@ fn run_jobs(queue: &Mutex<Receiver<Job>>, waiting: &AtomicUsize, verifier: &Veri
     }
 }
 
-/// A panic, caused by input that no test has covered, costs neither the thread nor the answer for which the core waits.
+/// Turns a panic on unforeseen input into a verdict, so that the thread survives and the core gets its answer.
 fn catch_panic(verify: impl FnOnce() -> Result<(), Verdict>) -> Result<(), Verdict> {
     std::panic::catch_unwind(std::panic::AssertUnwindSafe(verify))
         .unwrap_or_else(|_| Err(Verdict::Forged("the verification of its certificate failed".to_owned())))
@@ -227,7 +230,7 @@ pub(crate) fn find_declaration_signer(
     Ok(chain)
 }
 
-/// A retired root is only good for transactions.
+/// Fails if the chain ends in a retired root certificate, which is accepted only for transactions.
 fn check_root_is_current(credentials: &Credentials, chain: &VerifiedChain) -> Result<(), Verdict> {
     if credentials.chains.has_current_root(chain) {
         Ok(())
@@ -236,8 +239,8 @@ fn check_root_is_current(credentials: &Credentials, chain: &VerifiedChain) -> Re
     }
 }
 
-/// The verified certificate chain of a signer, which must be this peer in this network. `digest` is the SHA-256 of its certificate, and
-/// `at` the time of the signature.
+/// The verified certificate chain of a signer, which must be `peer` in `network`. `digest` is the SHA-256 of its certificate, and `at` the
+/// time of the signature.
 fn find_signer(
     credentials: &Credentials,
     certificate: &[u8],

@@ -1,4 +1,7 @@
 //! What the caller of a request may do: which operations, which registers, and whose cursors and idempotency keys it uses.
+//!
+//! `auth` finds the `Access` of a request from its token, and the handlers of the local API check it. An application is an entry of
+//! `listen.applicationsFile`, with a token and the registers (named series of transactions) that it may read and write.
 
 use std::sync::Arc;
 
@@ -38,12 +41,12 @@ const APPLICATION_OPERATIONS: &[&str] = &[
 /// The rights of a caller.
 #[derive(Debug, Clone, Default)]
 pub(super) enum Access {
-    /// It has the token of `listen.tokenFile`, or the peer has no `listen.applicationsFile`.
+    /// The caller has the token of `listen.tokenFile`, or the peer has no `listen.applicationsFile`.
     #[default]
     Full,
-    /// It has the token of an application in this file.
+    /// The caller has the token of an application in this file.
     Application(Arc<Application>, Arc<ApplicationsFile>),
-    /// It has no valid token, and the peer has `listen.applicationsFile`.
+    /// The caller has no valid token, and the peer has `listen.applicationsFile`.
     Anonymous,
 }
 
@@ -134,7 +137,8 @@ impl Access {
         ))
     }
 
-    /// The name under which the caller's cursor is stored. No client can choose a name with a colon.
+    /// The name under which the caller's cursor is stored: `application:cursor` for an application. No client can choose a name with a
+    /// colon, so applications cannot reach each other's cursors.
     pub(super) fn stored_cursor(&self, cursor: &str) -> String {
         match self.application() {
             Some(application) if !cursor.is_empty() => format!("{}:{cursor}", application.name),
@@ -150,7 +154,8 @@ impl Access {
         stored.strip_prefix(self.application()?.name.as_str())?.strip_prefix(':')
     }
 
-    /// The idempotency key that is stored for the caller's. One that is too long stays, so that the core refuses it.
+    /// The idempotency key to store. An application's key is hashed with its name, so that keys of different applications do not collide. A
+    /// key that is too long stays unchanged, so that the core refuses it.
     pub(super) fn stored_key(&self, key: String) -> String {
         match self.application() {
             Some(application) if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) => {

@@ -1,5 +1,7 @@
-//! Acknowledgement levels: a submission is answered when it is durable here (`local`), or when a number of other peers
-//! hold it or the wait is over. It is accepted in each case.
+//! Submits a transaction for the REST and gRPC handlers, and delays the response until the requested acknowledgement level is reached.
+//!
+//! The level `local` is reached when the transaction is durable at this peer. A number is reached when that many holders (other peers that
+//! have the transaction on disk) are known. If the wait ends first, the response says `pending`; the transaction is accepted in each case.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +34,8 @@ pub(super) struct AckLevel {
 }
 
 impl AckLevel {
-    /// Without `holders` the default of this peer applies, as with a `wait_ms` of 0.
+    /// Without `holders` the level is `local`, or one holder if this peer's storage is not durable. A `wait_ms` of 0 means the default
+    /// wait.
     pub(super) fn new(node: &NodeHandle, holders: Option<u32>, wait_ms: u64) -> Result<Self, ApiError> {
         let holders = match holders {
             None if node.submit_settings().is_durable => 0,
@@ -80,7 +83,7 @@ pub(super) fn wait(wait_ms: u64) -> Result<Duration, ApiError> {
 pub(super) struct DurableSubmission {
     accepted: Accepted,
     level: AckLevel,
-    /// `None` for the level `local`.
+    /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
     _wait_slot: Option<OwnedSemaphorePermit>,
 }
 
@@ -101,8 +104,7 @@ impl DurableSubmission {
     }
 }
 
-/// Submits a transaction and returns when it is durable. The memory of its body is free then, also during a wait for
-/// holders.
+/// Submits a transaction and returns when it is durable. That frees the body's share of the memory budget, before any wait for holders.
 pub(super) async fn accept(
     node: &NodeHandle,
     access: &Access,

@@ -24,7 +24,7 @@ const DISK_SPACE_TIMEOUT: Duration = Duration::from_secs(1);
 /// What the handlers of the admin port need.
 #[derive(Debug, Clone)]
 pub struct AdminState {
-    /// The driver.
+    /// Handle to the peer's main loop (the driver) and its store.
     pub node: NodeHandle,
     /// For `/metrics`.
     pub metrics: Metrics,
@@ -73,7 +73,7 @@ async fn root(ConnectInfo(caller): ConnectInfo<Caller>, headers: HeaderMap) -> R
 }
 
 async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Response {
-    // Read first, because Prometheus compares it with the time of the scrape.
+    // The clock is read first, because Prometheus compares its value with the time of the scrape.
     let now = wall_now();
     let status = tokio::time::timeout(DRIVER_TIMEOUT, admin.node.status()).await.ok().and_then(Result::ok);
     let outbox = match &status {
@@ -89,7 +89,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
     let cursors = read_store(admin.node.store(), move |store| lag.count(store, None)).await;
     // Other metrics report a failed store.
     let mut cursors = cursors.unwrap_or_default();
-    // Their names and lags would tell one application about the others.
+    // The names and lags of cursors would tell one application about the others.
     if !Access::of(&extensions).is_full() {
         cursors.clear();
     }

@@ -1,4 +1,7 @@
 //! The applications of `listen.applicationsFile`: reads the file, and finds the application of a token.
+//!
+//! An application is a client of the local API with its own token and the registers that it may read and write. `auth` looks it up for each
+//! request. The file is cached, and read again when it changes or the cache is a second old.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -60,7 +63,7 @@ impl ApplicationsFile {
         self.find(|listed| listed == application).await.is_some()
     }
 
-    /// A file that is not valid lists no application, so that a mistake never leaves a withdrawn right in force.
+    /// The first matching application. An invalid file lists none, so that a mistake never leaves a withdrawn right in force.
     async fn find(&self, is_wanted: impl Fn(&Application) -> bool) -> Option<Arc<Application>> {
         let metadata = tokio::fs::metadata(&self.path).await.ok();
         let version = metadata.and_then(|metadata| Some((metadata.modified().ok()?, metadata.len())));

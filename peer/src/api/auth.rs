@@ -40,7 +40,8 @@ impl ApiAuth {
         Self { applications: file.map(|file| Arc::new(ApplicationsFile::new(file))), ..self }
     }
 
-    /// An application's token counts first, so that it never has all rights by being in both files.
+    /// The rights that the request's token gives. Applications are checked first, so that a token that is in both files does not get all
+    /// rights.
     async fn find_access(&self, file: &Arc<ApplicationsFile>, headers: &HeaderMap) -> Access {
         let Some(presented) = presented_token(headers) else { return Access::Anonymous };
         let presented = decode_text_leniently(&presented);

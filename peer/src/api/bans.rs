@@ -1,4 +1,5 @@
-//! Bans in the APIs.
+//! Lists, sets and lifts bans for the REST and gRPC handlers. A ban keeps a peer or an IP network from connecting to this peer. This module
+//! checks the request; the core holds the bans.
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::{Ban, BannedBy, Subject};
@@ -16,7 +17,7 @@ use crate::node::NodeHandle;
 /// Characters of a reason.
 pub(super) const REASON_CHARS_MAX: usize = 200;
 
-/// The identity of this peer. Names without a URI are those of peers in its network.
+/// The identity of this peer. A peer name in a request is expanded to a URI with this identity's trust domain and network.
 pub(super) fn own_identity(node: &NodeHandle) -> Result<SpiffeId, ApiError> {
     let uri = &node.identity().uri;
     uri.parse().map_err(|_| ApiError::new(ErrorKind::Unavailable, "this peer has no URI"))

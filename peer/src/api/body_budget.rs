@@ -1,4 +1,7 @@
 //! Limits the memory of submitted bodies: of each, and of all together.
+//!
+//! A submit handler takes semaphore permits, one per KiB, as a body arrives. It never waits for them: without free permits the request is
+//! refused as busy.
 
 use std::sync::Arc;
 
@@ -20,7 +23,7 @@ pub(super) struct BodyBudget {
 }
 
 impl BodyBudget {
-    /// `bytes_max` for all bodies together.
+    /// `body_bytes_max` limits one body, `bytes_max` all bodies together.
     pub(super) fn new(body_bytes_max: u64, bytes_max: u64) -> Self {
         let units = bytes_max.max(body_bytes_max).div_ceil(UNIT_BYTES) as usize;
         Self { units: Arc::new(Semaphore::new(units)), body_bytes_max, bytes_max }

@@ -1,4 +1,5 @@
-//! The named cursors in both APIs: list, delete, acknowledge.
+//! Lists, deletes and acknowledges cursors for the REST and gRPC handlers. A cursor is a subscriber's durable place in this peer's log of
+//! transactions, stored under a name.
 
 use std::collections::HashMap;
 
@@ -29,7 +30,7 @@ async fn read(local: &LocalApi, name: Option<String>) -> Result<Vec<v1::Cursor>,
     }
     let all = CursorFilter::default();
     let cursor = |CursorLag { name, state, behind, has_gap }| {
-        // The filter is that of the last subscription, whose rights may have been withdrawn since.
+        // The stored filter is that of the last subscription. If the caller may no longer read all that it selects, the lag is hidden.
         let may_count = local.access.may_read_all(filters.get(&name).unwrap_or(&all));
         let (behind, has_gap) = if may_count { (behind, has_gap) } else { (0, false) };
         let (subscribed, generation) = local.subscriptions.reader(&name);
@@ -40,7 +41,7 @@ async fn read(local: &LocalApi, name: Option<String>) -> Result<Vec<v1::Cursor>,
     Ok(found.into_iter().filter_map(cursor).collect())
 }
 
-/// Deletes a cursor and ends its reader; returns the remaining cursors.
+/// Deletes a cursor and ends the subscription that uses it; returns the remaining cursors.
 pub(super) async fn delete(local: &LocalApi, name: &str) -> Result<v1::Cursors, ApiError> {
     let stored = local.access.stored_cursor(name);
     local.subscriptions.remove(&stored);

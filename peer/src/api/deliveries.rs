@@ -2,6 +2,9 @@
 //!
 //! [`Feed`] decides what comes next. This module reads the store in small batches and sends the events; it does not know how the
 //! subscription started or is acknowledged.
+//!
+//! A position is a transaction's place in the order of arrival at this peer. A `Gap` reports positions that the subscriber will not get,
+//! usually because retention removed them. An `OriginGap` reports missing sequence numbers of an origin, the peer that published them.
 
 use std::sync::Arc;
 
@@ -23,7 +26,7 @@ use crate::store::{LogItem, Run, Store, StoredTransaction};
 /// Transactions read from the store at a time: about 1 KB each, and a small body. With fewer, a subscriber on a busy machine cannot catch up.
 const BATCH: usize = 256;
 
-/// Events that wait for the connection, so that those of a group are written together.
+/// Events queued for the connection, so that the transactions of one store commit are written together.
 pub(super) const EVENTS_QUEUED_MAX: usize = 64;
 /// The same for events with more than [`SMALL_BODY_BYTES_MAX`] of a body, up to 256 KiB each.
 const LARGE_EVENTS_QUEUED_MAX: usize = 4;
@@ -33,7 +36,7 @@ const SMALL_BODY_BYTES_MAX: usize = 4 * 1024;
 #[derive(Debug)]
 pub(super) struct OutgoingEvent {
     pub(super) event: Event,
-    /// Resumes after this event (`Last-Event-ID`). Empty for clients that acknowledge.
+    /// The id with which a client resumes after this event (`Last-Event-ID`). Empty for clients that acknowledge.
     pub(super) token: String,
 }
 
@@ -41,7 +44,7 @@ pub(super) struct OutgoingEvent {
 pub(super) struct Deliveries<'a> {
     pub(super) local: &'a LocalApi,
     pub(super) filter: Arc<SubscriptionFilter>,
-    /// Sent as a gap before anything else.
+    /// Positions that the client named and this store never assigned. They are sent as a gap before anything else.
     pub(super) unknown: Option<Run>,
     pub(super) progress: &'a SharedProgress,
     pub(super) events: &'a mpsc::Sender<OutgoingEvent>,
@@ -61,7 +64,7 @@ impl Deliveries<'_> {
             self.send(Event::Gap(v1::Gap { from, to })).await;
         }
         loop {
-            // Marked as seen before the read: what comes after the read wakes the wait.
+            // `head` is the store's last position. It is marked as seen before the read, so that a later commit ends the wait below.
             let seen = *head.borrow_and_update();
             match self.feed.next_step(seen, self.clock.now().time) {
                 FeedStep::CaughtUp(position) => self.send(Event::CaughtUp(v1::CaughtUp { position })).await,
@@ -197,7 +200,7 @@ impl Deliveries<'_> {
         let mut next = run.0;
         for (from, to) in self.feed.unacknowledged_in(run) {
             if self.has_missed(from).await? {
-                // First, because the client may acknowledge as soon as it receives the gap.
+                // Recorded before the gap is sent, because the client may acknowledge as soon as it receives it.
                 self.skip_positions((next, from - 1))?;
                 lock(self.progress).add_gap((from, to))?;
                 self.send(Event::Gap(v1::Gap { from, to })).await;
@@ -245,7 +248,7 @@ impl Deliveries<'_> {
         }
         let slot = self.reserve(&event).await;
         let mut progress = lock(self.progress);
-        // First, because the client may acknowledge as soon as it receives the last part.
+        // Recorded before the last part is sent, because the client may acknowledge as soon as it receives it.
         progress.add_delivered(position)?;
         let token = if self.with_tokens { progress.resume_token() } else { String::new() };
         slot.send(OutgoingEvent { event, token });
@@ -270,8 +273,8 @@ async fn read_again(
     }))
 }
 
-/// The delivery of a position for another consumer, or the gap if retention has removed its transaction. The filter allows no body of
-/// more than one part.
+/// Builds the delivery of a position again, for another consumer of a shared cursor; a gap if retention has removed the transaction. The
+/// filter of a shared cursor includes only bodies that fit into one part.
 pub(super) async fn repeat_delivery(
     store: &Store,
     filter: &Arc<SubscriptionFilter>,

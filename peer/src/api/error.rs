@@ -1,4 +1,4 @@
-//! Errors of both APIs, sent as a gRPC status or as problem+json (RFC 9457).
+//! Errors of the REST and gRPC handlers, sent as problem+json (RFC 9457) or as a gRPC status.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The events of subscriptions as JSON, for server-sent events and for batches.
+//! Converts the events of a subscription to JSON for REST: singly for server-sent events, and in batches for the consumers of a shared
+//! cursor.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -20,7 +21,7 @@ pub(super) struct BatchJson {
     pub(super) events: Vec<Value>,
 }
 
-/// The batch of a consumer: the same events, each with its name in `event`.
+/// Converts a batch to JSON; each event has its name in the field `event`.
 pub(super) fn batch(batch: v1::Batch) -> BatchJson {
     let events = batch.events.into_iter().filter_map(|event| {
         let (name, mut data) = describe(event.event?)?;
@@ -51,7 +52,7 @@ pub(super) fn describe(event: Event) -> Option<(&'static str, Value)> {
         Event::CaughtUp(caught_up) => ("caught-up", json!(caught_up)),
         Event::Gap(gap) => ("gap", json!(gap)),
         Event::OriginGap(gap) => ("origin-gap", json!(gap)),
-        // Acknowledgements by POST have their own responses.
+        // Not sent over REST, where the response to the POST confirms an acknowledgement.
         Event::AckDurable(_) => return None,
     })
 }

@@ -1,4 +1,5 @@
-//! The filter of a subscription, and reading the store in batches by it.
+//! Selects the transactions of a subscription by register and origin (the publishing peer), and decides which bodies are delivered. Also
+//! reads the store's log in batches for `deliveries`.
 
 use bytes::Bytes;
 use sorcha_peer_core::ban::Subject;
@@ -16,9 +17,9 @@ use crate::api::store_reads::read_store;
 use crate::bans::parse_subject;
 use crate::store::{CursorFilter, LogItem, Store, StoredTransaction};
 
-/// Consumers of a shared cursor get no larger bodies in their batches; they read them as streams.
+/// Largest body in a batch of a shared cursor. Consumers fetch larger ones with a separate request.
 const SHARED_BODY_BYTES_MAX: u64 = 64 * 1024;
-/// Larger bodies are not read with their headers. 1 MiB for a batch.
+/// Largest body that `read_batch` returns with its header, so that a batch has at most 1 MiB of bodies.
 const BATCH_BODY_BYTES_MAX: u64 = 4 * 1024;
 
 /// Selects the transactions of a subscription.
@@ -79,7 +80,7 @@ fn parse_origin(own: &SpiffeId, text: &str) -> Result<PeerId, ApiError> {
     }
 }
 
-/// Reads up to `limit` transactions after a position, with small bodies that match the filter.
+/// Reads up to `limit` log entries after a position, matching or not. Only small bodies of matching transactions are included.
 pub(super) async fn read_batch(
     store: &Store,
     after: u64,

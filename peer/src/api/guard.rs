@@ -104,7 +104,7 @@ pub enum ClientKind {
     Program,
     /// A page of this origin, according to the browser.
     SameOriginPage,
-    /// A page of any site: browsers do not name it for plain HTTP addresses other than loopback.
+    /// A page that may be of any site: browsers send no `Sec-Fetch-Site` to plain HTTP addresses other than loopback.
     UnknownPage,
 }
 

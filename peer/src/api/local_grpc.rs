@@ -1,4 +1,5 @@
-//! `sorcha.peer.v1.Node`, `grpc.health.v1` and server reflection on the local port.
+//! The gRPC services of the local API, for applications beside the peer: `sorcha.peer.v1.Node`, `grpc.health.v1` and server reflection.
+//! Most methods only unpack the request and call a function that the REST API shares.
 
 use std::pin::Pin;
 
@@ -57,7 +58,7 @@ pub(super) fn routes(local: &LocalApi, health: &HealthReporter) -> Router {
     app.add_service(health).add_service(v1).add_service(v1alpha).into_axum_router()
 }
 
-/// Replaces tonic's error for a message that is too large. No handler returns this code.
+/// Replaces tonic's error for a message that is too large by one with advice. No handler returns its code, `OutOfRange`.
 async fn explain_too_large(answer: axum::response::Response) -> axum::response::Response {
     if answer.extensions().get::<Status>().is_none_or(|status| status.code() != Code::OutOfRange) {
         return answer;

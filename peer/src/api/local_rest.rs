@@ -269,7 +269,7 @@ async fn transaction_body(local: &LocalApi, id: &str) -> Result<Response, ApiErr
     Ok(response)
 }
 
-/// `HEAD`: the headers of a subscription, without one.
+/// Answers `HEAD` with the response headers of a subscription, without starting one.
 async fn about_subscribe(query: Query, headers: HeaderMap) -> Result<Response, ApiError> {
     guard::check_subscription_request(&headers, !query.text("cursor").is_empty())?;
     Ok(Sse::new(futures::stream::empty::<Result<sse::Event, axum::Error>>()).into_response())

@@ -1,4 +1,8 @@
-//! The members of the network in both APIs: which are connected or away, how far each is behind, and where its dashboard is.
+//! Builds the list of the network's members for the REST and gRPC handlers: which are connected or away, how many transactions each lacks,
+//! and where its dashboard is.
+//!
+//! The names come from the roster, the signed list of members of a network without an operator, or else from the known peers. The details
+//! come from the reports that other peers send on request (`crate::reports`).
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -55,7 +59,7 @@ pub(super) async fn list(local: &LocalApi) -> Result<v1::MembersResponse, ApiErr
                 }
             }
             if member.partial {
-                // The counts include registers that it does not want.
+                // A partial peer holds only some registers, so comparing the counts would overstate its lag.
                 member.behind = 0;
             } else if member.state == "away" && member.since_unix_ms > 0 {
                 member.behind = count(store, member.since_unix_ms, u64::MAX)?;
@@ -98,7 +102,8 @@ fn add_report(member: &mut v1::MemberInfo, report: &v1::Report) {
     member.problem.clone_from(&report.problem);
 }
 
-/// How many more transactions another peer holds than this one. Peers that keep older transactions are not compared.
+/// The most transactions that another peer holds beyond this peer's count. Peers whose retention cutoff (`floor_unix_ms`) is earlier keep
+/// older transactions, and are not compared.
 fn own_lag(round: &Round) -> u64 {
     let comparable = round.others.values().filter(|report| report.floor_unix_ms >= round.own.floor_unix_ms);
     comparable.map(|report| report.transactions.saturating_sub(round.own.transactions)).max().unwrap_or(0)

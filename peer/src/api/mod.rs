@@ -107,7 +107,7 @@ fn socket_error(source: std::io::Error) -> BindError {
     BindError::Io { address: "the API's socket".to_owned(), source }
 }
 
-/// The layer that is added last runs first.
+/// Adds the middleware of both ports. The layer that is added last runs first.
 fn protected(app: Router, guard: BrowserGuard, auth: ApiAuth) -> Router {
     app.layer(from_fn_with_state(Arc::new(guard), guard::check_browser))
         .layer(from_fn_with_state(auth, auth::authenticate))

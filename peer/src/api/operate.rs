@@ -1,4 +1,7 @@
-//! `sorcha.peer.v1.Operate` on the peer port. Only the operator of the network may use it, identified by its certificate.
+//! The gRPC service `sorcha.peer.v1.Operate` on the peer port. Through it the operator, the program that manages the network, reads the
+//! peer's state, reloads its certificates, drains it, declares private registers and submits test transactions.
+//!
+//! Each method first checks that the caller's certificate is that of the operator. The local API uses `drain` too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -47,7 +50,7 @@ const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The service and its access to the peer.
 #[derive(Debug, Clone)]
 pub struct OperateService {
-    /// The driver.
+    /// Handle to the peer's main loop and its store.
     pub node: NodeHandle,
     /// The certificates to reload.
     pub tls: Arc<TlsState>,
@@ -55,7 +58,7 @@ pub struct OperateService {
     pub readiness: Readiness,
     /// SHA-256 of the configuration file in use.
     pub config_sha256: [u8; 32],
-    /// Set when the peer listens, which it does with this service.
+    /// Set after the transport has started, because the transport needs this service's routes to start.
     pub transport: Arc<OnceLock<Transport>>,
 }
 
@@ -80,7 +83,8 @@ impl OperateService {
         }
     }
 
-    /// On a blocking thread, because with several roots it verifies the certificates of all links.
+    /// The digests of the root certificates that open links depend on. Runs on a blocking thread, because with several roots it verifies
+    /// the certificates of all links.
     async fn link_roots(&self) -> Vec<Bytes> {
         let transport = Arc::clone(&self.transport);
         let roots = move || transport.get().map(Transport::roots_in_use).unwrap_or_default();
@@ -109,15 +113,15 @@ impl OperateService {
         }))
     }
 
-    /// Without duplicates.
+    /// The URIs of the peers that published the quarantined transactions, without duplicates.
     async fn quarantined_origins(&self) -> Result<Vec<String>, ApiError> {
         let kept = self.node.quarantine(false).await?;
         let origins: BTreeSet<String> = kept.iter().map(|it| view::origin_uri(&it.envelope)).collect();
         Ok(origins.into_iter().take(ORIGINS_MAX).collect())
     }
 
-    /// The private registers of this peer's trust domain after a name, in order: all, or more than fit into a page. Those of other
-    /// organisations are not the operator's business.
+    /// The private registers of this peer's trust domain whose names sort after `after`. Stops once it has more than one page, which tells
+    /// the caller that another page follows. Registers of other organisations are not shown to the operator.
     async fn own_registers(&self, after: &str) -> Result<Vec<RegisterView>, ApiError> {
         let mut names = self.node.register_names().await?;
         let domain = trust_domain_of(&self.node.identity().uri);
@@ -206,7 +210,8 @@ impl OperateService {
     }
 }
 
-/// Drains within the bounds of one request.
+/// Starts or continues a drain, in which the peer refuses submissions and hands its transactions to other peers. Waits up to `wait_ms` for
+/// the end, and returns the progress.
 pub(super) async fn drain(
     node: &NodeHandle,
     request: v1::DrainRequest,

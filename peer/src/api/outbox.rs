@@ -1,4 +1,5 @@
-//! The outbox in the APIs.
+//! Lists, retries and discards entries of the outbox for the REST and gRPC handlers. The outbox holds the transactions that this peer has
+//! accepted and no other peer is known to hold.
 
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::IDS_PER_FRAME_MAX;
@@ -41,14 +42,15 @@ pub(super) async fn retry(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbo
     list(node, 0).await
 }
 
-/// Removes these transactions, or all undeliverable ones that stay in the store, from the outbox. Returns the outbox.
+/// Removes these transactions from the outbox, and returns the outbox. Without ids it removes all undeliverable ones, except those returned
+/// because this peer was removed as a writer: discarding deletes those.
 pub(super) async fn discard(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
     let ids = select(node, ids, |view| !view.is_returned).await?;
     node.discard_outbox(ids).await?;
     list(node, 0).await
 }
 
-/// These ids if all are in the outbox; without any, the undeliverable ones that `fits` accepts.
+/// Returns `ids`, or an error if one is not in the outbox. Without ids, returns the undeliverable entries that `fits` accepts.
 async fn select(
     node: &NodeHandle,
     ids: Vec<TxId>,

@@ -1,4 +1,5 @@
-//! Parses the query of a request by the parameters of its operation.
+//! An axum extractor that parses the query string of a REST request and checks it against the parameters that `OPERATIONS` lists for the
+//! route.
 
 use axum::extract::FromRequestParts;
 use http::request::Parts;
@@ -24,7 +25,7 @@ impl<S: Sync> FromRequestParts<S> for Query {
 }
 
 impl Query {
-    /// Operations without parameters in the query ignore it.
+    /// An operation that has no query parameters ignores the query string.
     fn parse(operation: &'static Operation, query: &str) -> Result<Self, ApiError> {
         let parameters = || operation.parameters.iter().filter(|it| it.location == Location::Query);
         let mut parsed = Self { operation, given: Vec::new() };
@@ -83,7 +84,7 @@ impl Query {
     /// A number, or a time in milliseconds, or its default.
     pub(super) fn number(&self, name: &str) -> u64 {
         let given = self.given(name);
-        // Other values were refused before.
+        // `parse` has refused values that are not numbers.
         match self.value_type(name) {
             ValueType::Number { default, .. } => {
                 given.and_then(|value| value.parse().ok()).or(default).unwrap_or_default()

@@ -1,4 +1,8 @@
-//! Which registers a request reads: those that it names, within those that its caller may read.
+//! Selects transactions by register (a named series of transactions) for subscriptions and reads: the registers that the request names, or
+//! else all that the caller may read.
+//!
+//! An open register is a free label that any peer may use. A private register is named `<trust domain>/<name>`, and only its members get
+//! it.
 
 use sorcha_peer_core::envelope::Header;
 
@@ -51,7 +55,8 @@ impl RegisterFilter {
         self.named.is_empty() && self.access.readable().is_none()
     }
 
-    /// The name of a private register selects only private transactions, so that an open one with that label cannot pose as one.
+    /// Whether a transaction of this register is selected. The name of a private register selects only private transactions, so that an
+    /// open transaction with the same label cannot pose as private.
     pub(super) fn matches(&self, register: &str, is_private: bool) -> bool {
         self.matches_all()
             || (self.named.is_empty() || self.named.iter().any(|named| named == register))
@@ -63,7 +68,7 @@ impl RegisterFilter {
         self.matches(&header.register, header.private.is_some())
     }
 
-    /// Whether missing sequence numbers concern the reader. `None`: they may be of any open register.
+    /// Whether missing sequence numbers concern the reader. `register` is their private register; `None`: they may be of any open register.
     pub(super) fn matches_gap(&self, register: Option<&str>) -> bool {
         match register {
             Some(register) => self.matches(register, true),

@@ -1,4 +1,5 @@
-//! Private registers in both APIs: lists, shows and changes them.
+//! Lists, shows and changes private registers for the REST and gRPC handlers. A private register is a series of transactions that only its
+//! members get; its declaration is the signed history of its members, writers and owners. `crate::registers` signs the changes.
 
 use std::time::Duration;
 

@@ -1,6 +1,7 @@
-//! Reads transactions that have returned to the outbox, because this peer was removed as a writer of their register.
+//! Finds a transaction by id for the local API, also if it was returned: put back into the outbox, the list of transactions that no other
+//! peer holds, because this peer was removed as a writer of its private register.
 //!
-//! The store serves them to no one else. Their bodies can still be fetched here, and submitted at another peer.
+//! Ordinary reads of the store skip returned transactions. A client can still fetch their bodies here, and submit them at another peer.
 
 use bytes::Bytes;
 

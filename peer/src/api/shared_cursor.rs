@@ -1,6 +1,8 @@
-//! Shared cursors: several consumers take the transactions of one cursor in batches, each transaction by one of them.
+//! Shared cursors, which work like a consumer group: several consumers take batches from one cursor (a named, durable place in the log),
+//! and each transaction goes to one of them. `take` serves both REST and gRPC.
 //!
-//! One subscription reads ahead for all consumers of a cursor. [`Leases`] decides which deliveries are repeated.
+//! One subscription reads ahead for all consumers of a cursor. A batch is leased to its consumer; [`Leases`] tracks the batches, so that
+//! one that is not acknowledged in time is delivered again.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,16 +28,16 @@ use crate::store::Run;
 
 /// Transactions in a batch.
 pub(super) const BATCH_MAX: usize = 1_000;
-/// Transactions that all consumers of a cursor work on at a time. Each may be a run of its own in the stored cursor,
-/// which has room for 4,096.
+/// Transactions that all consumers of a cursor work on at a time. In the worst case each is acknowledged as a separate range of positions,
+/// and the stored cursor has room for 4,096 ranges.
 const LEASED_MAX: usize = 4_000;
 /// Bytes of bodies in a batch, which has to fit into a gRPC message of 4 MiB.
 const BATCH_BODY_BYTES: usize = 2 * 1024 * 1024;
 /// The longest time that a consumer may work on a batch: half a day.
 pub(super) const LEASE_MS_MAX: u64 = 12 * 60 * 60 * 1000;
-/// The usual time, as in similar queues.
+/// The default lease, as in similar queues.
 pub(super) const LEASE_MS_DEFAULT: u64 = 60_000;
-/// A batch that is not full leaves when nothing more comes for so long. Guess: a few reads of the store.
+/// A batch that is not full is sent when no further event comes within this time. Guess: a few reads of the store.
 const GATHER_TIMEOUT: Duration = Duration::from_millis(2);
 /// How long a consumer waits at least, so that a new subscription has read the store. Guess.
 const WAIT_MIN: Duration = Duration::from_millis(50);
@@ -51,7 +53,7 @@ pub(super) struct TakeRequest {
     pub(super) wait: Duration,
     /// The batch goes to another consumer if it is not acknowledged by then.
     pub(super) lease: Duration,
-    /// An earlier batch; empty if there is none.
+    /// The name of an earlier batch to acknowledge; empty if there is none.
     pub(super) done: String,
     /// How many events of `done` are processed. The others go to the next consumer at once.
     pub(super) processed: usize,
@@ -97,7 +99,7 @@ struct SharedCursor {
     generation: u64,
     source: tokio::sync::Mutex<Source>,
     leases: Mutex<Leases<Leased>>,
-    /// Something came back, or there is room for more.
+    /// Notified when a batch is finished, which may return events for redelivery or make room for new leases.
     changed: Notify,
     clock: Clock,
     last_used: Mutex<Instant>,
@@ -164,7 +166,8 @@ pub(super) async fn take(local: &LocalApi, request: TakeRequest) -> Result<v1::B
     Ok(v1::Batch { batch, events, acknowledged })
 }
 
-/// Returns once it is durable. `false`: the batch has ended before, and its transactions go to another consumer.
+/// Acknowledges the first `processed` events of a batch, and returns once that is durable. `false`: the lease has ended before, and the
+/// transactions go to another consumer.
 async fn acknowledge(
     local: &LocalApi,
     cursor: &str,
@@ -185,7 +188,7 @@ async fn acknowledge(
     Ok(true)
 }
 
-/// A batch is named by the generation of its cursor and a number.
+/// Parses the name of a batch: the generation of the cursor's subscription, a dash, and the number of the lease.
 fn parse_batch(text: &str) -> Result<(u64, u64), ApiError> {
     let parts = text
         .split_once('-')
@@ -348,7 +351,7 @@ impl SharedCursor {
         format!("{}-{number}", self.generation)
     }
 
-    /// Waits for at least one event, and gathers those that follow at once. They are kept if the consumer leaves.
+    /// Waits for at least one event, and gathers those that follow at once. They stay in `Source::gathered` if the request is cancelled.
     async fn gather(&self, max: usize) -> Result<tokio::sync::MutexGuard<'_, Source>, ApiError> {
         let mut source = self.source.lock().await;
         let Source { events, ended, gathered } = &mut *source;

@@ -1,4 +1,4 @@
-//! Subscriptions as server-sent events, acknowledged by POST.
+//! Serves `GET /v1/subscribe`: a subscription to transactions as server-sent events. The client acknowledges with separate POST requests.
 //!
 //! Each event has a name and a line of JSON. A client without a cursor resumes with the id of its last event
 //! (`Last-Event-ID`), as browsers do by themselves; one with a cursor resumes after its last acknowledgement.
@@ -55,7 +55,7 @@ pub(super) async fn subscribe(
     Ok(futures::stream::once(std::future::ready(open)).chain(events).chain(end).map(Ok))
 }
 
-/// What a subscriber or consumer wants.
+/// Reads the filter and the start of a subscription from the query.
 pub(super) fn parse_open(cursor: &str, query: &Query) -> Result<SubscribeOpen, ApiError> {
     let mut open = SubscribeOpen {
         cursor: cursor.to_owned(),

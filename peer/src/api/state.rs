@@ -1,4 +1,4 @@
-//! State shared by all handlers of the local API, and what both APIs read of the peer as a whole.
+//! `LocalApi`, the state that all REST and gRPC handlers share, with the reads of status, peers, quarantine and events.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ pub struct LocalApi {
     /// The rights of the caller, see [`Self::for_request`].
     pub(super) access: Access,
     pub(super) readiness: Readiness,
-    /// `None`: the peer has no links.
+    /// Asks other peers for their state. `None` without a transport, as in tests.
     pub(super) reports: Option<Arc<Reports>>,
     pub(super) body_budget: BodyBudget,
     pub(super) subscriptions: Arc<SubscriptionRegistry>,
@@ -74,7 +74,7 @@ impl LocalApi {
     pub(super) async fn peers(&self) -> Result<v1::ListPeersResponse, ApiError> {
         let mut peers: Vec<v1::PeerInfo> = self.node.peers().await?.iter().map(view::peer).collect();
         if !self.access.is_full() {
-            // The traffic is that of all registers.
+            // The byte counts include registers that the caller may not read.
             for peer in &mut peers {
                 (peer.sent_bytes, peer.received_bytes) = (0, 0);
             }
@@ -82,7 +82,7 @@ impl LocalApi {
         Ok(v1::ListPeersResponse { peers })
     }
 
-    /// With `retry` the transactions are checked again first.
+    /// The transactions that are set aside because their signer is not trusted. With `retry` they are checked again first.
     pub(super) async fn quarantine(&self, retry: bool) -> Result<v1::Quarantine, ApiError> {
         Ok(view::quarantine(&self.node.quarantine(retry).await?))
     }
@@ -91,7 +91,7 @@ impl LocalApi {
         let status = view::status(&self.node, &self.node.status().await?, &self.readiness);
         Ok(match self.access {
             Access::Full => status,
-            // Its deliveries have positions too.
+            // An application may see the position, because its deliveries reveal positions anyway.
             Access::Application(..) => v1::Status { position: status.position, ..view::restrict(status) },
             Access::Anonymous => view::restrict(status),
         })

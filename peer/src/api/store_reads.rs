@@ -26,7 +26,7 @@ where
     }
 }
 
-/// `id`: complete, or its first digits.
+/// The error for a transaction that is not in the store. `id` may be a prefix.
 pub(super) fn missing(id: &impl Display) -> ApiError {
     let message = format!("transaction {id} is not held here: it may not have arrived yet");
     ApiError::new(ErrorKind::NotFound, message)

@@ -1,4 +1,5 @@
-//! `SubmitStream`: transactions arrive in parts, and are submitted and answered in the order of the stream.
+//! The gRPC method `SubmitStream`: each transaction arrives in parts (`start`, `body`, `end`), and is submitted and answered in the order
+//! of the stream.
 //!
 //! The first error ends the stream. Later transactions that were already submitted are awaited, and the error lists them, so that the
 //! client knows of each transaction whether it was accepted.
@@ -21,16 +22,16 @@ use crate::api::ack_level::{self, AckLevel, DurableSubmission};
 use crate::api::body_budget::BufferedBody;
 use crate::api::error::{ApiError, ErrorKind};
 
-/// Metadata of the request: how many submissions of the stream may be not durable yet, and as many may wait for holders. Beyond it the
-/// stream is not read.
+/// Request metadata that sets the window: how many submissions may wait to become durable, and how many more may wait for other peers to
+/// hold them. While the window is full the stream is not read.
 pub(super) const WINDOW: &str = "sorcha-window";
 /// With this window [`ACCEPTED_AFTER`] has at most 4 KiB, half of what gRPC clients accept.
 const WINDOW_DEFAULT: usize = 64;
-/// Guess: two full groups of the store.
+/// The largest window. Guess: two full group commits of the store.
 const WINDOW_MAX: usize = 1024;
 /// Bytes of one part.
 pub(super) const PART_BYTES_MAX: usize = 1024 * 1024;
-/// Between two parts of a body. Guess.
+/// Longest wait between two parts of a body. Guess.
 pub(super) const PART_TIMEOUT: Duration = Duration::from_secs(30);
 /// [`NodeHandle::submit`](crate::node::NodeHandle::submit) hashes longer bodies on another thread, so that a shorter one could overtake them.
 const OVERTAKEN_FROM_BYTES: usize = 256 * 1024;
@@ -126,7 +127,7 @@ fn final_status(error: &ApiError, later: &[String]) -> Status {
     status
 }
 
-/// Submits a transaction when it is its turn, in the order of the stream: `buffered` polls first what it got first.
+/// Submits one transaction. The lock `turns` keeps the order of the stream, because `buffered` first polls its futures in that order.
 async fn submit(
     local: &LocalApi,
     next: CompleteSubmission,
@@ -138,7 +139,8 @@ async fn submit(
     if refused.is_cancelled() {
         return Err(ApiError::draining());
     }
-    // The first poll of a short one submits it. A long one keeps its turn until it is durable.
+    // The first poll submits a short body, so the lock is released now. A long body is hashed first, and holds the lock until it is
+    // durable.
     let _turn = (body.bytes.len() > OVERTAKEN_FROM_BYTES).then_some(turn);
     ack_level::accept(&local.node, &local.access, &local.holder_waits, level, register, body, idempotency_key)
         .await

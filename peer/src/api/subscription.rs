@@ -1,8 +1,9 @@
-//! Subscriptions: transactions in arrival order, and in the sequence order of each origin, from a durable cursor or a given
-//! start, with explicit acknowledgement.
+//! Starts, acknowledges and ends subscriptions for gRPC, server-sent events and shared cursors; `deliveries` sends their events.
 //!
-//! Starts, acknowledges and ends them; `deliveries` sends the events. Each has a task that waits for its client between events, so a
-//! slow client slows only itself and takes the memory of at most [`EVENTS_QUEUED_MAX`] events.
+//! A subscription delivers transactions by position (their order of arrival at this peer), except that those of one origin (publishing
+//! peer) keep its sequence order. It starts where the client asks, or at a cursor: a named place that the store keeps and acknowledgements
+//! advance. Each subscription has a task that waits for its client between events, so a slow client slows only itself and takes the memory
+//! of at most [`EVENTS_QUEUED_MAX`] events.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -41,7 +42,7 @@ const ACKS_PER_BATCH_MAX: usize = 1_024;
 /// The start of a subscription, for the `open` event.
 #[derive(Debug, Clone)]
 pub(super) struct SubscriptionStart {
-    /// Generation of the cursor; 0 without one.
+    /// Tells this subscription from earlier and later ones on the same cursor; 0 without a cursor.
     pub(super) generation: u64,
     /// The first delivery comes after this position.
     pub(super) position: u64,
@@ -269,7 +270,8 @@ async fn find_start(
     Ok((state, unknown))
 }
 
-/// The position before the earliest transaction. 0 if none was ever removed, so that each origin starts with its first number.
+/// The position before the earliest transaction. 0 if retention has removed none, so that each origin is expected to start with its first
+/// sequence number.
 fn before_first(store: &Store) -> Result<u64, StoreFault> {
     let is_gone = |arrival: &LogItem| matches!(arrival, LogItem::Removed { .. });
     if store.log_after(0, 1)?.iter().any(is_gone) { store.position_before_oldest() } else { Ok(0) }

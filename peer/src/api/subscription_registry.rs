@@ -1,4 +1,7 @@
-//! The open subscriptions: each cursor has one reader, whose progress its acknowledgements are checked against.
+//! Limits the number of open subscriptions, and gives each cursor (a subscriber's named, durable place) one reader at a time.
+//!
+//! A new subscription takes the cursor over: it gets a higher generation, and the previous reader is cancelled. An acknowledgement that
+//! comes in a separate request names its generation, and is checked here against what that reader was sent.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +17,7 @@ use crate::store::{CursorState, Run};
 pub(super) const SUBSCRIPTIONS_MAX: usize = 256;
 /// Ended subscriptions that are remembered, so that they can still be acknowledged.
 const ENDED_MAX: usize = 1_024;
-/// Generations per incarnation of the peer, whose next one may be only 1 higher.
+/// Generations reserved for each incarnation (the number of a start of the peer), because the next incarnation may be only 1 higher.
 const GENERATIONS_PER_INCARNATION: u64 = 1 << 10;
 
 /// Progress of a subscription, shared by delivery and acknowledgement.
@@ -143,7 +146,8 @@ pub(super) fn not_delivered(position: u64, last: u64) -> ApiError {
 }
 
 impl SubscriptionSlot<'_> {
-    /// Makes this the only reader of the cursor. The token is cancelled when another one takes over.
+    /// Makes this subscription the only reader of the cursor. Returns a token that is cancelled when another one takes over, and the
+    /// generation.
     pub(super) fn take_cursor(
         &mut self,
         cursor: &str,

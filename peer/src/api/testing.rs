@@ -44,7 +44,7 @@ use crate::transport::Traffic;
 
 /// Longest body that the test peer accepts.
 pub(crate) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// Of the test peer, and of those whose transactions arrive there, long ago.
+/// The incarnation (start number) of the test peer and of the origins of its transactions. As a time it is long ago.
 const INCARNATION: u64 = 3;
 /// Timeout of the tests, far longer than any response takes.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -106,7 +106,7 @@ pub(crate) fn status_view() -> StatusView {
     }
 }
 
-/// One linked, one not, with a name that a terminal must not obey.
+/// Two peers, one of them linked. Their site has an escape sequence that must not reach a terminal.
 fn peers() -> Vec<PeerInfo> {
     let peer = |name: &str, link, last_error: Option<&str>| {
         let uri = format!("spiffe://test.local/test/{name}");
@@ -140,7 +140,7 @@ fn peers() -> Vec<PeerInfo> {
     vec![peer("test-peers-1", Some(link), None), peer("test-peers-2", None, Some("connection refused"))]
 }
 
-/// One that waits and one that does not go on.
+/// Two outbox entries: one that waits, and one that is undeliverable.
 pub(crate) fn outbox() -> Vec<OutboxView> {
     let view = |byte, undeliverable: &str| OutboxView {
         id: TxId::from_bytes([byte; 32]),
@@ -284,7 +284,7 @@ impl TestPeer {
         self.arrive_from((origin, INCARNATION, sequence), wall_now(), body).await;
     }
 
-    /// The same, from this start of the origin, published then.
+    /// Like `arrive`, with a given origin, incarnation, sequence number and publication time.
     pub(crate) async fn arrive_from(
         &self,
         number: (&str, u64, u64),
@@ -311,7 +311,7 @@ impl TestPeer {
         stored.await.expect("answered").expect("stored");
     }
 
-    /// Retention takes what was published before.
+    /// Applies retention: removes the transactions published before this time.
     pub(crate) async fn expire(&self, before: WallTime) {
         let (done, expired) = oneshot::channel();
         let done = Box::new(move |result: Result<RetentionStep, StoreFault>| drop(done.send(result)));
@@ -323,7 +323,7 @@ impl TestPeer {
         assert!(!expired.await.expect("answered").expect("removed").more, "few are held");
     }
 
-    /// Submits past the APIs.
+    /// Submits directly, without the APIs.
     pub(crate) async fn submit(&self, register: &str, body: impl Into<Bytes>) -> TxId {
         let accepted = self.node.submit(register.to_owned(), body.into(), String::new()).await;
         accepted.expect("accepted").id
@@ -337,7 +337,7 @@ async fn listener() -> (Listener, String) {
     (listener, address.to_string())
 }
 
-/// Of 10.0.0.0/8.
+/// A ban of 10.0.0.0/8 by the configuration.
 fn configured_ban() -> Ban {
     let network = "10.0.0.0/8".to_owned();
     Ban {
@@ -350,7 +350,7 @@ fn configured_ban() -> Ban {
     }
 }
 
-/// Answers commands as the driver would; bodies that name a failure meet it.
+/// Answers commands as the driver would. A body that names a failure, such as `busy` or `full`, is refused with that failure.
 async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: oneshot::Sender<()>) {
     let mut keys: BTreeMap<String, Accepted> = BTreeMap::new();
     let mut sequence = 0;
@@ -361,7 +361,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
     while let Some(command) = queue.recv().await {
         match command {
             Command::Status(reply) => drop(reply.send(status_view())),
-            // Nobody else is there: transactions of the register 'held' are said to be held by two.
+            // There are no other peers: transactions of the register 'held' are reported to have two holders.
             Command::AwaitHolders { id, wait, reply, .. } => {
                 let stored = store.transaction(&id).expect("readable");
                 let held = stored.is_some_and(|stored| stored.envelope.header().register == "held");
@@ -417,7 +417,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
                 reply.send(()).expect("the API waits for the answer");
                 leaving.take().expect("told once").send(()).expect("the test waits");
             }
-            // Refused once the next one is durable, as where a disk fails for a moment.
+            // This submission is refused once the next one is durable, as if the disk had failed for a moment.
             Command::Submit { body, reply, .. } if body.bytes()[..] == *b"refused later" => {
                 later = Some(reply);
             }
@@ -491,7 +491,7 @@ fn envelope(
     Arc::new(Envelope::new(header, signed, signature, certificate))
 }
 
-/// An event for those who watch.
+/// A sample event: a link is ready.
 pub(crate) fn link_event() -> Arc<NodeEvent> {
     let uri = "spiffe://test.local/test/test-peers-1".to_owned();
     let peer = LinkPeer { id: PeerId::of_uri(&uri), uri };
@@ -499,7 +499,7 @@ pub(crate) fn link_event() -> Arc<NodeEvent> {
     Arc::new(NodeEvent { at: WallTime::from_unix_ms(1_000), event })
 }
 
-/// What came of an HTTP request.
+/// The response to an HTTP request.
 pub(crate) struct Answer {
     pub(crate) code: StatusCode,
     pub(crate) headers: HeaderMap,
@@ -543,7 +543,7 @@ pub(crate) async fn get(address: &str, path: &str) -> Answer {
     http(Method::GET, address, path, &[], Bytes::new()).await
 }
 
-/// Bytes without a pattern that a chunk boundary could hide in.
+/// Pseudo-random bytes, so that a misplaced chunk changes the content.
 pub(crate) fn noise(length: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     (0..length)

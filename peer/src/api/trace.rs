@@ -1,4 +1,5 @@
-//! Answers where a transaction came from and which peers hold it, and pings peers.
+//! Looks transactions up by id or id prefix for the REST and gRPC handlers, and answers where one came from and which peers have it on disk
+//! (its holders). Also pings peers.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ impl IdPrefix {
         hex::encode(id.as_bytes()).starts_with(&self.0)
     }
 
-    /// As bytes: with an odd number of digits there are 16 prefixes.
+    /// The prefix as bytes. An odd number of digits gives 16 prefixes, one for each value of the missing digit.
     fn byte_prefixes(&self) -> Vec<Vec<u8>> {
         let whole = |digits: &str| hex::decode(digits).expect("an even number of digits");
         if self.0.len().is_multiple_of(2) {

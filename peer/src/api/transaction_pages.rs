@@ -1,4 +1,4 @@
-//! Pages of transactions in the order of arrival.
+//! Serves `GET /v1/transactions`: pages of transaction headers by position, which is the order of arrival at this peer.
 //!
 //! The client keeps its position. A page reports missing positions as gaps. If the peer's store was replaced, positions that only the old
 //! store had are reported as a gap.
@@ -13,7 +13,7 @@ use crate::api::subscription::before_time;
 use crate::api::view;
 use crate::store::{CursorState, LogItem, Store};
 
-/// Labels that are read at a time. Guess: a few milliseconds.
+/// Transactions whose labels (position and register) are read at a time. Guess: a few milliseconds.
 const LABELS_READ: usize = 10_000;
 
 /// A page of the transactions in the store.
@@ -30,7 +30,7 @@ pub(super) struct Page {
     gaps: Vec<Gap>,
 }
 
-/// Those that match of the `limit` transactions after a position. Blocks the thread.
+/// Reads `limit` transactions after a position, and returns those that match the filter. Blocks the thread.
 pub(super) fn after(
     store: &Store,
     position: u64,
@@ -90,7 +90,7 @@ pub(super) fn latest(store: &Store, count: usize, search: &Search) -> Result<Pag
         let read = positions.into_iter().rev().map(|position| store.transactions_around(position, 1, 0));
         read.collect::<Result<Vec<_>, _>>()?.concat()
     };
-    // A transaction that has gone meanwhile is read as the one before it.
+    // For a transaction that was removed meanwhile the store returns the one before it, so the filter is applied again.
     let transactions = held
         .iter()
         .filter(|stored| search.registers.matches_header(stored.envelope.header()))
@@ -99,7 +99,7 @@ pub(super) fn latest(store: &Store, count: usize, search: &Search) -> Result<Pag
     Ok(Page { transactions, next: head, head, gaps: Vec::new() })
 }
 
-/// Of the last transactions of these registers, at most `count`, in descending order.
+/// The positions of the last `count` transactions of these registers up to `end`, in descending order.
 fn positions_of(
     store: &Store,
     mut end: u64,

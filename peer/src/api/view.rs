@@ -1,4 +1,5 @@
-//! Builds the responses of both APIs from the state of the core: the messages of `Node`, which are also the JSON of REST.
+//! Converts the views of the core and the store (status, peers, transactions, outbox, events) into the messages of the gRPC service `Node`.
+//! The REST API sends the same messages as JSON.
 
 mod event_text;
 mod origins;
@@ -122,7 +123,7 @@ pub(super) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
     }
 }
 
-/// The status without what it says about transactions and registers.
+/// The status for a caller without full rights: it says nothing about transactions and registers.
 pub(super) fn restrict(status: v1::Status) -> v1::Status {
     let is_draining = status.state() == v1::status::State::Draining;
     v1::Status {
@@ -171,7 +172,7 @@ fn state_reason(view: &StatusView) -> String {
     }
 }
 
-/// The addresses of this peer.
+/// Whether and at which addresses other peers can dial this peer.
 fn reach(view: ReachView) -> v1::Reach {
     let ReachView { is_configured, reach, addresses, nat, mapping } = view;
     v1::Reach {

@@ -1,4 +1,4 @@
-//! Finds and calls the admin port of the selected peer.
+//! Finds and calls a peer's admin port (HTTP: dashboard, settings, metrics), for commands such as `bundle`, `dashboard` and `config show`.
 
 use bytes::Bytes;
 use sorcha_cli::Failure;

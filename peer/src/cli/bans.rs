@@ -1,4 +1,5 @@
-//! `bans`, `ban` and `unban`, for one peer or all peers of a local network.
+//! The commands `bans`, `ban` and `unban`. With `--all` they call every peer of a local network, one that `sorcha-operator local` runs on
+//! this machine; calls to a single peer are in `sorcha_client::bans`.
 
 use clap::Args;
 use serde::Serialize;

@@ -1,4 +1,5 @@
-//! `config check` and `config show`.
+//! The commands `config check`, which validates a configuration file with the certificates and files that it names, and `config show`,
+//! which prints each setting with its source.
 
 use std::path::{Path, PathBuf};
 

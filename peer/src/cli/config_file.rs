@@ -123,7 +123,7 @@ fn find_store(loaded: &mut Loaded, raw: &Path) {
 
 fn surroundings(name: Option<&str>) -> Surroundings {
     let ours = |key: &str| {
-        // In lower case it is reported as a typing error.
+        // A variable with the prefix in lower case is passed on too, so that the loader reports it as a typing error.
         let begins = key.get(..7).is_some_and(|begin| begin.eq_ignore_ascii_case("SORCHA_"));
         let is_ours = begins && !OPTION_VARIABLES.contains(&key);
         is_ours || sorcha_config::VARIABLES.as_flattened().contains(&key)
@@ -139,7 +139,7 @@ fn surroundings(name: Option<&str>) -> Surroundings {
     Surroundings { environment, host_name: host_name() }
 }
 
-/// The proxy of a peer with this name if no file sets one.
+/// The proxy that the environment variables set, for a peer that has no configuration file yet.
 pub(super) fn proxy_of_environment(uri: &SpiffeId) -> Result<Option<Proxy>, Failure> {
     let (network, domain, name) = (uri.network(), uri.trust_domain(), uri.peer());
     let mut surroundings = surroundings(None);

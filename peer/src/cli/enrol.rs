@@ -1,4 +1,5 @@
-//! `enrol`: the first certificate of a peer outside a cluster.
+//! The command `enrol`: a peer outside a Kubernetes cluster gets its first certificate from the network's operator, in exchange for a join
+//! token.
 
 use std::path::PathBuf;
 
@@ -61,7 +62,7 @@ pub(super) async fn enrol(args: &EnrolArgs, console: &mut Console<'_>) -> Result
     Ok(())
 }
 
-/// A peer does not start with the certificate of another one.
+/// Fails if the token is for another peer than the configured one, which would not start with that certificate.
 fn check_identity(config: &Config, token: &JoinToken) -> Result<(), Failure> {
     if config.uri() == token.uri.as_str() {
         return Ok(());

@@ -120,7 +120,7 @@ fn read(file: &Path) -> Result<LocalNetwork, Failure> {
         .map_err(|error| Failure::Usage(format!("{} is not an endpoints.json: {error}", file.display())))
 }
 
-/// The peer with this full name, or else the one whose name ends so after a dash.
+/// The peer with this full name, or else the only one whose name ends with a dash and `name`.
 fn select<'a>(name: &str, peers: &'a [LocalPeer]) -> Result<Option<&'a LocalPeer>, Failure> {
     if let Some(peer) = peers.iter().find(|peer| peer.name == name) {
         return Ok(Some(peer));

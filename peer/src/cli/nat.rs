@@ -69,7 +69,7 @@ pub(super) async fn nat(args: &NatArgs, format: Format, console: &mut Console<'_
         stun::detect_nat(&args.servers, stun::DETECTION_TIMEOUT),
         OptionFuture::from(args.map.map(map))
     );
-    // Before the port is printed: a signal that follows at once must release it too.
+    // The signal handler is installed before the port is printed, so that an immediate Ctrl-C releases the port too.
     let hold = args.hold.and_then(|time| Some((time, stop_signal().ok()?)));
     let external = mapped.as_ref().and_then(|mapped| mapped.mapping.external);
     let report = Report {

@@ -1,4 +1,5 @@
-//! Checks the files that a peer reads beside its configuration and certificates.
+//! Checks the files that a peer reads beside its configuration and certificates, for `config check` and `preflight`: tokens, applications,
+//! proxy credentials, enrolment files and the file `denied`, which lists banned and revoked peers.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! `store check`, `stats` and `repair`: prints the results of the store.
+//! The commands `store check`, `store stats` and `store repair`, for the state directory of a stopped peer. `crate::store` does the work;
+//! this module prints its reports.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The default of `tls.directory`.
+//! Chooses the directory with the peer's certificate and key if `tls.directory` is not set: the default, or that of earlier versions.
 
 use std::path::{Path, PathBuf};
 

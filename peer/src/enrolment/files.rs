@@ -1,4 +1,5 @@
-//! The files of a peer that enrols: its certificate, key and roots, and the source that names the operator's servers.
+//! The files of a peer that gets its certificate from the operator (enrolment): certificate, key, root certificates, and the source file
+//! that lists the operator's servers. Decides from them whether a renewal is due, and checks and writes what the operator issues.
 
 use std::path::PathBuf;
 
@@ -20,7 +21,7 @@ use super::{EnrolmentError, answer_error, file_error};
 /// Peers that were created together renew their certificates within this time.
 const RENEWAL_SPREAD: SignedDuration = SignedDuration::from_hours(24);
 
-/// With the reason for a request.
+/// Whether the peer needs a new certificate; the text is the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CertificateState {
     Valid,
@@ -29,7 +30,7 @@ pub(super) enum CertificateState {
     Unusable(&'static str),
 }
 
-/// The contents of two files.
+/// Root certificates in PEM: the trusted ones (`ca.crt`) and the retired ones (`retired.crt`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Roots {
     trust: Vec<u8>,
@@ -46,12 +47,13 @@ impl Roots {
 pub(super) struct CertificateFiles {
     /// The directory that `tls` reads.
     pub(super) tls: PathBuf,
-    /// The directory with the servers and, in a cluster, the token and the roots. May be the same.
+    /// The directory with the list of servers and, in a cluster, the pod's token and the roots. May be the same as `tls`.
     source: PathBuf,
     pub(super) uri: SpiffeId,
-    /// SHA-256 of the roots when the last certificate was issued. A further request would bring nothing better for them.
+    /// SHA-256 of the trusted roots when the last certificate was issued. While they are unchanged, a root mismatch causes no further
+    /// request: the operator would issue the same again.
     issued_for: Mutex<Option<[u8; 32]>>,
-    /// From the operator, where no file has them.
+    /// The roots that the operator sent, if no other program writes them to the source directory.
     received_roots: Mutex<Option<Roots>>,
 }
 
@@ -99,7 +101,7 @@ impl CertificateFiles {
         if !is_up_to_date && issuer.is_some_and(|root| *root.sha256() != chain.root_sha256) {
             return CertificateState::RenewalDue("there is a new root");
         }
-        // A fixed share for each peer, so that all checks give the same time.
+        // Each peer delays its renewal by a fraction derived from its URI, so that all its checks give the same time.
         let share = f64::from(Sha256::digest(self.uri.as_str())[0]) / 256.0;
         let lifetime = certificate.not_after.duration_since(certificate.not_before);
         let delay = RENEWAL_SPREAD.mul_f64(share).min(lifetime / 6);

@@ -34,9 +34,9 @@ const SPREAD: Duration = Duration::from_secs(5);
 /// How often a peer outside of a cluster asks for the roots. In a cluster each stage of their replacement takes a minute and more.
 const ROOTS_INTERVAL: Duration = Duration::from_secs(60);
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// While the current certificate is usable.
+/// Longest backoff while the current certificate is usable.
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
-/// While the peer has no links for want of a certificate. Guess: a thousand peers make 33 requests a second.
+/// Longest backoff while the peer has no usable certificate, and so no links. Guess: a thousand peers make 33 requests a second.
 const BACKOFF_UNLINKED_MAX: Duration = Duration::from_secs(30);
 
 /// Requests certificates for one peer.
@@ -81,7 +81,7 @@ fn answer_error(error: impl std::fmt::Display) -> EnrolmentError {
     EnrolmentError::Answer(error.to_string())
 }
 
-/// Logs each error once.
+/// Exponential backoff with jitter. Logs an error only if it differs from the previous one.
 #[derive(Debug, Default)]
 struct Backoff {
     failures: u32,

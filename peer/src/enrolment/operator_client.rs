@@ -1,4 +1,5 @@
-//! Calls to the operator's enrolment service (`proto/sorcha/peer/v1/enrol.proto`).
+//! A gRPC client for the operator's enrolment service (`proto/sorcha/peer/v1/enrol.proto`), which issues this peer's certificate and serves
+//! the root certificates. Each call opens its own TLS connection and checks that the server is the network's operator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +22,9 @@ use tonic::{Code, Response, Status};
 use super::EnrolmentError;
 use crate::transport::{ConnectionError, connect, printable, single_connection};
 
-/// The operator reads five objects before it answers.
+/// Allows for the five Kubernetes objects that the operator reads before it answers.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// An answer has about 3 KiB; with 64 roots 70.
+/// An answer has about 3 KiB, or 70 KiB with 64 roots.
 const ANSWER_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) struct OperatorClient<'a> {

@@ -1,4 +1,5 @@
-//! Calls to peers that need no valid certificate: to join a network, and to get a current roster.
+//! The client side of the `Members` calls that work without a valid certificate of this peer: joining a network with an invitation, and
+//! exchanging the roster (the signed list of members and their certificates) with a peer that is not linked.
 //!
 //! The remote certificate is not checked. Nothing secret is sent, and every part of the answer is signed.
 
@@ -62,9 +63,9 @@ async fn call<T>(
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) enum UpdateError {
-    /// It says that this peer is no member.
+    /// The remote peer says that this peer is no member.
     Refused(String),
-    /// It does not answer.
+    /// The call failed for another reason.
     Failed(String),
 }
 

@@ -1,4 +1,9 @@
-//! Exchanges the roster with other peers: with linked ones at each change, and with members that have no valid certificate when they call.
+//! The gRPC service `Members`, by which the peers of a network without an operator exchange the roster, the signed list of members and
+//! their certificates.
+//!
+//! `Share` is a stream on each link, for changes of the roster, join requests and the names of linked members. `Update` serves a member
+//! that has no link, perhaps because its certificate has expired. `Join` serves a new member, and forwards its request to the linked peers
+//! if another peer created its invitation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,13 +35,13 @@ use crate::transport::{PeerInfo, printable};
 const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Messages that wait for a slow remote peer.
 const MESSAGES_MAX: usize = 4;
-/// New members that ask at a time; others ask again.
+/// Join requests, and refusals, that are queued for forwarding. A request that is dropped is sent again.
 const JOINS_MAX: usize = 16;
 /// How long a new member waits for the peer that created its invitation. Less than a connection without a link lasts.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two requests to linked peers for one new member.
 const JOIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Before the signed bytes of an `UpdateRequest`.
+/// Prefix of the bytes that are signed for an `UpdateRequest`.
 const UPDATE_REQUEST: &[u8] = b"UpdateRequest\0";
 
 /// The bytes that a caller of `Update` signs. `shown`: SHA-256 of the certificate that the called peer has shown.
@@ -58,10 +63,10 @@ pub struct RosterExchange {
     pub(super) roster: watch::Sender<Arc<Roster>>,
     /// The names of the members that this peer is linked to, for all linked peers.
     pub(super) links: watch::Sender<Vec<String>>,
-    /// The same, from the linked peers.
+    /// For each linked peer, the names of the members that it is linked to.
     pub(super) links_of_others: watch::Sender<LinksOfOthers>,
     tls: Arc<TlsState>,
-    /// From new members that have reached this peer, for all linked peers.
+    /// Join requests that this peer cannot decide, to be forwarded to all linked peers.
     joins: broadcast::Sender<v1::JoinRequest>,
     refusals: broadcast::Sender<v1::JoinRefusal>,
 }
@@ -148,7 +153,7 @@ impl RosterExchange {
                     let names = links.borrow_and_update().clone();
                     send(Content::Linked(v1::LinkedMembers { names })).await
                 }
-                // After a lag the new member asks again.
+                // A request that is lost because this receiver lags is sent again by `join`.
                 Ok(join) = joins.recv() => send(Content::Join(join)).await,
                 message = incoming.next() => match message.and_then(Result::ok).map(|message| message.content) {
                     None => false,
@@ -177,7 +182,7 @@ impl RosterExchange {
                         self.links_of_others.send_modify(|links| drop(links.insert(member, names)));
                         true
                     }
-                    // Of a later version.
+                    // A message of a later version is ignored.
                     Some(None) => true,
                 },
             };
@@ -258,7 +263,7 @@ impl Members for RosterExchange {
                 return Ok(Response::new(current.to_message()));
             }
             if !is_admitted {
-                // Again and again, for peers that are linked meanwhile. Fails if there is none.
+                // Repeated in each iteration, for peers that have linked meanwhile. Fails if no peer is linked.
                 let _ = self.joins.send(request.clone());
             }
             let waiting = async {

@@ -1,6 +1,7 @@
-//! The files of a member: its key and the roster; on an issuer also its root and the invitations that it has created.
+//! The files of a member of a network without an operator: its key and the roster, the signed list of members and their certificates. An
+//! issuer, a member that issues certificates, also keeps its CA and the invitations that it has created.
 //!
-//! The directory that `tls` reads is written from them.
+//! The commands and the running peer both use these files. `write_tls` derives the certificate directory that `tls` reads from them.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ const MEMBER_KEY_FILE: &str = "member.key";
 const LOCK_FILE: &str = "lock";
 /// The root of an issuer with its key.
 const ISSUER_DIRECTORY: &str = "issuer";
-/// Each named after its id.
+/// One file for each invitation, named after its id.
 const INVITATION_DIRECTORY: &str = "invitations";
 /// Bytes of an invitation's id (roster.proto).
 const INVITATION_ID_BYTES: usize = 8;
@@ -72,18 +73,18 @@ pub enum MembersError {
 }
 
 impl MemberFiles {
-    /// Those of a peer with these directories. They may not exist yet.
+    /// The files of a peer with these directories. They may not exist yet.
     pub fn new(state: &Path, tls: &Path, uri: SpiffeId) -> Self {
         Self { directory: state.join(DIRECTORY), tls: tls.to_owned(), uri }
     }
 
-    /// Those of a configured peer; `None` if it belongs to no network with a roster.
+    /// The files of a configured peer; `None` if it belongs to no network with a roster.
     pub fn of(config: &Config, uri: &SpiffeId) -> Option<Self> {
         let files = Self::new(&config.state_directory, &config.tls_directory, uri.clone());
         files.has_roster().unwrap_or(false).then_some(files)
     }
 
-    /// Whether the peer belongs to a network with a roster. Fails if this user may not know.
+    /// Whether the peer belongs to a network with a roster. Fails if that cannot be checked, for example for lack of permission.
     pub fn has_roster(&self) -> Result<bool, MembersError> {
         let path = self.directory.join(ROSTER_FILE);
         path.try_exists().map_err(|source| FileError::Io { path, verb: "read", source }.into())
@@ -201,7 +202,7 @@ impl MemberFiles {
             let key = invitation.redeem(request, now)?;
             self.write_invitation(&request.invitation, &invitation)?;
             let member = roster.member(invitation.uri.peer()).and_then(|member| member.certificate.as_ref());
-            // The new member has asked again.
+            // If the roster has this key already, the new member has only repeated its request.
             if member.is_none_or(|known| known.key != key) {
                 issuer.admit(roster, &invitation.uri, &key, now)?;
             }

@@ -1,4 +1,5 @@
-//! This peer's membership in a network without an operator: it keeps the roster, passes it on, and takes its own certificates from it.
+//! This peer's membership in a network without an operator. The peer keeps the roster (the signed list of members, issuers and their
+//! certificates), exchanges it with other peers, and takes its own certificate from it.
 //!
 //! The files are the truth: commands such as `sorcha-peer invite` and `remove` change them, and the running peer notices.
 

@@ -1,4 +1,5 @@
-//! Which members of the roster are connected, and since when the others are away.
+//! Tracks which members of the roster (the member list of a network without an operator) are connected, and since when the others are away.
+//! `upkeep` updates it from this peer's links and those that linked peers report, and publishes the result for the APIs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +36,7 @@ impl LastSeen {
         Self { saved: by_name.clone(), by_name, ..Self::default() }
     }
 
-    /// A crash loses at most what was added since.
+    /// Writes the times if they have changed. A crash loses only the changes since the last call.
     pub(super) fn save(&mut self, files: &MemberFiles) -> Result<(), MembersError> {
         if self.saved != self.by_name {
             let text = serde_json::to_vec(&self.by_name).expect("names and numbers are JSON");

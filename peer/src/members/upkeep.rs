@@ -1,4 +1,6 @@
-//! What a running peer does for its membership: notices changes, passes them on, renews certificates, and looks for peers when it is cut off.
+//! The background loops of a peer in a network without an operator. They keep its roster, the signed list of members and their
+//! certificates, up to date: reload the file, share it over links, call unlinked peers, renew certificates on an issuer, and track which
+//! members are away.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,13 +35,14 @@ const LOAD_INTERVAL: Duration = Duration::from_secs(60);
 const ISSUE_INTERVAL: SignedDuration = SignedDuration::from_mins(10);
 /// Until an exchange that ended is begun again on the same link.
 const SHARE_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// Between two calls to peers without a link: soon for a peer that is cut off, and later for one that only misses some members.
+/// Pause between calls to unlinked peers. It doubles up to the maximum while this peer is cut off (no link, or no valid certificate);
+/// otherwise the maximum applies at once.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Calls at a time, and peers that are called in one round.
 const CALLS_MAX: usize = 8;
 const ADDRESSES_MAX: usize = 64;
-/// Between two checks of who is connected.
+/// Between two checks of which members are connected.
 const PRESENCE_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two writes of when members were last connected.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
@@ -53,7 +56,7 @@ pub struct Upkeep {
     pub transport: Transport,
     /// The peers that are known.
     pub node: NodeHandle,
-    /// Tells which of them are there.
+    /// Tells which of the known peers are reachable.
     pub reports: Arc<Reports>,
     /// Gets what is wrong with the certificate.
     pub readiness: Readiness,
@@ -75,7 +78,7 @@ pub async fn keep_up(exchange: RosterExchange, upkeep: Upkeep) {
     );
 }
 
-/// Commands change the file.
+/// Reloads the roster when its file changes, for example by the command `remove`.
 async fn watch_file(exchange: &RosterExchange) {
     let mut version = None;
     loop {

@@ -21,7 +21,7 @@ use crate::transport::Transport;
 /// Buckets in seconds. 90 % of the peers are to have a transaction within 0.1 to 1 s; the rest is for repair and days offline.
 const AGE_SECONDS: [f64; 14] =
     [0.01, 0.025, 0.05, 0.1, 0.2, 0.3, 0.5, 1.0, 2.0, 5.0, 15.0, 60.0, 3600.0, 86400.0];
-/// Buckets in hops: 0 by repair, 1 or 2 by the grid.
+/// Buckets in hops: 0 for a transaction that was fetched or reconciled, 1 or 2 for one that was pushed through the grid of peers.
 const HOPS: [f64; 6] = [0.0, 1.0, 2.0, 3.0, 5.0, 8.0];
 
 /// Label values in the order of [`SendPriority`].

@@ -1,6 +1,6 @@
 //! Finds out what is between this machine and others: its own addresses, the kind of NAT, and whether a router maps a port.
 //!
-//! Needs no running peer, and does not decide what is told to other peers.
+//! The command `nat` uses this without a running peer. In a peer, `reach` uses it and decides which addresses are published.
 
 mod interface_events;
 pub mod interfaces;

@@ -1,5 +1,6 @@
-//! Runs the detection: remote peers dial back, STUN servers show the kind of NAT, and the router maps the port. All of it is repeated
-//! when this machine's addresses change.
+//! The background task that finds the addresses at which other peers can dial this one. It asks remote peers to connect back (dial-back),
+//! asks STUN servers for the kind of NAT, and has the router map the port; all again when this machine's addresses change. It also answers
+//! the STUN requests of other peers.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use crate::nat::mapping::{self, Gateway, PortMapping};
 use crate::nat::stun;
 use crate::transport::Transport;
 
-/// While there is no peer to ask. Guess.
+/// Pause before the next attempt while there is no peer to ask. Guess.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Remote peers that serve as STUN servers if none are configured. Five keep a majority with two that are wrong.
 const PEERS_ASKED: usize = 5;

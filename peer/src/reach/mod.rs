@@ -43,7 +43,7 @@ pub struct ReachView {
     pub is_configured: bool,
     /// Whether others can dial this peer.
     pub reach: Reachability,
-    /// With the evidence for and against each.
+    /// The candidate addresses, each with its successful and failed dials.
     pub addresses: Vec<AddressView>,
     /// The NAT over IPv4, and over IPv6; empty before the first detection.
     pub nat: Vec<NatInfo>,

@@ -1,4 +1,5 @@
-//! A change of a register as people state it, and the members and roles that follow from it. Pure.
+//! A requested change of a private register, a series of transactions that only its members get. `to_edit` resolves the names and patterns
+//! in the request, and computes the members and roles after the change, which `editor` signs. No I/O.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -53,11 +54,11 @@ pub enum RegisterError {
     Invalid(String),
     /// This peer knows no register of that name.
     NotFound(String),
-    /// It knows one already.
+    /// This peer already knows a register of that name.
     Exists(String),
     /// This peer may not make the change.
     NotAllowed(String),
-    /// It cannot make the change yet.
+    /// This peer cannot make the change yet.
     NotReady(String),
     /// The declaration could not be signed or stored.
     Failed(String),
@@ -90,7 +91,7 @@ pub(super) struct Candidates<'a> {
     pub(super) own: &'a str,
     /// The URIs of the other known peers; needed only if [`RegisterChange::needs_known_peers`].
     pub(super) known: Vec<String>,
-    /// Peers that the network has shut out.
+    /// Peers that are revoked, banned by the configuration, or removed from the network.
     pub(super) excluded: BTreeSet<PeerId>,
 }
 
@@ -107,7 +108,7 @@ impl RegisterChange {
         }
     }
 
-    /// What the register shall be after this change.
+    /// The members, roles and retention after this change is applied to the current declaration, `now`.
     pub(super) fn to_edit(
         &self,
         now: &Declaration,

@@ -1,4 +1,8 @@
-//! Signs the next declaration of a register and hands it to the core, one change of each register at a time.
+//! Changes a private register: locks it, signs its next declaration (the history of its members, writers and owners), and hands that to the
+//! core, which stores and spreads it. The local API calls `change_register`; `upkeep` uses `Editor` directly.
+//!
+//! Removing a writer makes its transactions after the last one stored here invalid. Unless forced, such a change therefore waits until this
+//! peer has caught up with another member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +21,8 @@ use crate::node::NodeHandle;
 use crate::tls::Credentials;
 use crate::verify::sign_declaration;
 
-/// How long the removal of a writer waits until this peer has caught up (guess: a round of reconciliation, and a person still waits).
+/// How long the removal of a writer waits for this peer to catch up (guess: enough for one reconciliation, and short enough for a person to
+/// wait).
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -76,14 +81,14 @@ impl<'a> Editor<'a> {
         let edit =
             change.to_edit(&now, &Candidates { own, known, excluded: self.credentials.excluded_peers() })?;
         if !edit.changes(&now) {
-            // A peer that is no owner is refused all the same.
+            // Nothing is signed, but a peer that is not an owner still gets the error.
             now.edited(&edit, own, now.issued_unix_ms)?;
             return Ok(());
         }
         self.declare(&now, edit, matches!(change, RegisterChange::Remove { force: true, .. })).await
     }
 
-    /// A new register without members.
+    /// The first declaration of a new register, without members. Fails if this peer may not create the register.
     fn found(&self) -> Result<Declaration, RegisterError> {
         let (name, identity, settings) = (self.name, self.node.identity(), self.node.register_settings());
         let domain = trust_domain_of(&identity.uri);
@@ -121,7 +126,7 @@ impl<'a> Editor<'a> {
         let stays_writer = |peer: &str| edit.members.get(peer).is_some_and(|roles| roles.is_writer);
         let removes_writer = !now.with_role(Role::Writer).all(stays_writer);
         if removes_writer {
-            // A change that is refused anyway does not wait.
+            // Validated first, so that an invalid change fails at once and does not wait for the catch-up.
             now.edited(&edit, own, now.issued_unix_ms)?;
             let others_remain = edit.members.keys().any(|peer| peer != own);
             let is_caught_up = self.view.as_ref().is_some_and(|view| view.is_caught_up);

@@ -1,4 +1,6 @@
-//! Keeps up the registers that this peer owns: removes the peers that the network has shut out, and signs again before a root retires.
+//! A background task for the private registers that this peer owns. It signs a new declaration (a register's members and roles) to remove
+//! members that are shut out (revoked, banned by the configuration, or removed from the network), and when the root certificate behind the
+//! existing signature is being replaced.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,7 +55,7 @@ pub(crate) async fn keep_up(node: NodeHandle, tls: Arc<TlsState>) {
 /// Signs a declaration for each register that needs one. Returns what has failed.
 async fn update_all(node: &NodeHandle, credentials: Arc<Credentials>) -> Vec<RegisterError> {
     let owned = node.owned_registers().await.unwrap_or_default();
-    // A new certificate causes the next check.
+    // Without a valid certificate nothing can be signed; loading a new one triggers the next check.
     if owned.is_empty() || credentials.certificate_fault(Timestamp::now()).is_some() {
         return Vec::new();
     }
@@ -79,7 +81,8 @@ async fn update(node: NodeHandle, name: String, rules: Arc<Rules>) -> Result<(),
     let removed: Vec<&str> =
         now.with_role(Role::Member).filter(|peer| !edit.members.contains_key(*peer)).collect();
     let peers = removed.join(", ");
-    // Not forced: a peer that is shut out gets no links meanwhile, and an owner that was away would void what the other members hold.
+    // Not forced: an owner that was away would invalidate transactions that other members hold. The delay is safe, because a peer that is
+    // shut out gets no links meanwhile.
     editor.declare(&now, edit, false).await?;
     if !peers.is_empty() {
         tracing::info!(

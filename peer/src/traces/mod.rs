@@ -1,5 +1,5 @@
-//! Sends the ways of transactions to an OpenTelemetry collector: one trace for each sampled transaction, with a span for each peer that stores
-//! it.
+//! Exports to an OpenTelemetry collector how transactions spread: one trace for each sampled transaction, with a span for each peer that
+//! stores it.
 //!
 //! The ids of traces and spans follow from the transaction, so that the spans of different peers form one trace without any coordination. The
 //! peer never waits for the collector: spans that it does not accept in time are dropped and counted.

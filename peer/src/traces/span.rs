@@ -20,7 +20,7 @@ pub(super) struct Arrival {
     pub(super) id: TxId,
     /// The peer that sent it; `None`: a client submitted it here.
     pub(super) from: Option<PeerId>,
-    /// Hops from the origin; 0 by repair.
+    /// Hops from the peer that published it; 0 if it was submitted here, fetched or reconciled.
     pub(super) hops: u32,
     /// Time since the publication; 0 where it is not known.
     pub(super) age_ms: u64,

@@ -1,5 +1,5 @@
-//! Caches the SPIFFE URIs of origins. Subscribers get it with each transaction, and parsing a certificate takes several times as long
-//! as the rest of a delivery.
+//! Caches the SPIFFE URIs of origins, the peers that published transactions. Each delivery names its origin's URI, and parsing it from the
+//! certificate takes several times as long as the rest of the delivery.
 
 use std::collections::HashMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -27,7 +27,7 @@ pub(in crate::api) fn origin_uri(envelope: &Envelope) -> String {
         return origin.to_string();
     };
     let uri = identity.as_str().to_owned();
-    // The id is the digest of the URI, so an entry never changes. The certificate of another peer is not cached.
+    // The id is the digest of the URI, so an entry never changes. A URI that does not match the origin's id is not cached.
     if PeerId::of_uri(&uri) == origin {
         let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
         if cache.len() >= CACHED_MAX {

@@ -1,4 +1,4 @@
-//! At which addresses other machines can reach this peer.
+//! Finds the addresses at which other machines can reach this peer: `init` prints them, and `invite` puts them into an invitation.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -15,7 +15,7 @@ use crate::nat::interfaces::{self, Scope};
 
 /// Addresses in an invitation.
 const ADDRESSES_MAX: usize = 8;
-/// Linked peers among them, which pass the request of a new member on.
+/// How many of those addresses may be of linked peers, which forward a new member's request to this peer.
 const PEERS_MAX: usize = 3;
 
 /// The port of new peers, whose configuration does not set `listen.peer`.

@@ -1,4 +1,5 @@
-//! `init` and `join`: make this machine a peer.
+//! The commands `init`, which creates a network without an operator, and `join`, which enters one with an invitation. Both write the peer's
+//! key, certificate, roster (the signed list of members) and configuration, and then start the peer.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,7 +21,7 @@ const SERVICE: &str = "sorcha-peer.service";
 const SERVICE_DIRECTORIES: [&str; 3] =
     ["/usr/lib/systemd/system", "/lib/systemd/system", "/etc/systemd/system"];
 
-/// Shorter than the default, so that a member whose line is cut shows as away within 5 s. Such networks have few links.
+/// Shorter than the default, so that a disconnected member shows as away within 5 s. Networks without an operator have few links to ping.
 const HEARTBEAT_INTERVAL: &str = "2s";
 
 /// What a new peer consists of.
@@ -99,7 +100,7 @@ impl NewPeerArgs {
         write_config(&self.config, &file)
     }
 
-    /// Starts the service of the packages. Without it, returns the configuration that this process has to run.
+    /// Starts the systemd service that the packages install. Without that service, returns the configuration that this process has to run.
     fn start(&self, console: &mut Console<'_>) -> Result<Option<PathBuf>, Failure> {
         let has_service =
             SERVICE_DIRECTORIES.iter().any(|directory| Path::new(directory).join(SERVICE).exists());

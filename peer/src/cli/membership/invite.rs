@@ -1,4 +1,5 @@
-//! `invite`: one line for one new member.
+//! The command `invite`: prints an invitation, one line with which one machine can `join` a network without an operator. It runs only on a
+//! peer that issues certificates, and stores the invitation there, so that the running peer can admit the new member.
 
 use std::time::Duration;
 

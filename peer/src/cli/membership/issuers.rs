@@ -1,4 +1,7 @@
-//! `remove` and `promote`: who belongs to the network, and who issues certificates.
+//! The commands `remove`, which takes a member out of a network without an operator, and `promote`, which makes this peer an issuer of
+//! certificates. Both change the roster, the signed list of members and issuers.
+//!
+//! Adding or removing an issuer needs the network's key, which is derived from the recovery code that `init` printed.
 
 use std::io::BufRead as _;
 use std::path::PathBuf;
@@ -120,7 +123,7 @@ pub(in crate::cli) fn promote(args: &PromoteArgs, console: &mut Console<'_>) -> 
     files.change_roster(|roster| {
         roster.set_issuer(&key, (&config.name, issuer.root()), false, now)?;
         issuer.renew(roster, network, now)?;
-        // Roots that this peer had before its disk was lost.
+        // Replaces the root certificates that this peer had before it lost its disk.
         let lost = active_issuers_of(roster, &config.name).into_iter().filter(|it| it.root != issuer.root());
         for lost in lost {
             issuer.replace_issuer(roster, &key, (&lost, network), |_| true, now)?;

@@ -1,4 +1,5 @@
-//! Commands that people run with `sudo` write files for a peer that runs as another user.
+//! File ownership under `sudo`. The peer usually runs as the user that owns its state directory, so a command that root runs either
+//! executes itself again as that user, or gives the files that it has written to that user.
 
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::os::unix::process::CommandExt as _;
@@ -7,7 +8,7 @@ use std::process::Command;
 
 use sorcha_cli::Failure;
 
-/// The user and group of a directory, if this process is root and they are not.
+/// The user and group that own a directory, if this process runs as root and the owner is not root.
 fn other_owner(directory: &Path) -> Option<(u32, u32)> {
     let metadata = std::fs::metadata(directory).ok()?;
     let is_other = rustix::process::geteuid().is_root() && metadata.uid() != 0;

@@ -20,7 +20,7 @@ const ROUTER_PORT: u16 = 5351;
 const LIFETIME: Duration = Duration::from_secs(20 * 60);
 /// Until a request is repeated the first time; doubles (RFC 6886 § 3.1).
 const REPEAT_AFTER: Duration = Duration::from_millis(250);
-/// Takes 1.75 s for a router that does not speak the protocol.
+/// Attempts for one request. They take 1.75 s if the router does not speak the protocol.
 const REQUESTS: u32 = 3;
 /// External ports that are tried by UPnP, where the client has to choose.
 const PORTS_TRIED: usize = 4;
@@ -50,7 +50,7 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// Has a TCP port mapped by the first protocol that works; the error names that of each. Only PCP can open a firewall for IPv6.
+    /// Maps a TCP port by the first protocol that works; the error lists why each failed. Only PCP can open a firewall for IPv6.
     pub(super) async fn obtain(gateway: Gateway, port: u16, nonce: pcp::Nonce) -> Result<Self, String> {
         let methods = [Method::Pcp(nonce), Method::NatPmp, Method::Upnp(None)];
         let count = if gateway.own_address.is_ipv4() { methods.len() } else { 1 };
@@ -75,7 +75,7 @@ impl Lease {
         }
     }
 
-    /// The router may grant another external address than before.
+    /// Requests the mapping, for the first time or again. The router may grant another external address than before.
     pub(super) async fn renew(&mut self) -> Result<(), String> {
         let port = self.port;
         let (external, lifetime) = match &mut self.method {
@@ -182,7 +182,7 @@ async fn send<T>(
         socket.send(request).await.map_err(|error| io_error_text(&error))?;
         let until = Instant::now() + pause;
         while let Ok(received) = timeout_at(until, socket.recv(&mut buffer)).await {
-            // Reports a closed port.
+            // `recv` fails if the router's port is closed.
             let length = received.map_err(|error| io_error_text(&error))?;
             if let Some(answer) = parse(&buffer[..length]) {
                 return answer;

@@ -30,9 +30,9 @@ pub use pcp::Nonce;
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// For routers without port mapping. A change of this machine's addresses ends the wait.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(20 * 60);
-/// Whatever lifetime the router grants.
+/// The shortest time between two renewals, whatever lifetime the router grants.
 const RENEW_AFTER_MIN: Duration = Duration::from_secs(15);
-/// The end of the process waits for it.
+/// Longest wait for the release of a mapping, which delays the end of the process.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The current mapping of the peer's port.
@@ -43,7 +43,7 @@ pub struct PortMapping {
     /// The name of the protocol that the router speaks.
     #[serde(rename = "by")]
     pub protocol: Option<&'static str>,
-    /// Of the last request, if it failed.
+    /// Why the last request failed, if it did.
     pub error: Option<String>,
 }
 

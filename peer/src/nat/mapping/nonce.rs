@@ -24,7 +24,7 @@ pub fn load_or_create(state_directory: &Path) -> Nonce {
     })
 }
 
-/// For a mapping that is released soon.
+/// A random nonce that is not stored, for a mapping that is released soon.
 pub fn new() -> Nonce {
     crate::random::bytes()
 }

@@ -1,4 +1,4 @@
-//! The Port Control Protocol (RFC 6887), as far as a mapping for TCP needs it.
+//! Encodes requests and parses answers of the Port Control Protocol (RFC 6887), as far as mapping a TCP port needs it. `lease` sends them.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;

@@ -65,13 +65,13 @@ pub struct NatInfo {
     pub local: IpAddr,
     /// What the visible port of a socket depends on.
     pub mapping: Option<NatBehaviour>,
-    /// What it depends on which packets get in.
+    /// What the filtering of incoming packets depends on.
     pub filtering: Option<NatBehaviour>,
-    /// All of it in one word.
+    /// The summary of `mapping` and `filtering`.
     pub kind: NatKind,
 }
 
-/// Of observations over one address family; `None` without a majority.
+/// The majority's result from the observations of one address family; `None` without a majority.
 pub(super) fn nat_info(observations: &[Observation]) -> Option<NatInfo> {
     let address = most_frequent(one_per_server(observations).map(|it| it.mapped.ip()))?;
     let believed: Vec<Observation> =
@@ -79,7 +79,7 @@ pub(super) fn nat_info(observations: &[Observation]) -> Option<NatInfo> {
     let local = believed.first()?.local.ip();
     let untranslated = one_per_server(&believed).filter(|it| it.mapped == it.local).count();
     let is_translated = untranslated * 2 <= one_per_server(&believed).count();
-    // A missing answer can have other reasons, but one that arrived did get in.
+    // The least strict result counts: an answer may be missing for other reasons, but one that arrived proves that the filter let it in.
     let filtering = believed.iter().filter_map(|it| it.filtering).min();
     let mapping = if is_translated { mapping(&believed) } else { Some(NatBehaviour::EndpointIndependent) };
     let kind = match (is_translated, mapping, filtering) {
@@ -93,7 +93,7 @@ pub(super) fn nat_info(observations: &[Observation]) -> Option<NatInfo> {
     Some(NatInfo { address, local, mapping, filtering, kind })
 }
 
-/// As tested with servers that have two addresses; otherwise by comparing what several servers saw of the same socket.
+/// The mapping behaviour, as tested with servers that have two addresses; otherwise from comparing what several servers saw of one socket.
 fn mapping(believed: &[Observation]) -> Option<NatBehaviour> {
     let mut tested: Vec<NatBehaviour> = one_per_server(believed).filter_map(|it| it.mapping).collect();
     if !tested.is_empty() {

@@ -34,7 +34,7 @@ use crate::transport::{Resolver, io_error_text};
 
 /// Enough for three requests to each server, at 0, 0.5 and 1.5 s, and half a second for the last answer.
 pub const DETECTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Of servers that are given without one (RFC 8489 § 18.6).
+/// The port of servers that are given without one (RFC 8489 § 18.6).
 const PORT_DEFAULT: u16 = 3478;
 /// More votes make no better majority.
 pub const SERVERS_MAX: usize = 16;
@@ -177,11 +177,11 @@ async fn resolve_server(server: &str) -> Result<Vec<SocketAddr>, String> {
     Ok([ipv4, ipv6].concat())
 }
 
-/// Of IPv4 or IPv6. All servers are asked from one socket, so that their answers can be compared.
+/// The STUN client of one address family. All servers are asked from one socket, so that their answers can be compared.
 struct Client {
     local: IpAddr,
     socket: StunSocket,
-    /// Tests of the NAT so far.
+    /// How many servers have offered the tests of the NAT's behaviour; only the first `TEST_SERVERS_MAX` are used.
     tests: AtomicUsize,
 }
 

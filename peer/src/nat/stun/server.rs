@@ -21,7 +21,7 @@ const SOURCE_BURST: Duration = Duration::from_secs(5);
 /// Between two answers to any source: 1 Mbit/s with all headers.
 const TOTAL_INTERVAL: Duration = Duration::from_micros(500);
 const TOTAL_BURST: Duration = Duration::from_secs(1);
-/// Rate limits; sources are spread over them by a hash. 64 KiB.
+/// The number of per-source rate limits, which take 64 KiB. A hash assigns each source to one of them.
 const SOURCES: usize = 4_096;
 /// After an error of the socket, so that a lasting one takes no processor time.
 const ERROR_PAUSE: Duration = Duration::from_millis(20);
