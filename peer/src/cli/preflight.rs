@@ -28,7 +28,7 @@ const FREE_BYTES_MIN: u64 = 1 << 30;
 const SYNCS: usize = 9;
 /// Warns if a sync takes longer (guess: ten times as long as on a common SSD).
 const SYNC_MAX: Duration = Duration::from_millis(20);
-/// The largest clock offset from other peers that a running peer tolerates, in seconds.
+/// The clock offset from other peers above which a running peer reports a fault, in seconds.
 const CLOCK_OFFSET_S_MAX: i64 = (CLOCK_OFFSET_MS_MAX / 1000) as i64;
 /// File descriptors for everything but links: connections to both APIs, store, certificates.
 const OTHER_DESCRIPTORS: u64 = 2 * listen::CONNECTIONS_MAX as u64 + 64;
