@@ -1,4 +1,5 @@
-//! The state of the process for its probes.
+//! The state behind the operator's liveness and readiness probes: whether its main loop runs, whether this replica is the leader, and
+//! whether the leader's watches have listed their objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -159,7 +160,7 @@ pub(crate) struct Health {
     mode: Mutex<Mode>,
     /// When the main loop last ran.
     last_beat: Mutex<Instant>,
-    /// The longest time that one round of the main loop may take.
+    /// The longest time that one iteration of the main loop may take before the liveness probe fails.
     round_max: Duration,
 }
 

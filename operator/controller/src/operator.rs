@@ -24,7 +24,7 @@ use crate::options::Options;
 use crate::serve;
 use crate::term::Replica;
 
-/// If a round of the main loop takes longer, the liveness probe fails. The longest request takes [`sorcha_operator_kube::DEADLINE`].
+/// If an iteration of the main loop takes longer, the liveness probe fails. The longest request takes [`sorcha_operator_kube::DEADLINE`].
 const ROUND_MAX: Duration = Duration::from_secs(90);
 /// Rate limit, in API requests per second, for enrolment and the dashboard. It is separate so that they do not delay the controller. An
 /// enrolment needs six requests, so 900 peers enrol within a minute. That so many start together is a guess.
@@ -86,7 +86,7 @@ fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, Failur
         .map_err(|source| Failure::Failed(error_chain(&ListenError { address, flag, source })))
 }
 
-/// Serves the enrolment, on every replica.
+/// Starts the enrolment server, which issues certificates to peers. It runs on every replica, not only on the leader.
 fn serve_enrolment(
     servers: &mut JoinSet<()>,
     options: &Options,

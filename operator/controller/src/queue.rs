@@ -1,4 +1,5 @@
-//! Which networks to reconcile, and when: each at most once at a time, and at a limited rate.
+//! The controller's work queue, which decides which network is reconciled next. Watches `add` a network when it changes; the leader takes
+//! it with `next` and returns it with `done`. A network is never reconciled twice at once, and only at a limited rate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,7 +107,7 @@ impl<K: Ord + Clone> State<K> {
         }
     }
 
-    /// Takes the first due key. The error is the time of the next one.
+    /// Takes the key that has been due longest. If none is due, the error is the time at which the next one is, if any.
     fn take(&mut self, now: Instant) -> Result<K, Option<Instant>> {
         let due = self.entries.iter_mut().filter_map(|(key, entry)| Some((entry.due?, key, entry)));
         let Some((due, key, entry)) = due.min_by_key(|(due, ..)| *due) else { return Err(None) };

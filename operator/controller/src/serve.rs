@@ -1,4 +1,4 @@
-//! Port 7461: metrics and probes.
+//! The operator's HTTP server for Prometheus metrics and for its liveness and readiness probes (port 7461 by default).
 
 use std::sync::Arc;
 

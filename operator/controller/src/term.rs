@@ -1,5 +1,4 @@
-//! What runs while this replica is the leader: watches fill the cache and the queue, and workers reconcile the networks that are
-//! due.
+//! One term of this replica as the elected leader: watches fill the cache and the queue, and workers reconcile the networks that are due.
 
 use std::sync::Arc;
 use std::time::Duration;

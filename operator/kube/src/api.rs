@@ -184,7 +184,7 @@ impl Objects {
         self.ask(if dry { "check" } else { "apply" }, kind, name, request).await
     }
 
-    /// Merges a change, without ownership of the fields.
+    /// Sends a JSON merge patch. Unlike server-side apply, it does not make the fields part of the operator's applied configuration.
     pub async fn merge(
         &self,
         kind: Kind,
@@ -197,7 +197,7 @@ impl Objects {
         self.ask("change", kind, name, request).await
     }
 
-    /// Applies a status, or merges a change into it, without ownership. The API server ignores unknown fields of a merged one.
+    /// Writes the status subresource, by server-side apply or by merge patch. The API server ignores unknown fields of a merge patch.
     pub async fn patch_status(
         &self,
         kind: Kind,

@@ -1,5 +1,8 @@
-//! Join tokens in a cluster. A Secret for each holds the token's digest, the peer that may join, the expiry, and whether it was
-//! used. An account that may create Secrets in a network's namespace can therefore let peers join.
+//! Creates and redeems join tokens in a cluster. With a join token, a peer outside the cluster gets its certificate from the operator,
+//! once.
+//!
+//! A Secret for each token holds its digest, the peer that may join, the expiry, and whether it was used. An account that may create
+//! Secrets in a network's namespace can therefore let peers join.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The kinds of objects of a network, with their API paths.
+//! The Kubernetes kinds that the operator applies or reads for a network, with their API versions and paths.
 
 use kube::api::ListParams;
 use kube::core::{ApiResource, GroupVersionKind};

@@ -11,7 +11,7 @@ const BURST: Duration = Duration::from_secs(1);
 const THROTTLE_WINDOW: Duration = Duration::from_secs(1);
 /// Lowest rate, in requests a second (a guess: a network needs about 30 requests).
 const RATE_MIN: f64 = 10.0;
-/// Time from zero to the full rate (a guess: the longest backoff).
+/// Time in which a lowered rate would climb from zero back to the configured rate (a guess: the longest backoff).
 const RECOVERY: Duration = Duration::from_secs(30);
 
 /// A token bucket. The rate halves when the API server throttles, and then increases slowly, as in TCP (AIMD: Chiu and Jain,

@@ -1,4 +1,5 @@
-//! The file `denied` with the peers and addresses that a network refuses.
+//! Renders and validates the file `denied`, which tells peers the bans (`spec.bans`) and revoked certificates (`spec.revoked`) of their
+//! network, one per line.
 //!
 //! It is separate from the configuration file, so that a change replaces no pod: peers reload it while they run.
 
@@ -42,13 +43,14 @@ pub(crate) fn peers(network: &Validated) -> BTreeSet<String> {
     banned.chain(revoked.map(|revoked| &revoked.peer)).map(|peer| uri_of(network, peer)).collect()
 }
 
-/// Time before which a peer's certificates are revoked, in milliseconds since the Unix epoch, if it may get new ones.
+/// The `issuedBefore` time of a peer's revocation, in milliseconds since the Unix epoch: only earlier certificates are revoked. `None` if
+/// `spec.revoked` has no entry of this name, or the entry revokes all certificates.
 pub(crate) fn revoked_before(network: &Validated, peer: &str) -> Option<i64> {
     let revoked = network.spec.revoked.iter().find(|revoked| revoked.peer == peer)?;
     parse_time(revoked.issued_before.as_deref()?).ok()
 }
 
-/// Entries that peers could not read. They would refuse the whole file.
+/// Reports entries of `spec.bans` and `spec.revoked` that peers could not parse. One such entry would make them refuse the whole file.
 pub(crate) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut problems = Vec::new();
     let mut check = |path: String, message: Option<String>| {

@@ -1,4 +1,5 @@
-//! The plan of a network: manifest and observed state in; objects, processes and status out.
+//! Plans a network of peers. The inputs are its manifest (the `SorchaPeerNetwork` object) and its observed state. The outputs are
+//! Kubernetes objects and a status for a cluster, or peer processes for one machine (local mode).
 //!
 //! This crate is pure: it calls no Kubernetes API, starts no process and reads no clock. `sorcha-operator render`, `local` and `run`
 //! execute its plans and make no decisions of their own.

@@ -1,10 +1,12 @@
 //! Names, identities, labels and ports of everything that belongs to a network.
+//!
+//! A pool is a group of peers with the same settings, run by one StatefulSet. A peer's ordinal is its number within its pool.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 
-/// The pool that `spec.replicas` counts.
+/// Name of the default pool, whose size is `spec.replicas`.
 pub const POOL: &str = "peers";
 /// Value of `app.kubernetes.io/managed-by`, and the field manager of server-side apply.
 pub const MANAGER: &str = "sorcha-operator";
@@ -66,7 +68,7 @@ pub fn authority_secret(network: &str) -> String {
     format!("{network}-ca")
 }
 
-/// Name of the ConfigMap with the roots that peers trust: `<network>-trust`. Key: `ca.crt`.
+/// Name of the ConfigMap with the roots that peers trust: `<network>-trust`. Keys: `ca.crt`, and more if peers enrol.
 pub fn trust_bundle(network: &str) -> String {
     format!("{network}-trust")
 }

@@ -1,4 +1,7 @@
-//! A peer's configuration file as the manifest defines it, the same for a pod and for a process.
+//! Builds the parts of a peer's configuration file that follow from the manifest and are the same in a cluster and in local mode. The
+//! callers add name, addresses and directories.
+//!
+//! A pool is a group of peers with the same settings. A register is a named series of transactions.
 
 use serde_json::Value;
 use sorcha_config::ConfigFile;
@@ -8,8 +11,8 @@ use sorcha_settings::{NONE, SETTINGS, ValueKind};
 use crate::model::network::Validated;
 use crate::names;
 
-/// The first peers of a pool, which other peers contact first. Three, so that one may be down and one may be slow (a guess);
-/// independent of `spec.replicas`, so that scaling changes no file.
+/// Number of seeds per pool: its lowest ordinals, which other peers contact first. Three, so that one may be down and one may be slow (a
+/// guess); independent of `spec.replicas`, so that scaling changes no file.
 pub(crate) const SEEDS: u32 = 3;
 
 /// The setting that keeps peers from founding registers in the operator's trust domain. Earlier versions ignore it with a warning.
@@ -47,7 +50,8 @@ pub(crate) fn shared(network: &Validated) -> ConfigFile {
     with_proxy(file, &network.spec.proxy)
 }
 
-/// Adds the settings of registers, which never name a private one. Adds nothing for a network that uses none.
+/// Adds which open registers the pool's peers store (`hold`) and, if `is_declaring`, that the operator declares the private registers.
+/// Private registers are never named in the file.
 pub(crate) fn with_registers(mut file: ConfigFile, pool: Option<&Pool>, is_declaring: bool) -> ConfigFile {
     if let Some(labels) = pool.and_then(|pool| pool.hold.as_ref()) {
         let labels = labels.iter().map(String::as_str).filter(|label| *label != TEST_REGISTER);

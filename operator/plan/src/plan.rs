@@ -1,4 +1,5 @@
-//! Combines the decisions about a network in a cluster into one plan.
+//! `plan` computes what one reconcile must do for a network in a cluster. It runs the decisions (certificates, scaling, rollout, volumes
+//! and so on) on the manifest and the observed state, and combines their results into one `NetworkPlan`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The plan of a network on one machine: ports, folders and configuration files.
+//! Plans a network for local mode, in which the peers are processes of one machine: their ports, folders and configuration files.
 //!
 //! A peer's file does not depend on the number of peers (beyond the first three of a pool), so that scaling restarts no other
 //! peer.
@@ -41,9 +41,10 @@ pub struct ObservedMachine {
     pub ports_assigned: Vec<(String, Ports)>,
     /// Ports that other programs use.
     pub ports_taken: Vec<u16>,
-    /// Names of removed peers that have not handed over their transactions yet.
+    /// Names of removed peers that have not yet passed their transactions to the peers that stay.
     pub leaving: Vec<String>,
-    /// An earlier plan has declared registers. Their setting then stays, so that removing the last one restarts no peer.
+    /// An earlier plan had private registers. The setting `registers.declaredBy` then stays, so that removing the last register restarts no
+    /// peer.
     pub has_declared_registers: bool,
 }
 

@@ -1,7 +1,9 @@
-//! Decides which declarations of private registers the operator signs, and which peers get them (docs/internals/operator.md).
+//! Decides which declarations of private registers the operator signs, and which peers get them (docs/internals/operator.md). A private
+//! register is a named series of transactions that only its member peers get. Its declaration is the signed history of its members and
+//! writers. The caller reads the peers' reports, calls `plan_registers`, then signs and sends.
 //!
-//! The operator stores nothing: each declaration continues the merged history that its peers report. If that history was
-//! incomplete, the peers keep both declarations, and the next pass merges them and signs again.
+//! The operator stores nothing: each declaration continues the merged history that its peers report. If that history was incomplete, the
+//! peers keep both declarations, and the next reconcile merges them and signs again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +22,7 @@ use crate::model::wanted_register::{WantedRegister, wanted};
 use crate::wording::first_and_count;
 use crate::{denied, names};
 
-/// A peer of one of the network's pools.
+/// A peer that the operator runs, in one of the network's pools (groups of peers with the same settings).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PoolPeer {
     /// Its SPIFFE URI.
@@ -44,7 +46,7 @@ pub enum PeerStage {
     Drained,
 }
 
-/// What one pass does, and the state before it.
+/// What one reconcile signs and sends, and the state of the registers before that.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistersPlan {
     /// Declarations to sign and to send.
@@ -115,7 +117,7 @@ type Holders<'a> = Vec<(&'a str, &'a HeldRegister)>;
 struct Planner<'a> {
     network: &'a Validated,
     answers: &'a [(&'a PoolPeer, RegistersAnswer)],
-    /// Of the peers that answer, by URI.
+    /// The reports of the peers that answer, with their URIs.
     reports: Vec<(&'a str, &'a PeerRegisters)>,
     /// URIs of peers that are banned, or revoked for good.
     denied: BTreeSet<String>,
@@ -236,7 +238,7 @@ impl<'a> Planner<'a> {
         edit
     }
 
-    /// Reports what signing cannot change.
+    /// Reports problems that a new declaration cannot fix: members with too old a version, and conflicting registers of the same name.
     fn report_obstacles(&mut self, name: &str, edit: &Edit, holders: &Holders<'_>) {
         let old = self.answers.iter().filter(|(_, answer)| *answer == RegistersAnswer::Unsupported);
         let old = old.map(|(peer, _)| peer.uri.as_str()).filter(|uri| edit.members.contains_key(*uri));
@@ -278,7 +280,7 @@ impl<'a> Planner<'a> {
         let removes_writer = merged
             .with_role(Role::Writer)
             .any(|uri| !edit.members.get(uri).is_some_and(|roles| roles.is_writer));
-        // A removal fixes the writer's last valid transaction for good, so the numbers must come from a member that is up to date.
+        // Removing a writer permanently records its last valid transaction, so that number must come from a member that is up to date.
         let is_informed = members.iter().any(|held| held.is_caught_up || !removes_writer);
         let is_removed =
             |uri: &str| merged.has(uri, Role::Member) && holders.iter().any(|(it, _)| *it == uri);
@@ -335,7 +337,7 @@ fn short_name(uri: &str) -> &str {
     uri.rsplit_once('/').map_or(uri, |(_, name)| name)
 }
 
-/// The first of these peers and their number; `None` if there is none.
+/// The first peer's name and how many more there are, for a message; `None` if there is no peer.
 fn named<'a>(uris: impl Iterator<Item = &'a str>) -> Option<String> {
     let names: Vec<&str> = uris.map(short_name).collect();
     (!names.is_empty()).then(|| first_and_count(&names))

@@ -1,4 +1,4 @@
-//! The objects of a plan as text. The same plan gives the same bytes.
+//! Formats the Kubernetes objects of a plan as YAML or JSON, for `sorcha-operator render`. The same plan gives the same bytes.
 
 use serde_json::{Value, json};
 

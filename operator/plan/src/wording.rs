@@ -1,4 +1,4 @@
-//! Parts of the sentences in findings and conditions.
+//! Helpers that format parts of the messages in a network's status conditions.
 
 /// `1 peer`, `2 peers`, ...
 pub(crate) fn count_peers(count: usize) -> String {

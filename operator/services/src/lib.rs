@@ -1,4 +1,5 @@
-//! Services of the operator that the controller and local mode share.
+//! Services of the operator that both of its modes use: the Kubernetes controller, and local mode, which runs peers as processes of one
+//! machine.
 //!
 //! [`enrolment`] issues certificates to peers, [`dashboard`] shows networks to people, [`peers`] calls peers, and
 //! [`registers`] declares private registers. The controller and

@@ -1,4 +1,5 @@
-//! Validates a manifest: by the rules of the plan, and the certificates in it, which the plan cannot parse.
+//! Validates a `SorchaPeerNetwork` manifest completely. It applies the rules of the planner crate, and adds a check that the planner cannot
+//! make: the root certificates of other organisations in `spec.tls.federated` must parse.
 
 use sorcha_crds::{Problem, SorchaPeerNetwork};
 use sorcha_operator_plan::{Invalid, Validated};
@@ -35,7 +36,7 @@ pub fn check_namespace(flag: Option<&str>, of_manifest: Option<&str>) -> Result<
     }
 }
 
-/// Peers parse all roots together, so that a single bad one would prevent every renewal.
+/// Reports each root that cannot be parsed. Peers parse all roots together, so a single bad one would prevent every renewal.
 fn federated_problems(roots: &[String]) -> Vec<Problem> {
     let problem = |(index, pem): (usize, &String)| {
         let error = TrustBundle::from_pem(pem.as_bytes()).err()?;

@@ -1,4 +1,5 @@
-//! A network's certificate authority, ready to sign.
+//! A network's certificate authority with its private key loaded. It signs the peers' certificates, and the certificate with which the
+//! operator calls the peers.
 
 use std::fmt::Display;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `kubectl sorcha`.
+//! Entry point of the kubectl plugin `kubectl sorcha`, which the crate `sorcha_operator_kubectl` implements.
 
 use std::process::ExitCode;
 

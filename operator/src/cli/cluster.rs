@@ -1,4 +1,4 @@
-//! The commands that need a Kubernetes cluster.
+//! The subcommands of `sorcha-operator` that are built with the feature `cluster`, and the flags with which they find a Kubernetes cluster.
 
 mod join_token;
 mod log;
@@ -39,7 +39,7 @@ struct ClusterArgs {
 }
 
 impl ClusterArgs {
-    /// Also returns the namespace of the kubeconfig's context.
+    /// Creates a client of the API server, and returns it with the namespace of the kubeconfig's context.
     async fn connect(&self) -> Result<(kube::Client, String), Failure> {
         let config = client::config(self.kubeconfig.as_ref(), self.context.as_deref()).await;
         let config = config.map_err(Failure::usage)?;

@@ -1,4 +1,7 @@
 //! Applies the objects and steps of a plan at the API server, and writes only what differs.
+//!
+//! A reconcile first calls `Executor::compare`, which finds the planned objects that differ from those in the cluster, and then
+//! `Executor::write`. An object that has a planned name but another owner is "foreign" and is never changed.
 
 mod compare;
 mod ownership;
@@ -218,8 +221,8 @@ impl Executor<'_> {
         is_there.then_some(()).ok_or_else(outdated)
     }
 
-    /// Checks a StatefulSet with a dry run, so that nothing is changed if the API server refuses its pod template. One that is recreated is
-    /// checked under another name, because the existing set would refuse the change.
+    /// Checks a StatefulSet with a dry run, so that nothing is changed if the API server refuses its pod template. A StatefulSet that is to
+    /// be recreated is checked under another name, because the API server would refuse the change of the existing one.
     async fn dry_run_set(
         &self,
         set: &Value,

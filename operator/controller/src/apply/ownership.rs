@@ -1,10 +1,11 @@
-//! Decides whether an object belongs to the network.
+//! Decides whether an existing Kubernetes object belongs to a network, so that the operator never overwrites another owner's object that
+//! has a planned name.
 
 use serde_json::Value;
 use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};
 
-/// The owner of a foreign object. `None` if the object belongs to the network: the network controls it, or it has the network's labels and
-/// no controller. `uid` is the manifest's uid.
+/// Describes the other owner of an object, for messages. `None` if the object belongs to the network: the network's manifest (`uid`)
+/// controls it, or it has the network's labels and no controller.
 pub(super) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<String> {
     let metadata = &live["metadata"];
     let owners = metadata["ownerReferences"].as_array().into_iter().flatten();

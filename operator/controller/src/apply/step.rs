@@ -1,4 +1,5 @@
-//! The steps of a plan that change or delete existing objects, which are identified by uid if possible.
+//! Executes the steps of a plan that check, patch or delete existing Kubernetes objects. Deletions carry the object's uid as a
+//! precondition, so that a newer object of the same name is not deleted.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ impl Executor<'_> {
         Err(ApplyError::StillExists(set.to_owned()))
     }
 
-    /// Fails if the peer of this pod has served, even if the watch has not reported it yet.
+    /// Reads the pod from the API server, because the watch may lag. Fails if the pod was replaced, or its peer may have accepted
+    /// transactions.
     pub(crate) async fn confirm_unused(&self, pod: &str, uid: &str) -> Result<(), ApplyError> {
         let live = self.objects.get(Kind::Pod, &self.key.namespace, pod).await?;
         let is_unused = live.is_none_or(|live| live["metadata"]["uid"] == uid && !has_served(&live));
@@ -71,7 +73,7 @@ impl Executor<'_> {
     /// Deletes an object that the manifest no longer asks for.
     pub(crate) async fn prune(&self, object: &ObjectName) -> Result<(), ApplyError> {
         let kind = Kind::named(&object.kind).ok_or_else(|| ApplyError::UnknownKind(object.kind.clone()))?;
-        // Labels can be copied, so the owner decides.
+        // Any object can carry the network's labels, so only objects that the manifest owns are deleted.
         let seen = self.cache.object(self.key, kind, &object.name);
         let Some(seen) = seen.filter(|seen| seen.controller.as_deref() == Some(self.uid)) else {
             return Ok(());

@@ -1,4 +1,5 @@
-//! The Secret with a network's root and its key.
+//! Creates, parses and rotates the Secret that holds a network's root: the certificate of its certificate authority, with the private key.
+//! The functions only build values; the parent module sends them to the API server.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +117,7 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
     Ok(Signer { authority, seen, cross_certificates: cross_certificates(stored), signs_since })
 }
 
-/// Returns an empty list if the value is unreadable: few peers need cross-certificates, and the rest must still get their certificates.
+/// The stored cross-certificates, DER. Empty if they are unreadable: few peers need them, and the rest must still get their certificates.
 fn cross_certificates(stored: &StoredSecret) -> Vec<Vec<u8>> {
     let pem = stored.value(CROSS_CERTIFICATES);
     pem.and_then(|pem| certificates_from_pem(pem).ok()).unwrap_or_default()

@@ -1,5 +1,6 @@
-//! Caches Secrets by resource version, so that reconciling an unchanged network needs no request. The cache holds no private keys, except
-//! the operator's own in [`Identity`].
+//! Caches what was read from the Secrets of certificate authorities (roots) and of pools (the certificates of a group of peers), by
+//! resource version, so that reconciling an unchanged network needs no request. The cache holds no private keys, except the operator's own
+//! in [`Identity`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,7 +96,7 @@ impl SecretCache {
     ) -> Option<BTreeMap<String, ObservedCertificate>> {
         let inner = self.0.lock();
         let pool = inner.pools.get(key)?;
-        // Peers that enrol themselves have no such Secret. Its absence is cached too.
+        // A pool whose peers request their own certificates has no Secret. That absence is cached too, as an empty version.
         let is_same_version = version.unwrap_or_default() == &*pool.found.version;
         (is_same_version && pool.root_fingerprint == root_fingerprint)
             .then(|| pool.found.certificates.clone())
@@ -113,7 +114,7 @@ impl SecretCache {
         self.0.lock().pools.get(key).is_some_and(|pool| *pool.found.version == *version)
     }
 
-    /// Whether the Secret has exactly the planned values, and the present roots of this authority.
+    /// Whether the cached pool Secret has exactly the planned entries, and the present roots of the Secret `authority`.
     pub(super) fn holds_exactly(
         &self,
         key: &SecretKey,

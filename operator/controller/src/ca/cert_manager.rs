@@ -1,6 +1,6 @@
-//! Gets roots signed by a cert-manager issuer, with one CertificateRequest each (v1,
-//! <https://cert-manager.io/docs/usage/certificaterequest/>). The key stays in memory until the request is answered. If the operator exits
-//! before that, its successor creates a new request.
+//! Has a network's root certificate signed by the cert-manager issuer in `spec.tls.issuer`, with one CertificateRequest per root (v1,
+//! <https://cert-manager.io/docs/usage/certificaterequest/>). The root's key stays in memory until the request is answered. If the operator
+//! exits before that, its successor creates a new request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The Secret with the certificates of a pool's peers.
+//! Checks and builds the Secret with the certificates and keys of a pool's peers (a group of peers with one StatefulSet), and the root
+//! certificates that they trust. `read` tells the planner which certificates are usable, and `update` issues the planned ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +30,7 @@ const KEY: &str = ".key";
 pub(super) struct PoolSecret {
     /// Resource version; empty if it does not exist.
     pub(super) version: Box<str>,
-    /// [`shape`] of its values; none if it lacks its labels or owner.
+    /// Digest of its entry names and roots ([`shape`]); none if the Secret lacks its labels or owner.
     pub(super) shape: Option<[u8; 32]>,
     /// By peer.
     pub(super) certificates: BTreeMap<String, ObservedCertificate>,
@@ -56,7 +57,8 @@ impl TrustFiles {
     }
 }
 
-/// SHA-256 of the names of all values and of the roots.
+/// SHA-256 of a Secret's entry names and of the contents of its root files. It tells whether the Secret matches a plan without keeping its
+/// values.
 pub(super) fn shape<'a>(keys: impl Iterator<Item = &'a String>, trust: &TrustFiles) -> [u8; 32] {
     let names = keys.fold(String::new(), |names, key| names + key + "\n");
     let lengths = [names.len() as u64, trust.live.len() as u64].map(u64::to_be_bytes);
@@ -74,7 +76,7 @@ pub(super) fn keys(plan: &CertificatePlan, trust: &TrustFiles) -> BTreeSet<Strin
 
 /// Reads the Secret. Only certificates of the present root are usable.
 pub(super) fn read(stored: &StoredSecret, scope: &CaScope, authority: Option<&SigningRoot>) -> PoolSecret {
-    // The first root signs.
+    // The bundle's first root is the one that signs now.
     let roots = authority.and_then(|authority| {
         let roots = certificates_from_pem(authority.bundle.as_bytes()).ok()?;
         TrustBundle::from_der(roots.get(..1)?).ok()

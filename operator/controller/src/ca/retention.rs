@@ -1,5 +1,5 @@
-//! Owner and annotations of the root's Secret, which decide whether it is deleted with its network and whether tools such as Argo CD prune
-//! it.
+//! Sets owner and annotations of the Secret with a network's root certificate and key. They decide whether the Secret is deleted with its
+//! network, and whether tools such as Argo CD prune it.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use sorcha_operator_plan::names;
@@ -13,7 +13,7 @@ use crate::observe::is_kept;
 /// create, or that another object controls, such as an ExternalSecret that restored it from a backup.
 pub(super) fn patch(metadata: &ObjectMeta, scope: &CaScope, plan: &AuthorityPlan) -> Option<SecretPatch> {
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
-    // The network is an owner under its present or an earlier uid. Other owners stay.
+    // The network's reference is matched by name, because it may have the uid of an earlier manifest. Other owners stay.
     let is_network = |it: &OwnerReference| it.kind == sorcha_crds::KIND && it.name == scope.network;
     let mut planned: Vec<OwnerReference> = owners.iter().filter(|it| !is_network(it)).cloned().collect();
     if !is_own(metadata) || planned.iter().any(|it| it.controller == Some(true)) {

@@ -1,4 +1,5 @@
-//! Reads and writes Secrets one at a time, and wipes their values from memory.
+//! Reads and writes the Secrets of the certificate authority at the API server, one at a time. They hold private keys, so their values are
+//! wiped from memory after use.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Verifies service-account tokens with the keys that the API server publishes. It replaces a TokenReview, which needs a permission
-//! for the whole cluster.
+//! Verifies the service-account token with which a peer's pod asks for a certificate, using the keys that the API server publishes. An
+//! operator that is limited to some namespaces uses this instead of a TokenReview, which needs a permission for the whole cluster.
 //!
 //! The caller checks whether the pod of a token still exists. The token's issuer is not checked: an API server may accept several
 //! (`--service-account-issuer`), publishes only the first, and verifies the tokens of all of them with the published keys.

@@ -1,4 +1,5 @@
-//! Reads manifests, authorities, pods and join tokens from the API server.
+//! Supplies the enrolment server, which issues certificates to peers, with data from the API server: manifests, certificate authorities,
+//! pods and join tokens (single-use tokens for peers outside the cluster).
 
 use std::sync::Arc;
 

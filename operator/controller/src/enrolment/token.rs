@@ -1,4 +1,5 @@
-//! Finds the pod of a service-account token, by a TokenReview or by the API server's public keys.
+//! Verifies the service-account token with which a peer asks for a certificate, and finds the pod that it is bound to. Uses either a
+//! TokenReview or the API server's public keys.
 
 use jiff::Timestamp;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec};

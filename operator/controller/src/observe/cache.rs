@@ -1,4 +1,6 @@
-//! The cache of watched objects, by network. It keeps only the fields that decisions need, except for manifests.
+//! The cache of watched Kubernetes objects, by network. Watches and the responses to the operator's own requests fill it, and reconciles
+//! read it. It keeps manifests whole, and of other objects only the fields that the planner needs. It also remembers which objects matched
+//! the plan ("verified"), so that a reconcile need not read them again.
 //!
 //! Its size is bounded by the objects in the cluster with the operator's labels: about 2 KB for the objects of a network and 0.5 KB
 //! for each pod (estimate; `cargo xtask bench operator` measures the whole).
@@ -109,8 +111,8 @@ impl CachedObject {
     }
 }
 
-/// Objects with a generation are compared by that and their metadata, because changes of the status do not matter. Others are
-/// compared by their resource version.
+/// A hash that changes when an object changes. For objects with a generation it covers that and their metadata, because changes of the
+/// status do not matter. For other objects it covers the resource version.
 fn version(metadata: &ObjectMeta) -> u64 {
     let mut hasher = DefaultHasher::new();
     match metadata.generation {
@@ -162,7 +164,7 @@ impl Cache {
             // The cache already has a newer version from an API response.
             (Content::Set(_), _) if before.is_newer(&seen) => return false,
             (Content::Pod(_) | Content::Claim(_), content) => before.content == *content,
-            // The operator's own writes need no reconcile, but the controller's reaction does.
+            // The operator's own writes need no reconcile, but the StatefulSet controller's reaction to them does.
             (Content::Set(before), Content::Set(set))
                 if before.is_settled != set.is_settled || before.update_revision != set.update_revision =>
             {

@@ -1,5 +1,5 @@
-//! Finds out why something is missing: reads Events about StatefulSets that lack pods, pods that do not start and claims that are not
-//! bound, and whether a StorageClass allows expansion.
+//! Adds the causes of failures to an observed network, for its status. Reads Events about StatefulSets that lack pods, pods that do not
+//! start and claims that are not bound, and reads whether a StorageClass allows expansion.
 
 use std::collections::HashMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Finds out which kinds the cluster knows.
+//! Asks the API server's discovery whether the cluster has an optional resource, such as PodMonitors or OpenShift's security constraints.
 
 use std::time::Duration;
 

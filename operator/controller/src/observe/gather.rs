@@ -1,4 +1,5 @@
-//! Converts a cached network to the input of the plan.
+//! Converts the cached Kubernetes objects of one network to the planner's input: its pools (a StatefulSet with its pods), volume claims,
+//! Secrets and owned objects. A `uid` argument is that of the network's manifest.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,7 @@ impl Network {
             .collect()
     }
 
-    /// Pools with a StatefulSet, or with orphaned pods, which a new one adopts.
+    /// The pools that have a StatefulSet, or only orphaned pods, which a new StatefulSet would adopt.
     pub(crate) fn pools(&self, uid: &str) -> BTreeMap<String, ObservedPool> {
         let mut pools: BTreeMap<String, ObservedPool> = BTreeMap::new();
         for seen in self.0.values() {
@@ -30,7 +31,8 @@ impl Network {
                         stopped: set.stopped,
                         is_settled: set.is_settled,
                         update_revision: set.update_revision.as_deref().map(str::to_owned),
-                        // If another program or an unsupported version wrote it, the pool is rendered again.
+                        // If the annotation cannot be parsed (another program or an unsupported version wrote it), the pool is rendered
+                        // again.
                         rendered: set.rendered.as_deref().and_then(|text| serde_json::from_str(text).ok()),
                         immutable: serde_json::from_str(&set.immutable).unwrap_or_default(),
                         trouble: None,

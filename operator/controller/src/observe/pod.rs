@@ -1,4 +1,4 @@
-//! Converts pods, claims and StatefulSets of the API server to the fields that decisions need.
+//! Reduces pods, claims and StatefulSets to the fields that the planner needs, for the cache. A pool is the peers of one StatefulSet.
 
 use std::collections::BTreeMap;
 
@@ -125,7 +125,7 @@ fn is_running(container: &ContainerStatus) -> bool {
     container.state.as_ref().is_some_and(|state| state.running.is_some())
 }
 
-/// Whether the peer of a pod may have served; true if its status cannot be read.
+/// Whether a pod's peer may have passed its startup probe, and so accepted transactions; true if its status cannot be read.
 pub(crate) fn has_served(live: &Value) -> bool {
     let status = PodStatus::deserialize(&live["status"]);
     status.ok().is_none_or(|status| statuses(&status).any(|it| it.name == CONTAINER && may_have_served(it)))

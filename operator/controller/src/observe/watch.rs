@@ -206,7 +206,8 @@ impl Watches {
                 Event::Delete(object) => {
                     let Some((key, name)) = place_of(kind, object.meta()) else { continue };
                     self.cache.remove(&key, kind, &name, object.meta().uid.as_deref());
-                    // Also if a reconcile has removed it from the cache already: the next steps may have waited for the deletion.
+                    // Queue the network even if a reconcile has removed the object from the cache already: its next steps may wait for the
+                    // deletion.
                     self.queue.add(key);
                 }
                 Event::InitDone => {
@@ -224,7 +225,7 @@ impl Watches {
     }
 }
 
-/// Retries refusals as quickly as outages, because a missing permission may be granted at any time.
+/// The backoff class of a watch error. Refusals are retried as quickly as outages, because a missing permission may be granted at any time.
 fn class(error: watcher::Error) -> ErrorClass {
     let class = match error {
         watcher::Error::InitialListFailed(error)
@@ -235,7 +236,8 @@ fn class(error: watcher::Error) -> ErrorClass {
     if class == ErrorClass::Refused { ErrorClass::Unavailable } else { class }
 }
 
-/// The network that an object belongs to, by its owner or by its labels, which are less reliable; and the object's name.
+/// Returns the network that an object belongs to, and the object's name. The owner reference decides; without one the labels do, which are
+/// less reliable.
 fn place_of(kind: Kind, metadata: &ObjectMeta) -> Option<(NetworkRef, Box<str>)> {
     let name = metadata.name.as_ref()?;
     let mut owners = metadata.owner_references.iter().flatten();

@@ -1,4 +1,5 @@
-//! The controller's calls to peers, with bounded concurrency.
+//! The controller's gRPC calls to running peers, with bounded concurrency: read a peer's report, make it reload its files, and start or
+//! cancel a drain. Reconciles use the reports as input of the plan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +70,7 @@ impl Peers {
         observed(peer, &answer.await?)
     }
 
-    /// Tells a peer to reload its files, with the new content of `denied`.
+    /// Tells a peer to reload its files. `denied` is the new content of its file of bans and revocations.
     pub(crate) async fn reload(
         &self,
         scope: &CaScope,

@@ -1,4 +1,7 @@
-//! Executes a plan: objects and steps, in its order.
+//! Executes a network's plan: the steps that must precede the objects, then the Kubernetes objects that differ, then the other steps.
+//!
+//! The other steps are skipped if the API server refuses an object, or a new foreign object is found (it has a planned name but another
+//! owner).
 
 use std::time::Duration;
 
@@ -50,7 +53,7 @@ impl Reconcile<'_> {
         }
         let has_new_foreign = !applied.foreign.is_empty();
         observed.foreign.extend(applied.foreign);
-        // Refused Secrets are found again by each reconcile, so they are not kept.
+        // Each reconcile finds refused and foreign Secrets again, so they are not kept in `self.state`.
         let is_secret = |kind: &str| kind == Kind::Secret.name();
         observed.refused.retain(|refused| is_secret(&refused.object.kind));
         observed.refused.extend(applied.refused);
@@ -63,7 +66,7 @@ impl Reconcile<'_> {
             let (Next::After(wait) | Next::NotBefore(wait)) = self.state.back_off(ErrorClass::Refused);
             return Ok(Some(wait));
         }
-        // A foreign object changes the plan.
+        // A new foreign object changes the plan, so plan again at once.
         if has_new_foreign {
             return Ok(Some(Duration::ZERO));
         }

@@ -1,4 +1,5 @@
-//! Calls the peers of a network for their reports, and drains them.
+//! The part of a reconcile that calls the network's peers: it collects their reports for the planner, and tells peers to drain (to accept
+//! no more transactions and pass their own to other peers).
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use super::ReconcileError;
 use super::run::Reconcile;
 use crate::ca::CaScope;
 
-/// Timeout of a drain call, which blocks the reconcile. The peer keeps draining, and the next reconcile asks again.
+/// How long a peer may wait for its drain to finish before it answers; the call blocks the reconcile. The peer keeps draining afterwards,
+/// and the next reconcile asks again.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
 
 impl Reconcile<'_> {

@@ -1,4 +1,5 @@
-//! Declares the private registers of a network, and records the changes as Events.
+//! The part of a reconcile that declares private registers (series of transactions that only listed peers get): the operator signs each
+//! register's list of members and sends it to the peers. Changes are recorded as Events.
 
 use jiff::Timestamp;
 use sorcha_operator_plan::Validated;
@@ -10,8 +11,8 @@ use super::run::Reconcile;
 use crate::ca::CaScope;
 
 impl Reconcile<'_> {
-    /// Runs before the plan, so that new members are declared before others drain, and registers are signed again before a root
-    /// retires. `None`, without any call, for a network that has no registers.
+    /// Runs before the plan, so that new members are declared before leaving peers drain, and registers are signed again before the
+    /// previous root certificate retires. Returns `None`, without calling a peer, for a network that has no registers.
     pub(super) async fn declare_registers(
         &self,
         network: &Validated,

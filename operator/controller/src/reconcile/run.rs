@@ -1,4 +1,7 @@
-//! One reconcile of one network, from its manifest to its status.
+//! One reconcile of one network. `Reconcile::run` validates the manifest, observes the cluster and the peers, plans (and writes the
+//! certificate Secrets), checks and executes the plan, and writes the status.
+//!
+//! A foreign object has a planned name but another owner. A refused object is one that could not be written as planned.
 
 use std::time::Duration;
 
@@ -60,7 +63,7 @@ impl<'a> Reconcile<'a> {
         Executor { objects, cache, key: self.key, uid: self.uid() }
     }
 
-    /// Returns the longest time to the next reconcile.
+    /// Runs the reconcile. Returns the longest time to the next one.
     pub(super) async fn run(&mut self, network: &Network) -> Result<Option<Duration>, ReconcileError> {
         let validated = match self.manifest.validate() {
             Ok(validated) => validated,
@@ -203,7 +206,7 @@ impl<'a> Reconcile<'a> {
         self.write_status(&status).await
     }
 
-    /// The status in the cluster: the last written one while the watch has not shown it.
+    /// The status that the cluster has now: the one last written, until the watch reports that write, and otherwise the cached manifest's.
     fn previous_status(&mut self) -> Option<&SorchaPeerNetworkStatus> {
         let number = |version: Option<&str>| version.and_then(|it| it.parse::<u64>().ok());
         let shown = number(self.manifest.object.metadata.resource_version.as_deref());
@@ -311,7 +314,7 @@ fn metrics(
     }
 }
 
-/// What a status tells. For an invalid manifest nothing more is known.
+/// The metrics that follow from a status alone. For an invalid manifest nothing more is known.
 fn metrics_of_status(status: &SorchaPeerNetworkStatus) -> NetworkMetrics {
     let count = |count: i32| u32::try_from(count).unwrap_or_default();
     NetworkMetrics {

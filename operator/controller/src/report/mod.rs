@@ -1,4 +1,4 @@
-//! Writes the status of networks, if it has changed, and Events.
+//! Reports the result of a reconcile to Kubernetes: writes a network's status if it has changed, and records Events.
 
 mod event;
 

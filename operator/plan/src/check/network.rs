@@ -1,4 +1,7 @@
 //! Checks the Kubernetes objects of a plan, as the JSON that is sent to the API server.
+//!
+//! The controller and `sorcha-operator render` call `check_network` to catch bugs of the planner. A pool is a group of peers with the same
+//! settings and one StatefulSet. A foreign object has a planned name but belongs to another owner.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +21,7 @@ const OBJECT_BYTES_MAX: usize = 1_000_000;
 /// Everything that is wrong with the objects of a plan; empty if nothing is.
 pub fn check_network(plan: &NetworkPlan, network: &Validated) -> Vec<Inconsistency> {
     let objects = plan.objects.to_json();
-    // Foreign objects under planned names are not checked, but others may refer to them.
+    // Foreign objects are not checked, but planned objects may refer to them.
     let foreign = plan.objects.skipped.iter().map(|name| format!("{} {}", name.kind, name.name)).collect();
     let mut check = Check { objects: &objects, foreign, found: Vec::new() };
     if network.spec.paused {
@@ -52,7 +55,7 @@ fn pool_of(object: &Value) -> &str {
     text(object, "/metadata/labels/sorcha.org~1pool")
 }
 
-/// Whether every label of the selector is among the labels, and there is one at least.
+/// Whether the selector has at least one label, and all its labels are among `labels`.
 fn selects(selector: Option<&Value>, labels: &Value) -> bool {
     let Some(selector) = selector.and_then(Value::as_object) else { return false };
     !selector.is_empty() && selector.iter().all(|(key, value)| labels.get(key) == Some(value))

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Rule;
 use super::json::{list, text};
 
-/// The rules for a StatefulSet, whose pool has this `podTemplate`.
+/// Evaluates the rules for a StatefulSet's pods. `template` is the `podTemplate` that the manifest gives for them.
 pub(super) fn rules(set: &Value, template: Option<&Value>) -> Vec<Rule> {
     let pod = &set["spec"]["template"]["spec"];
     let (containers, init_containers) = (list(pod, "/containers"), list(pod, "/initContainers"));

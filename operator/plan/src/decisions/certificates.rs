@@ -1,5 +1,8 @@
-//! Decides which certificates the pools' Secrets must hold, and which to issue now. It uses only times and names; the executor handles keys
-//! and signatures.
+//! Decides whether to create the network's certificate authority (CA), which certificates the Secret of each pool (a group of peers) must
+//! hold, and which to issue now. It uses only times and names; the controller handles keys and signatures.
+//!
+//! Peers get their certificates in one of two ways (`Delivery`): from their pool's Secret, or by enrolment, in which each peer generates a
+//! key and asks the operator to sign it.
 
 use std::time::Duration;
 
@@ -13,10 +16,10 @@ use crate::model::observed::{ObservedCertificate, ObservedNetwork, RootSecret};
 use crate::model::step::{AuthorityPlan, CertificatePlan};
 use crate::{denied, names};
 
-/// A certificate is renewed once less than 1 / this of its life is left: the last 10 of 30 days (docs/operating/certificates.md).
+/// A certificate is renewed once less than a third of its life is left: the last 10 of 30 days (docs/operating/certificates.md).
 const RENEWED_AT_SHARE: i64 = 3;
 
-/// Reason of findings while an issuer has not signed a root.
+/// The condition's reason while the issuer in `spec.tls.issuer` has not signed a root certificate yet.
 pub(crate) const AUTHORITY_AWAITED: &str = "AuthorityAwaited";
 
 /// Maximum bytes of certificates in a Secret: Kubernetes' `MaxSecretSize` minus 64 KiB for the roots.
@@ -25,7 +28,8 @@ const SECRET_BYTES_MAX: usize = (1024 - 64) * 1024;
 /// character counts twice, to allow for base64 and the subject name.
 const CERTIFICATE_BYTES: usize = 960;
 
-/// Pools with more peers than their Secret can hold certificates for. Local mode keeps files instead.
+/// Reports pools with more peers than their Secret can hold certificates for. This is not part of validation, because local mode keeps
+/// certificates in files and has no such limit.
 pub(crate) fn find_oversized_pools(network: &Validated, observed: &ObservedNetwork) -> Vec<Problem> {
     let mut problems = Vec::new();
     if delivery::of(network, observed) == Delivery::Enrol {

@@ -1,7 +1,8 @@
-//! Records which volumes of removed peers may still hold the only copy of a transaction.
+//! Records which volumes of removed peers may still hold the only copy of a transaction. A peer has "handed over" once other peers hold all
+//! its transactions; until then its volume must not be forgotten.
 //!
-//! A volume claim outlives pod, StatefulSet and operator, so it is annotated once its peer has handed over. If a network is scaled to 0, no
-//! peer is left to take over; the StatefulSet then records how many peers there were.
+//! A volume claim outlives pod, StatefulSet and operator, so the claim is annotated once its peer has handed over. If a network is scaled
+//! to 0, no peer is left to take the transactions; an annotation of the StatefulSet then records how many peers there were.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +18,11 @@ use crate::wording::{count_peers, first_and_count};
 /// Maximum number of claims to look up in one reconcile. Later reconciles handle the rest.
 const CONFIRMED_MAX: usize = 64;
 
-/// `replicas` is the new size of each pool's StatefulSet. Returns, by pool, one more than the highest ordinal beyond that size whose volume
-/// may hold the only copy of a transaction.
+/// `replicas` is the new size of each pool's StatefulSet. Returns the value for each StatefulSet's `stopped-peers` annotation: one more
+/// than the highest ordinal beyond that size whose volume may hold the only copy of a transaction.
 ///
-/// The steps precede the objects: a claim is annotated before its pod is deleted, and the annotation removed before the peer returns.
-/// Watches may be late, so a pod that is deleted because it was never used is read again first.
+/// The returned steps run before the StatefulSets are applied: a claim is annotated before its pod is deleted, and the annotation is
+/// removed before the peer returns. Watches may lag, so a pod that is to be deleted because it was never used is read again first.
 pub(crate) fn decide(
     network: &Validated,
     observed: &ObservedNetwork,

@@ -1,4 +1,5 @@
-//! The decisions for a network in a cluster, one file each. [`crate::plan()`] combines them.
+//! The parts of the planner for a network in a cluster. Each file decides one topic, such as scaling or rollout, from the manifest and the
+//! observed state. [`crate::plan()`] combines the results.
 
 pub(crate) mod certificates;
 pub(crate) mod handover;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::step::Step;
 
-/// What a decision asks for.
+/// The result of one decision: steps to execute, and findings to show in the conditions of the network's status.
 #[derive(Debug, Default)]
 pub(crate) struct Decision {
     pub(crate) steps: Vec<Step>,

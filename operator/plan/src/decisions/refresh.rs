@@ -1,4 +1,7 @@
-//! Decides which peers must reload their files, and which drains to cancel.
+//! Decides which running peers are told to reload their files, and which drains to cancel.
+//!
+//! The files are the certificate, the trust bundle and `denied` (bans and revocations). A draining peer accepts no transactions and passes
+//! its own to other peers, before it is restarted or removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,7 +24,8 @@ const REQUEUE_AFTER: Duration = Duration::from_secs(10);
 /// Maximum number of reloads in one reconcile; later reconciles handle the rest (a guess).
 const RELOADS_MAX: usize = 64;
 
-/// Peers that use an outdated certificate, trust bundle or file `denied`, and peers that could not renew their certificates.
+/// Plans a reload for each peer that uses an outdated certificate, trust bundle or `denied` file. Reports peers that refuse to reload or
+/// could not renew their certificates.
 pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &Members<'_>) -> Decision {
     let mut decision = Decision::default();
     let denied = denied::text(network);
@@ -71,7 +75,7 @@ pub(crate) fn reload(network: &Validated, observed: &ObservedNetwork, members: &
     decision
 }
 
-/// Cancels the drain of peers that neither leave nor are replaced by the steps of a rollout.
+/// Cancels the drain of each peer that the manifest still asks for, unless a step in `rollout` drains or replaces that peer.
 pub(crate) fn resume(members: &Members<'_>, rollout: &[Step]) -> Vec<Step> {
     let replaced = rollout.iter().filter_map(|step| match step {
         Step::ReplacePod { pod, .. } => Some(pod.as_str()),

@@ -1,5 +1,8 @@
-//! Which pod is replaced next, until every peer runs the newest template: one at a time across all pools, and only while
-//! all other peers are healthy, by their own reports. Peers that have stopped are replaced at once.
+//! Plans a rolling update: which pod is replaced next, until every peer runs the newest pod template. Pods are replaced one at a time in
+//! the whole network, and only while all other peers report that they are healthy. Peers that have stopped are replaced at once.
+//!
+//! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first: it accepts no new transactions and passes
+//! those it has to other peers.
 
 use std::time::Duration;
 
@@ -41,7 +44,7 @@ pub(crate) fn decide(members: &Members<'_>, now_unix_ms: i64, drain_deadline_ms:
     }
 
     let hangs = |it: &Member<'_>| it.is_outdated && is_unresponsive(it, now_unix_ms);
-    // A leaving peer is drained, and replaced only if it does not respond.
+    // A peer that the manifest no longer asks for is drained by the scaling decision. It is replaced here only if it does not respond.
     let candidates = outdated.into_iter().filter(|it| it.is_wanted || hangs(it));
     let Some(candidate) = candidates.min_by_key(|it| (!hangs(it), replacement_order(it, members))) else {
         return rollout;
@@ -68,7 +71,8 @@ fn is_being_deleted(member: &Member<'_>) -> bool {
     member.pod.is_none_or(|pod| pod.is_terminating)
 }
 
-/// Whether its container has ended or cannot start. One that has never started, without a known failure, is still starting.
+/// Whether the peer's container has ended or cannot start. A container that has never started and has no known failure counts as starting
+/// until `STARTING_MS` has passed.
 fn has_stopped(member: &Member<'_>, now_unix_ms: i64) -> bool {
     let is_late = member.readiness_age_ms(now_unix_ms) > STARTING_MS;
     let does_not_run = member.pod.is_some_and(|pod| {
@@ -96,8 +100,8 @@ fn is_overdue(member: &Member<'_>, now_unix_ms: i64) -> bool {
     member.pod.is_some() && member.readiness_age_ms(now_unix_ms) > UNHEALTHY_MS
 }
 
-/// Unhealthy peers come first, then the one that is drained already, then pools other than the default one, then the highest
-/// ordinals. The first peers come last, because all others contact them first.
+/// Sort key for the order of replacement: unhealthy peers, then a peer whose drain has begun, then pools other than the default pool, then
+/// the highest ordinals. The lowest ordinals come last, because they are the bootstrap addresses of all other peers.
 fn replacement_order(member: &Member<'_>, members: &Members<'_>) -> (bool, bool, bool, u32) {
     let is_unhealthy = member.is_wanted && members.health_problem(member).is_some();
     let drained = member.pod.is_some_and(|pod| pod.drain.is_some());
@@ -130,7 +134,7 @@ fn stop(rollout: &mut Decision, member: &Member<'_>, problem: &str, done: usize,
     rollout.report(FindingKind::Degraded, "RolloutStopped", message);
 }
 
-/// All other peers are healthy: replaces the candidate once they hold all its transactions.
+/// Called when all other peers are healthy. Replaces the candidate if they hold all its transactions, and drains it otherwise.
 fn drain_or_replace(
     rollout: &mut Decision,
     candidate: &Member<'_>,

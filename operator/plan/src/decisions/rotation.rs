@@ -1,5 +1,7 @@
-//! Rotates a network's root while its peers stay linked: all peers trust the next root before it signs, and all have certificates of it
-//! before they stop trusting the previous one. Each step waits for the peers' own reports, not for a time.
+//! Plans the rotation of a network's root certificate without breaking the connections between its peers.
+//!
+//! There are three steps. `Announce` adds the next root to the trust bundle. `Switch` makes it sign, once all peers trust it. `Retire` ends
+//! the trust in the previous root, once all peers use certificates of the new root. Steps wait for the peers' reports, not for a time.
 
 use std::fmt::Write as _;
 
@@ -15,7 +17,7 @@ use crate::model::step::RotationStep;
 use crate::names::{ANNOTATION_ROTATE, ANNOTATION_ROTATE_WITHOUT};
 use crate::sha256;
 
-/// A root is rotated once less than 1 / this of its life is left, as certificates are renewed.
+/// A root is rotated once less than a third of its life is left, the same share at which certificates are renewed.
 const ROTATED_AT_SHARE: i64 = 3;
 /// Maximum number of peers named in a condition.
 const NAMED_MAX: usize = 3;

@@ -1,5 +1,8 @@
-//! How many replicas each StatefulSet has, and which peers hand over their transactions before they leave. Scaling up happens
-//! at once, scaling down when the leaving peers are drained. If a drain does not end, a person decides what is given up.
+//! Decides how many replicas the StatefulSet of each pool (a group of peers) has, and which peers to drain before they are removed. A
+//! draining peer accepts no transactions and hands over those it holds to the peers that stay.
+//!
+//! Scaling up happens at once. Scaling down waits until the leaving peers are drained. If a drain does not end, the status says so, and the
+//! user decides whether to give up the data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -117,14 +120,14 @@ fn drain(decision: &mut Decision, network: &Validated, members: &Members<'_>, no
     }
 }
 
-/// Deletes a pod without a controller; none for any other pod.
+/// The step that deletes the peer's pod if no StatefulSet owns it; `None` for any other pod.
 fn remove(member: &Member<'_>) -> Option<Step> {
     let pod = member.pod.filter(|pod| pod.is_orphan && !pod.is_terminating)?;
     let why = format!("Peer {} has left: the manifest no longer has its pool.", member.name);
     Some(Step::RemovePod { pod: pod.name.clone(), uid: pod.uid.clone(), why })
 }
 
-/// Why a peer does not finish its drain; none within the deadline, or without a pod, which its StatefulSet creates.
+/// Why a peer does not finish its drain. `None` before the deadline, and for a peer without a pod, because its StatefulSet will create one.
 fn why_stuck(member: &Member<'_>, now_unix_ms: i64, deadline_ms: u64) -> Option<String> {
     let is_late = |since_unix_ms: i64| now_unix_ms > since_unix_ms.saturating_add_unsigned(deadline_ms);
     let name = &member.name;

@@ -1,4 +1,5 @@
-//! Volumes to expand, and StatefulSets to recreate because an immutable field changes.
+//! Decides which of the peers' volume claims to expand, and which StatefulSets to recreate because the manifest changes an immutable field.
+//! Also reports claims that are not bound or cannot grow.
 
 use serde_json::Value;
 use sorcha_crds::{Pool, Size};
@@ -86,7 +87,8 @@ fn grow<'a>(decision: &mut Decision, pool: &Pool, claims: impl Iterator<Item = &
     }
 }
 
-/// Whether the current value has every wanted one. Fields that the API server adds are ignored, and quantities are compared by value.
+/// Whether `current` contains every field of `wanted` with the same value. Fields that the API server adds are ignored, and quantities are
+/// compared by value.
 fn is_within(wanted: &Value, current: &Value) -> bool {
     match (wanted, current) {
         (Value::Object(wanted), Value::Object(current)) => wanted

@@ -1,5 +1,5 @@
-//! The ConfigMap with `peer.yaml`, and with `denied` if anything is banned or revoked. All peers of a pool share one file; name and
-//! advertised address come from each pod's environment.
+//! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, and the file
+//! `denied` if anything is banned or revoked. All peers of the pool share it; name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -29,8 +29,8 @@ pub(super) fn build(
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data})
 }
 
-/// The configuration file of a pool's peers. It lists the seeds whether they run or not, so that neither scaling nor another pool changes
-/// it.
+/// The configuration file of a pool's peers. It lists the seeds (the peers to contact first) whether they run or not, so that neither
+/// scaling nor another pool changes the file.
 pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> ConfigFile {
     let seed = |(pool, ordinal): (&str, u32)| {
         let peer = names::peer(&network.name, pool, ordinal);

@@ -1,4 +1,4 @@
-//! Merges a manifest's `podTemplate` with the pod that a peer needs.
+//! Merges the user's `podTemplate` from the manifest into the pod template that the operator builds for a peer.
 
 use serde_json::{Value, json};
 
@@ -9,10 +9,10 @@ const APPLICATION_GRACE_SECONDS: u64 = 30;
 
 /// Merges the manifest's template into the peer's pod. Expects a valid template.
 ///
-/// Labels and annotations are added; lists of containers, init containers and volumes are joined; other fields of the manifest
-/// override those of the operator. With other containers in the pod, the peer becomes a sidecar: the first init container,
-/// always restarted, so that it starts before the others and ends after them. The kubelet stops it in the time that they have
-/// left, so the grace period is extended by theirs.
+/// Labels and annotations are added; lists of containers, init containers and volumes are joined; other fields of the manifest override
+/// those of the operator. With other containers in the pod, the peer becomes a sidecar: the first init container, always restarted, so that
+/// it starts before the others and ends after them. The peer gets only the part of the grace period that the other containers leave, so the
+/// period is extended by `APPLICATION_GRACE_SECONDS`.
 pub(super) fn merge_pod_template(mut base: Value, template: &Value) -> Value {
     for kind in ["labels", "annotations"] {
         overlay(&mut base["metadata"][kind], &template["metadata"][kind]);

@@ -1,4 +1,5 @@
-//! Builds the Kubernetes objects of a network, as JSON: the manifest's `podTemplate` may name fields that no type here has.
+//! Builds the Kubernetes objects of a network: some for the whole network, and some for each pool (a group of peers with the same
+//! settings). They are untyped JSON, because the manifest's `podTemplate` may have fields that no Rust type here knows.
 
 pub(crate) mod config_map;
 mod merge;
@@ -25,7 +26,7 @@ pub struct Objects {
     pub shared: Vec<Value>,
     /// Objects of each pool.
     pub pools: Vec<PoolObjects>,
-    /// Planned objects whose names are taken by foreign objects. [`Objects::to_json`] leaves them out.
+    /// Planned objects whose names are taken by objects of another owner. [`Objects::to_json`] leaves them out.
     pub skipped: BTreeSet<ObjectName>,
 }
 
@@ -36,7 +37,7 @@ pub struct PoolObjects {
     pub pool: String,
     /// The ConfigMap with the peers' configuration file, and the Services.
     pub referenced: Vec<Value>,
-    /// The peers.
+    /// The StatefulSet that runs the pool's peers.
     pub stateful_set: Value,
 }
 

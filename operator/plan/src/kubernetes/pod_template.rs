@@ -1,4 +1,7 @@
-//! The template of a pool's pods. It meets the `restricted` Pod Security standard.
+//! Builds the pod template for a pool (a group of peers with the same settings). It meets the `restricted` Pod Security standard.
+//!
+//! A peer's certificate is either mounted from a Secret, or the peer enrols: it generates a key and asks the operator for a certificate,
+//! with its pod's service-account token as proof.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Delivery, Pool, Quantities, Size, Spread, SpreadRule};
@@ -15,7 +18,7 @@ const CPU_REQUEST: &str = "50m";
 const MEMORY_REQUEST: &str = "128Mi";
 /// Mount path of the configuration file.
 const CONFIG_DIRECTORY: &str = "/etc/sorcha";
-/// Mount path of the volume.
+/// Mount path of the peer's persistent volume.
 pub(super) const STATE_DIRECTORY: &str = "/var/lib/sorcha";
 /// Mount path of the certificates, or of what a peer needs to enrol.
 pub(super) const TLS_DIRECTORY: &str = "/run/sorcha/tls";
@@ -206,7 +209,7 @@ fn enrolment_volume(network: &str) -> Value {
     json!({"name": "tls", "projected": {"defaultMode": SECRET_MODE, "sources": sources}})
 }
 
-/// Requests default to what a small network needs, or to a lower limit.
+/// The container's resources. A request that the manifest omits gets the default, or the limit if that is lower.
 fn resources(pool: &Pool) -> Value {
     let given = pool.resources.clone().unwrap_or_default();
     let limits = given.limits.unwrap_or_default();

@@ -1,5 +1,7 @@
-//! Reuses the pod template and configuration file of a pool while the fields of the manifest that they depend on stay the same,
-//! so that a new version of the operator replaces no pod.
+//! Decides whether the pod template and configuration file of a pool (a group of peers) are rendered again or reused.
+//!
+//! The last rendered pair is stored in an annotation of the pool's StatefulSet, with a digest of the manifest fields that it depends on. It
+//! is reused while that digest stays the same, so that a new version of the operator replaces no pod.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
@@ -37,7 +39,8 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
     let before = observed.pools.get(&pool.name).and_then(|pool| pool.rendered.as_ref());
     let is_current = |before: &&RenderedPool| {
         let delivery = delivery::of_template(network, &pool.name, &before.template);
-        // The first register adds a setting. It stays when the last one is removed, so that this replaces no pod.
+        // The first entry of `spec.registers` adds the setting `declaredBy`. The setting stays when the last entry is removed, so that the
+        // removal replaces no pod.
         let lacks_setting = !network.spec.registers.is_empty() && !before.config.contains("declaredBy:");
         before.inputs == inputs
             && !lacks_setting
@@ -55,7 +58,7 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
     let default = pinned.unwrap_or_else(|| observed.image_default.clone());
     let image = network.spec.image.as_ref().unwrap_or(&default);
     let config = config_map::config(network, observed, pool).to_yaml();
-    // A changed file is a changed pod template.
+    // The pod template carries a hash of the file, so that a changed file replaces the pods.
     let hash = &sha256(&config)[..HASH_CHARACTERS];
     let template = pod_template::build(network, observed, pool, image, hash);
     let image_default = network.spec.image.is_none().then_some(default);
@@ -69,7 +72,8 @@ fn is_refused(observed: &ObservedNetwork, pool: &Pool, before: &RenderedPool) ->
     observed.assigns_ids && !has_pods && ["runAsUser", "fsGroup"].iter().any(|id| !context[*id].is_null())
 }
 
-/// The image of the peers that serve. `has_served` alone is not enough: it is also true for a container that crashes repeatedly.
+/// The image of the pool's newest working pod; ready pods are preferred. `has_served` alone is not enough: it is also true for a container
+/// that crashes repeatedly.
 fn newest_image(observed: &ObservedNetwork, pool: &str) -> Option<String> {
     let pods = observed.pools.get(pool)?.pods.values().filter(|pod| pod.image.is_some());
     pods.filter(|pod| pod.is_ready || (pod.has_served && pod.trouble.is_none()))

@@ -1,4 +1,5 @@
-//! The Services: a headless one for each pool, one for the whole network, and one for each exposed peer.
+//! Builds the Services of a network: a headless one for each pool (a group of peers with one StatefulSet), one for the whole network, and
+//! one for each peer that is exposed under its own address.
 
 use serde_json::{Value, json};
 use sorcha_crds::{Pool, ServiceType};
@@ -20,8 +21,8 @@ pub(super) fn headless(network: &Validated, observed: &ObservedNetwork, pool: &P
     service(&pool_metadata(&name, network, observed, pool), &spec)
 }
 
-/// The TLS port of any ready peer, for peers outside the cluster. It has the type of `spec.expose`, unless each peer has its own
-/// Service.
+/// The Service that leads to the TLS port of any ready peer, for peers outside the cluster. It has the type of `spec.expose`, unless each
+/// peer has its own Service.
 pub(super) fn shared(network: &Validated, observed: &ObservedNetwork) -> Value {
     let exposed = network.spec.expose.clone().filter(|expose| expose.address.is_none()).unwrap_or_default();
     let mut metadata = metadata(&network.name, network, observed);

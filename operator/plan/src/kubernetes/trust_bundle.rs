@@ -1,5 +1,5 @@
-//! The ConfigMap with the network's own roots, for programs that verify the certificates of its peers. Roots of other organisations are in a
-//! key of their own. Peers that enrol themselves read here which roots to trust and where to enrol.
+//! Builds the ConfigMap that publishes the network's root certificates (`ca.crt`), for programs that verify the certificates of its peers.
+//! If peers enrol (request their certificates from the operator), further keys tell them which roots to trust and where to enrol.
 
 use serde_json::{Value, json};
 use sorcha_crds::Delivery;
@@ -12,12 +12,12 @@ use crate::names;
 
 /// ConfigMap key of all roots that peers trust, including those of other organisations.
 pub(super) const PEERS: &str = "peers.crt";
-/// ConfigMap key of the retired roots.
+/// ConfigMap key of the retired roots: former roots, which peers use only to verify old transactions.
 pub(super) const RETIRED: &str = "retired.crt";
 /// ConfigMap key of the enrolment server's address.
 pub(super) const ENROLMENT: &str = "enrolment";
 
-/// None until the network has an authority.
+/// The ConfigMap; `None` while the network has no usable certificate authority.
 pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<Value> {
     let authority = observed.authority.root.usable()?;
     let mut data = json!({"ca.crt": authority.bundle});

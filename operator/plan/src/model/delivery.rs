@@ -1,4 +1,5 @@
-//! How the peers of a network get their certificates.
+//! Decides how the peers of a network get their certificates: mounted from a Secret that the operator fills (`Delivery::Secret`), or
+//! requested from the operator by each peer for a key of its own (`Delivery::Enrol`).
 
 use serde_json::Value;
 use sorcha_crds::Delivery;
@@ -7,10 +8,10 @@ use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::names;
 
-/// The delivery that the manifest names, else the present one, else the default of this operator. So neither a new version or
-/// setting of the operator nor a deleted StatefulSet changes it.
+/// The delivery that the manifest names, else the one that the StatefulSets or pods already use, else this operator's default. So it does
+/// not change with a new version or setting of the operator, or when a StatefulSet is deleted.
 pub fn of(network: &Validated, observed: &ObservedNetwork) -> Delivery {
-    // The default pool comes first: other pools may have had no peers while it changed.
+    // The default pool is asked first: other pools may have had no peers while the delivery changed.
     let of_rendered = || {
         observed.pools_with_removed(network).find_map(|(name, _)| {
             let rendered = observed.pools.get(name)?.rendered.as_ref()?;

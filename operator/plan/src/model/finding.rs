@@ -1,4 +1,5 @@
-//! What decisions report, for the conditions of a network's status.
+//! A finding is a message from the planner to the user, such as why a rollout has stopped. The `status` module turns findings into the
+//! conditions of a network's status.
 
 /// A reason and message for a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,7 @@
-//! All peers of a network, wanted or running, in every pool. Decisions and status use this view.
+//! Joins the manifest and the observed pods and volume claims into one list of peers, for the planner's decisions and the status.
+//!
+//! A peer is "wanted" if the manifest asks for it, and "leaving" otherwise. Before a leaving peer is removed, it is drained: it accepts no
+//! more transactions and hands over those it holds to other peers. A pool is a group of peers with one StatefulSet.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +12,7 @@ use crate::names;
 use crate::wording::without_full_stop;
 use sorcha_peer_core::types::bounds::GRID_PEERS_MIN;
 
-/// Highest ordinal of a pod or claim that is considered: the bound of `replicas` in the definition.
+/// Highest ordinal of a pod or claim that is considered; it follows from the CRD's limit on `replicas`.
 const ORDINAL_MAX: u32 = 9_999;
 /// How much older than its first pod a claim may be, in milliseconds. Both timestamps have whole seconds, and the API server may be slow in
 /// between (a guess).
@@ -54,8 +57,8 @@ pub(crate) struct Members<'a> {
 /// A quota can block the StatefulSet controller, so that pods above `replicas` remain for a long time. If such a pod restarts, it accepts
 /// transactions again, so it is counted.
 ///
-/// If the set is missing, the controller of a new one adopts the existing pods and deletes those above its size at once. So pods
-/// count, and volumes that were not handed over.
+/// If the StatefulSet is missing, the controller of a new one adopts the existing pods and deletes those above its size at once. So the
+/// size must cover all existing pods, and all volumes whose transactions were not handed over.
 fn set_size(observed: &ObservedNetwork, pool: &str) -> u32 {
     let current = observed.pools.get(pool);
     if let Some(set) = current.filter(|current| current.uid.is_some()) {
@@ -130,7 +133,7 @@ impl<'a> Members<'a> {
         self.leaving().filter(|member| member.is_in_set && !member.can_be_removed())
     }
 
-    /// Why a member is not healthy: ready, linked to the other peers and caught up with them; none if it is.
+    /// Why a peer is not healthy; `None` if it is. A healthy peer is ready, connected to the other peers and caught up with them.
     pub(crate) fn health_problem(&self, member: &Member<'_>) -> Option<HealthProblem> {
         let unchanged_ms = member.readiness_age_ms(self.now_unix_ms);
         let temporary = |description: &str| (description.to_owned(), false);
@@ -160,7 +163,8 @@ impl<'a> Members<'a> {
         Some(HealthProblem { description, is_persistent })
     }
 
-    /// Describes a peer's missing links; `None` if it has the links that a network of this size needs.
+    /// Describes a peer's missing links (connections to other peers); `None` if it has enough. Below `GRID_PEERS_MIN` peers it needs a link
+    /// to every other peer. In a larger network it must be online and know all of them.
     pub(crate) fn missing_links(&self, report: &ObservedPeer) -> Option<String> {
         let others = self.answering.saturating_sub(1);
         let linked = if others + 1 < GRID_PEERS_MIN {
@@ -193,7 +197,7 @@ impl<'a> Member<'a> {
         self.pod.and_then(|pod| pod.peer.as_ref()).and_then(|answer| answer.as_ref().ok())
     }
 
-    /// It was drained, and has not been restarted since, which would have ended the drain.
+    /// Whether the peer has finished a drain and has not restarted since. A restart ends the drain.
     pub(crate) fn is_drained(&self) -> bool {
         let told = self.pod.and_then(|pod| pod.drain.as_ref()).is_some_and(|drain| drain.is_drained);
         told && self.report().is_none_or(|report| report.state == "draining")

@@ -1,4 +1,7 @@
-//! A valid manifest.
+//! `Validated`: a `SorchaPeerNetwork` manifest that has passed validation, with its defaults resolved. All planning starts from it.
+//!
+//! A pool is a group of peers with the same settings; the top-level fields of the spec form the default pool. An open register is a named
+//! series of transactions that any peer may store, and a pool's `hold` limits which of them its peers store.
 
 use sorcha_crds::{Pool, Problem, SorchaPeerNetworkSpec};
 
@@ -35,7 +38,7 @@ pub struct Validated {
     pub shutdown_deadline_ms: u64,
     /// `spec.shutdown.drainDeadline` in milliseconds.
     pub drain_deadline_ms: u64,
-    /// Everything else, within its bounds.
+    /// The whole spec, for all other fields.
     pub spec: SorchaPeerNetworkSpec,
 }
 
@@ -76,7 +79,7 @@ impl Validated {
         self.spec.tls.federated.iter().flat_map(|pem| [pem.trim(), "\n"]).collect()
     }
 
-    /// Whether a wanted peer holds all open registers.
+    /// Whether the manifest asks for at least one peer that stores all open registers.
     pub(crate) fn has_full_peer(&self) -> bool {
         self.pools.iter().any(|pool| pool.replicas > 0 && pool.hold.is_none())
     }

@@ -1,6 +1,10 @@
-//! The observed state of a network in its cluster: copies of the few fields that decisions need.
+//! The observed state of a network in its cluster: copies of the few fields that the planner needs. The controller fills these types from
+//! Kubernetes objects and from the peers' own reports.
 //!
 //! Times are milliseconds since the Unix epoch, UTC: this crate reads no clock.
+//!
+//! A pool is a group of peers with one StatefulSet. A root is the certificate of the network's certificate authority. Enrolment is the
+//! operator's service that issues certificates to peers. A draining peer accepts no transactions and hands over its own to other peers.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -153,8 +157,8 @@ pub struct ObservedPod {
     pub has_started: bool,
     /// The peer's container runs now, by the last status of its node.
     pub is_running: bool,
-    /// The peer's startup probe may have succeeded in this pod. It fails until the local API serves, so otherwise the peer has
-    /// accepted no transaction.
+    /// The peer's startup probe may have succeeded in this pod. The probe fails until the peer's local API serves, so if this is false, the
+    /// peer has accepted no transaction.
     pub has_served: bool,
     /// Image of the peer's container.
     pub image: Option<String>,
@@ -190,7 +194,7 @@ pub struct ObservedPeer {
     pub peers_linked: u32,
     /// Number of transactions that no other peer is known to hold.
     pub outbox: u64,
-    /// URIs of origins whose transactions it has quarantined, because it does not trust their certificates.
+    /// URIs of the peers whose transactions it has set aside (quarantined), because it does not trust their certificates.
     pub quarantined_origins: Vec<String>,
     /// It has every transaction that its neighbours had when it started.
     pub is_caught_up: bool,
@@ -210,7 +214,7 @@ pub struct ObservedPeer {
     pub link_roots: Vec<String>,
     /// Why its last reload was refused.
     pub reload_fault: Option<String>,
-    /// It is a member of a register that the operator has declared.
+    /// It is a member of a private register (transactions that only listed peers get) that the operator has declared.
     pub has_operator_registers: bool,
 }
 

@@ -1,4 +1,7 @@
-//! What the operator reads from its peers about private registers, and the state that it reports.
+//! Types for planning private registers: what peers report about them, and the state that the operator shows in the network's status.
+//!
+//! A private register is a named series of transactions that only its member peers get. Its declaration is the signed history of its
+//! members and writers. The operator signs the declarations of the registers in `spec.registers`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +30,7 @@ pub struct PeerRegisters {
     pub foreign_peers: Vec<String>,
     /// The operator's registers that it is or was a member of, by full name.
     pub held: BTreeMap<String, HeldRegister>,
-    /// The founders of its registers that a peer has founded, by full name.
+    /// For each of its registers that a peer has founded instead of the operator: the founder's URI, by the register's full name.
     pub founded_by_peers: BTreeMap<String, String>,
 }
 
@@ -40,7 +43,7 @@ pub struct HeldRegister {
     pub has_unverified: bool,
     /// Whether the peer considers itself a member.
     pub is_member: bool,
-    /// Since its start it has held all that another member held.
+    /// At some time since its start, the peer has held every transaction that another member held.
     pub is_caught_up: bool,
     /// It has a link to another member.
     pub is_linked: bool,
@@ -59,14 +62,14 @@ pub struct VerifiedDeclaration {
     pub not_before_unix_ms: i64,
 }
 
-/// How far the registers are as the manifest asks.
+/// How far the registers at the peers match the manifest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistersState {
     /// The registers of the manifest, in its order.
     pub registers: Vec<RegisterStatus>,
     /// What is missing or risky, each with a sentence.
     pub problems: Vec<(RegisterProblem, String)>,
-    /// A register is still signed under an earlier root, which must not retire yet.
+    /// A declaration is still signed under an earlier root certificate, so the rotation must not retire that root yet.
     pub awaits_signature: bool,
 }
 
@@ -98,7 +101,7 @@ impl RegistersState {
         self.problems.iter().map(|(problem, _)| *problem).min()
     }
 
-    /// Whether a declaration waits for peers, so that the next pass should follow soon.
+    /// Whether a declaration waits for peers, so that the next reconcile should follow soon.
     pub fn is_pending(&self) -> bool {
         self.problems.iter().any(|(problem, _)| *problem == RegisterProblem::Pending)
     }

@@ -1,5 +1,7 @@
-//! What a plan does beside applying objects. A step that deletes something names its uid, so that a step planned from an
-//! outdated view does no harm.
+//! The actions of a plan other than applying objects: deleting pods, calling peers, and writing the Secrets with certificates. The planner
+//! produces them and the controller executes them.
+//!
+//! A step that deletes a pod or recreates a StatefulSet names the object's uid, so that a step planned from an outdated view does no harm.
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -143,7 +145,8 @@ pub struct AuthorityPlan {
 pub enum RotationStep {
     /// Create the next root, so that peers can learn to trust it before it signs.
     Announce {
-        /// The [`crate::names::ANNOTATION_ROTATE`] that asked for it; empty if none did.
+        /// The value of [`crate::names::ANNOTATION_ROTATE`] to record as answered. If the rotation is due by age, the value recorded
+        /// before, which may be empty.
         request: String,
     },
     /// Sign with the next root. The previous one stays trusted.

@@ -1,4 +1,5 @@
-//! Reads and checks `spec.registers`.
+//! Parses and validates `spec.registers`, the private registers of a manifest. A private register is a named series of transactions that
+//! only its members get and only its writers publish in. Both are given as patterns of peer names.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ pub(crate) fn wanted(network: &Validated) -> Vec<WantedRegister> {
     network.spec.registers.iter().map(|given| read(network, given, &mut |_, _| ())).collect()
 }
 
-/// Reads what is readable, and calls `wrong` with field and message for the rest.
+/// Parses one entry. Calls `wrong` with the field and a message for each invalid value, and leaves that value out.
 fn read(network: &Validated, given: &Register, wrong: &mut impl FnMut(&str, String)) -> WantedRegister {
     let domain = &network.spec.tls.trust_domain;
     let name = full_name(&given.name, domain).map_err(|error| wrong("name", format!("{error}.")));

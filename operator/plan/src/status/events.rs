@@ -1,4 +1,4 @@
-//! The Kubernetes Events for a change of status.
+//! Derives the Kubernetes Events to record from the old and the new conditions of a network's status.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use sorcha_crds::SorchaPeerNetworkStatus;

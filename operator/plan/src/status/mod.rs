@@ -1,4 +1,5 @@
-//! The status of a network: numbers and conditions from what was observed and planned.
+//! Computes the `status` of a `SorchaPeerNetwork` object, its peer counts and conditions, from the observed state and the plan. A finding
+//! is a reason and message that the planner or `problems` contributes to a condition.
 //!
 //! The status is written only when it changes, so no message contains a value that changes by itself.
 
@@ -196,7 +197,8 @@ impl Report<'_> {
         }
     }
 
-    /// Derives the condition from the peers' reports. A ready peer has a valid certificate; that of a starting peer is unknown.
+    /// `CertificatesReady` for peers that request their own certificates (enrolment), from their reports. A ready peer has a valid
+    /// certificate; that of a starting peer is unknown.
     fn enrolled_certificates(&self) -> Verdict {
         let now = self.observed.now_unix_ms;
         let has_expired = |member: &&Member<'_>| {

@@ -1,4 +1,5 @@
-//! Problems of a network that were observed, each with a reason and a sentence that says what to do.
+//! Finds problems in the observed state of a network, such as pods that do not start or peers that do not answer. Each becomes a finding
+//! for the `Degraded` condition, with a reason and a message that says what to do.
 
 use std::collections::BTreeMap;
 
@@ -169,8 +170,9 @@ fn find_unconfirmed_deletions(members: &Members<'_>, now_unix_ms: i64) -> Option
     Some(trouble("PodNeverEnds", message))
 }
 
-/// Peers with quarantined transactions of their own network, signed under an authority that is no longer trusted. Quarantined transactions
-/// of other networks and of revoked peers are expected. During a rotation peers check their quarantine again.
+/// Reports peers that have set aside (quarantined) transactions of their own network, because these were signed under an authority that is
+/// no longer trusted. Quarantined transactions of other networks and of revoked peers are expected. Nothing is reported during a rotation
+/// of the root, when peers check their quarantine again.
 fn find_quarantined(
     network: &Validated,
     observed: &ObservedNetwork,

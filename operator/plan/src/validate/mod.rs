@@ -1,4 +1,4 @@
-//! Checks a manifest, and reports all problems at once.
+//! Validates a `SorchaPeerNetwork` manifest before it is planned, and reports all problems at once.
 //!
 //! Local mode and `render` have no API server, so this applies the bounds of the schema and the CEL rules too.
 
@@ -67,7 +67,8 @@ fn peer_problems(network: &Validated) -> Vec<Problem> {
     problems.iter().map(|problem| Problem::new(path(&problem.key), problem.message.clone())).collect()
 }
 
-/// Labels that peers would refuse, and pools whose peers would have no peer to exchange all registers with.
+/// Checks each pool's `hold`, the list of open registers (named series of transactions) that its peers store. Reports names that peers
+/// would refuse, and pools that have no peer with all open registers to connect to.
 fn hold_problems(network: &Validated) -> Vec<Problem> {
     let is_complete = network.has_full_peer() || !network.spec.bootstrap.addresses.is_empty();
     let mut problems = Vec::new();

@@ -1,4 +1,5 @@
-//! Rules about more than one field: those that the API server applies as CEL, and others.
+//! Validation rules for a manifest that the schema's bounds on single fields cannot express: the CRD's CEL rules, and further ones. A pool
+//! is a group of peers with the same settings; the top-level fields of the spec form the default pool.
 
 use sorcha_crds::{
     Pool, Problem, ServiceType, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator,
@@ -138,7 +139,7 @@ fn forgetting(spec: &SorchaPeerNetworkSpec) -> Option<Problem> {
     is_short.then(|| Problem::new("spec.discovery.forgetAfter", message))
 }
 
-/// Kubernetes refuses a request above its limit only when it creates the pod.
+/// Reports resource requests above their limits. Kubernetes itself would refuse them only when it creates the pod.
 fn resources(path: &str, pool: &Pool) -> Vec<Problem> {
     let given = pool.resources.clone().unwrap_or_default();
     let (requests, limits) = (given.requests.unwrap_or_default(), given.limits.unwrap_or_default());

@@ -1,4 +1,4 @@
-//! The dashboard shows all peers of a network on one page, and how soon a test transaction reaches them.
+//! The HTTP server of the operator's dashboard, a web page that shows all peers of a network and how soon a test transaction reaches them.
 //!
 //! It accepts only clients on the same machine, which includes forwarded ports. It calls peers only while a page is open.
 

@@ -1,4 +1,4 @@
-//! Where the dashboard finds networks and their peers.
+//! The trait through which the dashboard finds networks and their peers. The Kubernetes controller and local mode each implement it.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub struct NetworkMembers {
 /// A peer of a network.
 #[derive(Debug, Clone)]
 pub struct NetworkMember {
-    /// Its pool.
+    /// Name of its pool: the group of peers with the same settings that it belongs to.
     pub pool: String,
     /// Name, URI and address.
     pub peer: PeerAddress,

@@ -1,4 +1,5 @@
-//! Polls the peers of a network while a page is open, and combines their reports.
+//! Produces the data for the dashboard's HTTP handlers. Polls the peers of a network while a page is open and combines their reports as
+//! JSON; also publishes test transactions and finds out when they reach each peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use super::{DashboardError, NetworkMember, NetworkMembers, NetworkSource};
 use crate::error_chain;
 use crate::peers::Connections;
 
-/// Longest age of reports, plus a time for each peer (guess: a call costs 1 ms of processor time).
+/// A poll is reused for this long, plus `AGE_MAX_PER_PEER` for each peer (guess: a call costs 1 ms of processor time).
 const AGE_MAX: Duration = Duration::from_millis(700);
 const AGE_MAX_PER_PEER: Duration = Duration::from_millis(5);
 /// Longest wait for reports before the page is answered. Calls to silent peers have timed out by then.
@@ -61,7 +62,7 @@ impl Poll {
     fn to_json(&self, network: &NetworkRef) -> Value {
         let answers = self.answers.lock().clone();
         let peers = self.members.peers.iter().map(|NetworkMember { pool, peer, .. }| {
-            // Neither `silent` nor a report tells that the first answer is still awaited.
+            // An empty `silent` without a `report` tells the page that the peer's first answer is still awaited.
             let mut shown = json!({ "name": peer.pod, "pool": pool, "uri": peer.uri, "silent": "" });
             match answers.get(&peer.pod).map(|answer| &**answer) {
                 Some(Ok(report)) => shown["report"] = summarise_report(report),
@@ -88,7 +89,7 @@ type CachedPoll = Arc<tokio::sync::Mutex<Option<Poll>>>;
 /// Answers the requests of the pages.
 pub(super) struct Dashboard {
     pub(super) source: Box<dyn NetworkSource>,
-    /// Apart from the controller's own, so that open pages do not delay its calls.
+    /// Separate from the controller's connections, so that open pages do not delay its calls.
     connections: Connections,
     calls: Semaphore,
     cached: Mutex<BTreeMap<NetworkRef, CachedPoll>>,
@@ -101,7 +102,7 @@ impl Dashboard {
         Self { source: Box::new(source), connections, calls, cached: Mutex::default() }
     }
 
-    /// All open pages share one poll.
+    /// The state of a network and its peers, as JSON. All open pages share one poll.
     pub(super) async fn network(self: &Arc<Self>, network: &NetworkRef) -> Result<Value, DashboardError> {
         let cached = {
             let mut cached = self.cached.lock();

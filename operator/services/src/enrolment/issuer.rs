@@ -1,4 +1,7 @@
-//! Decides whether a peer gets a certificate, by its proof, the manifest and the revocations, and issues it.
+//! Decides whether a peer that asks the enrolment server for a certificate gets one, and issues it.
+//!
+//! The peer proves its identity with its pod's service-account token, a single-use join token, or the certificate that it renews. The
+//! request is refused if the manifest revokes that identity or no longer has the peer.
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! What join tokens of clusters and local mode have in common: which peers they allow to join, and their validity.
+//! Creates and checks join tokens. With a join token, a peer that the operator does not run gets its certificate, once. The Kubernetes
+//! operator and local mode share this code, and each stores the tokens' records in its own way.
 
 use std::time::Duration;
 

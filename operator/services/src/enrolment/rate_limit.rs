@@ -1,4 +1,4 @@
-//! Limits how often an address may connect or send a request.
+//! Limits how often one IP address may connect to the enrolment server (which issues certificates to peers) or send it a request.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -46,7 +46,7 @@ impl RateLimiter {
     }
 }
 
-/// A host has 2^64 IPv6 addresses (RFC 4291 § 2.5.1), so these count as one.
+/// The key under which an address is limited. A host has 2^64 IPv6 addresses (RFC 4291 § 2.5.1), so each /64 prefix counts as one address.
 fn network_of(source: IpAddr) -> IpAddr {
     match source.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6((address.to_bits() & !u128::from(u64::MAX)).into()),

@@ -1,4 +1,5 @@
-//! Why a peer gets no certificate. The peer logs these sentences.
+//! The reasons for which the enrolment server refuses a peer's request for a certificate, each with its gRPC code and its label for logs
+//! and metrics. The messages are sent to the peer, which logs them.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,6 @@
-//! The enrolment server on port 7460: TLS with a certificate of the requested network, HTTP/2, and limits for both.
+//! The gRPC server at which peers request their certificates (enrolment, port 7460). It serves all networks: the client names one by SNI,
+//! and the server presents a certificate of that network's authority. This file handles TLS, HTTP/2 and the limits on connections;
+//! `CertificateIssuer` decides each request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -90,7 +92,8 @@ struct NetworkEndpoint {
     roots: Arc<GetRootsResponse>,
 }
 
-/// Each network has its own certificate, because its peers trust no other root.
+/// Caches the server's TLS configuration (endpoint) for each network. Each network needs its own server certificate, because its peers
+/// trust no other root.
 struct EndpointCache {
     issuer: Arc<CertificateIssuer>,
     cached: Mutex<BTreeMap<NetworkRef, NetworkEndpoint>>,

@@ -1,4 +1,5 @@
-//! Calls peers over TCP, TLS and HTTP/2, checks their identity, and caches the connections.
+//! The operator's gRPC connections to peers. Connects over TCP, TLS and HTTP/2, checks that the certificate is that of the expected peer,
+//! and caches the connection for later calls.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

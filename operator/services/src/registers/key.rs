@@ -1,4 +1,5 @@
-//! Signs declarations with the operator's key, and recognises those that it has signed before.
+//! Signs declarations with the operator's key, and verifies that a declaration which a peer reports was signed by this network's operator.
+//! A declaration lists the members and writers of a private register (a series of transactions that only its members get).
 
 use std::sync::Arc;
 

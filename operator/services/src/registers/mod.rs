@@ -1,4 +1,8 @@
-//! Declares the private registers of a manifest: reads what the peers hold, has it planned, signs, and sends the result.
+//! Brings the private registers at the peers in line with `spec.registers` of the manifest. A private register is a named series of
+//! transactions that only its members get; its declaration is the signed history of its members and writers.
+//!
+//! One pass (`Declarer::reconcile`) reads the peers' declarations, lets `plan_registers` decide, signs and sends the new declarations, and
+//! reads the peers again to report the result.
 
 mod key;
 
@@ -73,7 +77,7 @@ impl Declarer {
         };
         let pass = Pass { declarer: self, identity, key, verified: Mutex::default() };
         let RegistersPlan { to_sign, to_send, state } = pass.plan(network, peers).await;
-        // Without a peer that stays, every member would be removed.
+        // A network that is scaled to 0 is not changed either: its declarations would remove every member.
         if network.spec.paused || network.peers() == 0 || (to_sign.is_empty() && to_send.is_empty()) {
             return RegistersOutcome { state, changes: Vec::new() };
         }
@@ -119,7 +123,7 @@ struct Pass<'a> {
     declarer: &'a Declarer,
     identity: &'a Arc<Identity>,
     key: DeclarationKey,
-    /// By digest. Members report the same declarations, which are verified and kept once.
+    /// Verification results by digest. Members report the same declarations, so each is verified and kept only once.
     verified: Mutex<BTreeMap<[u8; 32], Option<VerifiedDeclaration>>>,
 }
 
@@ -196,7 +200,7 @@ impl Pass<'_> {
         self.verified.lock().entry(Sha256::digest(encoded).into()).or_insert_with(verify).clone()
     }
 
-    /// Returns the peer's refusals as sentences. What it does not get stays pending.
+    /// Sends declarations to a peer, and returns its refusals as sentences. Declarations that do not arrive stay pending for the next pass.
     async fn send(&self, peer: &PoolPeer, declarations: Vec<v1::SignedDeclaration>) -> Vec<String> {
         let mut refusals = Vec::new();
         let Some((address, port)) = &peer.address else { return refusals };

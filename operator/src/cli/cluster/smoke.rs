@@ -1,4 +1,5 @@
-//! `sorcha-operator smoke`: its arguments.
+//! `sorcha-operator smoke`, an end-to-end test of an installed operator. This file has the arguments and prints the progress; `steps` runs
+//! the test.
 
 mod peer;
 mod steps;
