@@ -1,7 +1,8 @@
-//! Measurements by name. Each prints its results with the conditions they were taken under.
+//! `cargo xtask bench`: the table of named benchmarks, and the code that starts one. Each prints its results with the conditions they were
+//! taken under; with `--check` a missed limit fails the command.
 //!
-//! Other programs measure. Limits come from docs/internals/benchmarks.md and are only ever tightened; those of the
-//! simulator are in its scenario files.
+//! The measuring is done by other programs, see `Kind`. Limits come from docs/internals/benchmarks.md and are only ever tightened; those of
+//! the simulator are in its scenario files.
 
 mod jetstream;
 mod limits;
@@ -16,7 +17,7 @@ use anyhow::{Result, bail};
 
 use crate::shell::{Usage, Workspace, run as run_command, say};
 
-/// The program that simulates.
+/// The binary of the peer simulator.
 const SIMULATOR: &str = "sorcha-peer-sim";
 
 /// Run a named measurement, or compare it with its limits.
@@ -53,7 +54,7 @@ struct Bench {
 }
 
 enum Kind {
-    /// The simulator runs, by this verb, the files of this directory in peer/sim/scenarios.
+    /// A subcommand of the simulator, and the directory in peer/sim/scenarios whose files it runs.
     Scenarios(&'static str, &'static str),
     /// Real peers on this machine, measured by `peer/examples/bench` with these arguments.
     Peers(&'static [&'static str], &'static [Limit]),
@@ -64,7 +65,7 @@ enum Kind {
     Soak,
 }
 
-/// Where a value is in the report (a JSON pointer), what it is, and what it may be.
+/// A JSON pointer to a value in the report, the value's description, and its allowed range.
 type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
@@ -176,8 +177,8 @@ const BENCHES: [Bench; 17] = [
     Bench {
         name: "thousand",
         about: "1,000 real peers in 10 processes, linked and reached",
-        // A delivery takes 1.6 ms of a processor with all that goes with it (measured, 400 peers at rest): two of them bear one
-        // transaction a second to a thousand peers, and no more.
+        // A delivery takes 1.6 ms of processor time, overhead included (measured, 400 peers at rest), so two processors sustain at most one
+        // transaction a second to a thousand peers.
         kind: Kind::Peers(
             &["thousand", "--seconds", "60", "--rate", "0.25"],
             &[("/missing", "deliveries that did not come", 0.0..=0.0)],
@@ -213,14 +214,14 @@ const BENCHES: [Bench; 17] = [
     },
 ];
 
-/// Builds what `targets` (`--bin NAME`, `--example NAME`) name, optimised; answers where the programs are. Selected from
-/// the whole workspace, so that all measurements share what is compiled.
+/// Builds `targets` (`--bin NAME`, `--example NAME`) in release mode and returns the output directory. Selects them from the whole
+/// workspace, so that all benchmarks share the compiled dependencies.
 fn build_release(workspace: &Workspace, targets: &[&str]) -> Result<PathBuf> {
     run_command(workspace.cargo(["build", "--release", "--workspace"]).args(targets))?;
     Ok(workspace.target_directory()?.join("release"))
 }
 
-/// Runs one, or lists them.
+/// Runs the named benchmark, or lists all.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.name == "list" {
         for bench in BENCHES {

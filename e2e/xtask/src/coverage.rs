@@ -1,4 +1,5 @@
-//! Which lines of each crate the tests execute, also in the programs that they start.
+//! `cargo xtask coverage`: runs the tests with LLVM's coverage counters and prints the share of executed lines of each crate, including
+//! lines executed in the programs that the tests start.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,9 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::shell::{Workspace, output, say};
 
-/// Below cargo's target directory: everything is built with counters, apart from other builds.
+/// The subdirectory of cargo's target directory for the instrumented build, apart from other builds.
 const DIRECTORY: &str = "coverage";
-/// Processes of one program add to the same files, of which there are this many.
+/// Number of profile files per program; all its processes merge their counters into these.
 const PROFILES_PER_PROGRAM: u8 = 4;
 /// Crates that are tests or tools.
 const NOT_COUNTED: [&str; 1] = ["e2e/"];
@@ -42,7 +43,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let profiles = target.join("profiles");
     let mut tested = Ok(());
     if !args.report {
-        // Missing at the first run.
+        // The directory does not exist at the first run.
         let _ = std::fs::remove_dir_all(&profiles);
         let mut tests = Command::new(std::env::current_exe()?);
         tests.arg("test").args(&args.filter).current_dir(workspace.root());
@@ -132,7 +133,7 @@ fn by_crate(workspace: &Workspace, tracefile: &str) -> Result<BTreeMap<String, L
         if is_test || NOT_COUNTED.iter().any(|folder| name.starts_with(folder)) {
             continue;
         }
-        // The longest folder: peer/core/ lies in peer/.
+        // Take the longest match, because crates nest: peer/core/ lies in peer/.
         let Some(folder) =
             folders.iter().filter(|folder| name.starts_with(*folder)).max_by_key(|it| it.len())
         else {
@@ -147,7 +148,7 @@ fn by_crate(workspace: &Workspace, tracefile: &str) -> Result<BTreeMap<String, L
     Ok(crates)
 }
 
-/// Tests stand at the end of a file.
+/// The line at which a file's inline test module begins, which is taken to run to the end; `usize::MAX` if there is none.
 fn first_line_of_tests(source: &str) -> usize {
     let lines: Vec<&str> = source.lines().collect();
     let begins =

@@ -1,4 +1,5 @@
-//! Generated files that are committed, so that people can read them without building anything.
+//! `cargo xtask generate`: writes the generated files (the custom resource definition, reference pages, protocol test vectors), or checks
+//! with `--check` that they are current. They are committed, so that people can read them without building anything.
 
 use std::process::Command;
 
@@ -16,10 +17,10 @@ pub(crate) struct Args {
     pub(crate) check: bool,
 }
 
-/// Makes a file's text of what programs print.
+/// Turns the output of programs into a file's text.
 type MakeText = fn(&str) -> Result<String>;
 
-/// Each file, the commands that print what it is made of, and what makes the file's text of that.
+/// Each generated file, the commands whose output it is made from, and the function that converts this output.
 const FROM_PROGRAMS: [(&str, &[&str], MakeText); 9] = [
     ("crds/generated/sorchapeernetworks.sorcha.org.yaml", &["sorcha-operator crd"], AS_PRINTED),
     ("charts/sorcha-operator/templates/crds.yaml", &["sorcha-operator crd"], template::definition),
@@ -96,7 +97,7 @@ fn update_vectors(workspace: &Workspace, check: bool) -> Result<()> {
     let tests = ["test", "--quiet", "--workspace", "--no-fail-fast", "--test", "vectors"];
     if !check {
         for _ in 0..VECTORS_PASSES {
-            // A test fails that reads a vector before another has written it. The run below decides.
+            // Failures are ignored here: a test may read a vector before another has written it. The run below decides.
             let _incomplete = workspace.cargo(tests).env(WRITE_VECTORS, "1").output();
         }
     }

@@ -1,11 +1,11 @@
-//! All checks that run no test, in the order in which they fail fastest.
+//! `cargo xtask lint`: all checks that run no test, in the order in which they fail fastest.
 
 use anyhow::Result;
 
 use crate::shell::{Workspace, run as run_command, say, step};
 use crate::{generate, tidy};
 
-/// Runs all of them; stops at the first that fails.
+/// Runs all checks; stops at the first that fails.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let cargo = |args: &[&str]| run_command(&mut workspace.cargo(args));
     step("formatting (cargo fmt --check)", || {

@@ -1,7 +1,7 @@
 //! `cargo xtask`: the one entry point for people who work on this repository.
 //!
-//! Knows the programs of the workspace by their command lines only. It depends on none of its crates, so
-//! that it builds in seconds and can judge them from outside.
+//! It uses the workspace's programs only through their command lines and depends on none of its crates, so that it builds in seconds and
+//! checks them from outside.
 
 mod assets;
 mod bench;
@@ -82,7 +82,7 @@ fn main() -> ExitCode {
 }
 
 fn run(verb: Verb) -> Result<()> {
-    // Not looked for at once: the processes of the test cluster's node run outside any clone.
+    // The workspace is looked up only on demand: the processes of the test cluster's node run outside any clone.
     let workspace = Workspace::find;
     match verb {
         Verb::Up(args) => up::run(&workspace()?, &args),

@@ -1,4 +1,4 @@
-//! The reference of all Prometheus metrics, made of what the programs list.
+//! Makes docs/reference/metrics.md for `cargo xtask generate`, from the Prometheus metrics that each program's `metrics` command lists.
 
 use std::fmt::Write as _;
 

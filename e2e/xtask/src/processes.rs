@@ -1,4 +1,5 @@
-//! Processes of this machine, read from /proc. Linux only; elsewhere it finds none.
+//! Finds, signals and waits for processes of this machine, so that xtask leaves none behind. It reads /proc: on other systems than Linux it
+//! finds none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +15,7 @@ fn parents() -> BTreeMap<i32, i32> {
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let running = pids.filter_map(|pid| {
         let (parent, state) = parse_stat(&std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
-        // One that has ended is listed until its parent has asked for its exit code.
+        // Skip zombies: a process that has ended is listed until its parent reaps it.
         (!matches!(state, 'Z' | 'X')).then_some((pid, parent))
     });
     running.collect()

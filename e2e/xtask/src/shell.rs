@@ -1,4 +1,4 @@
-//! Running other programs, finding the workspace, writing to the terminal.
+//! Helpers that all xtask commands share: running other programs, finding the workspace, writing to the terminal.
 
 use std::ffi::OsStr;
 use std::io::Write as _;
@@ -47,7 +47,7 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    /// By the environment that `cargo run` sets, or upwards from the current directory.
+    /// Finds the repository's root, searching upwards from `CARGO_MANIFEST_DIR` if that is set, else from the current directory.
     pub(crate) fn find() -> Result<Self> {
         let package = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
         let start =
@@ -101,14 +101,14 @@ fn shown(command: &Command) -> String {
     words.map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" ")
 }
 
-/// Runs it on this terminal; an error where it fails.
+/// Runs a command with its output on this terminal; fails unless the command succeeds.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("`{}` does not start", shown(command)))?;
     ensure!(status.success(), "`{}` failed ({status})", shown(command));
     Ok(())
 }
 
-/// Runs it and takes its standard output; what it writes to standard error stays visible.
+/// Runs a command and returns its standard output; what it writes to standard error stays visible.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     output_unless_failed(command, &[0])
 }
@@ -137,7 +137,7 @@ pub(crate) fn retry<T>(
     }
 }
 
-/// Prints what is done, does it, and prints how long it took.
+/// Prints the step's name, runs `work`, and prints how long it took.
 pub(crate) fn step(name: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
     say(&format!("== {name}"));
     let started = Instant::now();

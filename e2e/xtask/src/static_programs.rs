@@ -1,4 +1,5 @@
-//! Builds the programs for other machines: static, so that they run on any Linux, and without paths of this one.
+//! Builds the programs for container images and packages: statically linked, so that they run on any Linux, and without paths of the build
+//! machine.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -7,9 +8,9 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::shell::{Workspace, human, run, say};
 
-/// Cargo's profile for them (Cargo.toml): nearly as fast as release, built in half the time.
+/// The cargo profile of these builds (Cargo.toml): nearly as fast as release, built in half the time.
 const PROFILE: &str = "image";
-/// Pages of 64 KiB, which some arm64 kernels have, as the power of two that jemalloc takes. It also runs with smaller ones.
+/// Builds jemalloc for pages of 2^16 bytes (64 KiB), which some arm64 kernels have. It then also runs with smaller pages.
 const ARM_PAGES: (&str, &str) = ("JEMALLOC_SYS_WITH_LG_PAGE", "16");
 
 /// Processors that programs are built for.
@@ -30,7 +31,7 @@ impl Platform {
         if cfg!(target_arch = "aarch64") { Self::Arm } else { Self::X86 }
     }
 
-    /// Rust's name, with glibc.
+    /// The Rust target triple, with glibc.
     fn target(self) -> &'static str {
         match self {
             Self::X86 => "x86_64-unknown-linux-gnu",
@@ -69,7 +70,7 @@ pub(crate) fn build(workspace: &Workspace, platform: Platform, programs: &[(&str
     Ok(workspace.target_directory()?.join(platform.target()).join(PROFILE))
 }
 
-/// Static, and without the paths of the machine that built it.
+/// The compiler flags that link statically and remove the paths of the build machine.
 fn flags() -> String {
     let mut flags = String::from("-C target-feature=+crt-static");
     for (variable, below_home, shown) in

@@ -1,4 +1,5 @@
-//! The network's root and the certificates in Secrets, as `operator/controller/src/ca` writes them. Roots are numbers here.
+//! Simulates how the operator writes the network's certificate authority (its root) and the peers' certificates into Secrets, as
+//! `operator/controller/src/ca` does. There is no cryptography: a root is a number, and a trust bundle is a list of numbers.
 
 use sorcha_operator_plan::observed::{ObjectName, ObservedCertificate, RootChange, SigningRoot};
 use sorcha_operator_plan::step::{CertificatePlan, RotationStep};

@@ -1,4 +1,4 @@
-//! The program `operator-sim`.
+//! The command line of `operator-sim`: runs a range of seeds in parallel and prints those that violate a property.
 
 use std::collections::BTreeSet;
 use std::io::Write;

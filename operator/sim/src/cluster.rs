@@ -1,4 +1,5 @@
-//! The objects in the API server, and the nodes.
+//! The state of the simulated Kubernetes cluster: the objects in its API server, and its nodes. The modelled controllers and the operator
+//! change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -104,7 +105,8 @@ impl Cluster {
         self.claims.get(&names::claim(NETWORK, &pod.pool, pod.ordinal))
     }
 
-    /// Volumes that count as copies: not those that are being deleted, nor those of removed peers that have handed over.
+    /// The volumes that count as copies of their transactions. Excludes those being deleted, and those of removed peers that have handed
+    /// their transactions over to other peers.
     fn live_volumes(&self) -> impl Iterator<Item = VolumeId> {
         let is_live = |claim: &&Claim| {
             let pod = self.pods.get(&names::peer(NETWORK, &claim.pool, claim.ordinal));

@@ -1,4 +1,5 @@
-//! Executes a plan request by request, as `operator/controller/src/reconcile/execute.rs` and `operator/controller/src/apply` do.
+//! Executes a plan (the objects and steps that the real planner wants) against the simulated cluster, request by request, as
+//! `operator/controller/src/reconcile/execute.rs` and `operator/controller/src/apply` do. Every write can fail or crash the operator.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -29,7 +30,7 @@ const GONE_SECONDS: usize = 10;
 pub(crate) enum Interruption {
     /// A request failed, or its response was lost.
     Failed,
-    /// The process ended.
+    /// The operator's process crashed.
     Killed,
 }
 
@@ -319,7 +320,7 @@ impl Executor<'_> {
 }
 
 impl World {
-    /// The process of a peer that answers.
+    /// The process of this peer; fails if the operator could not reach it.
     fn reach(&mut self, peer: &PeerAddress) -> Result<&mut Process, Interruption> {
         let pod = self.cluster.pods.get(&peer.pod).filter(|pod| pod.uid.to_string() == peer.pod_uid);
         let uid =

@@ -1,4 +1,5 @@
-//! Former bugs of the plan, injected between the plan and the cluster to test the simulator, which must find each.
+//! Known bugs of the operator's planning, injected to test the simulator, which must find each. A bug alters what the planner observes,
+//! what it writes, or which peers get a certificate.
 
 use serde_json::Value;
 use sorcha_crds::Delivery;

@@ -1,4 +1,4 @@
-//! The objects of the cluster, with the fields that the operator or a controller reads.
+//! The Kubernetes objects of the simulated cluster, reduced to the fields that the operator or a modelled controller reads.
 
 use std::sync::Arc;
 
@@ -126,7 +126,7 @@ impl Claim {
     }
 }
 
-/// An object of which only the existence matters: ConfigMap, Secret, Service, ...
+/// An object of which only the existence, the owner and a digest matter: ConfigMap, Secret, Service, ...
 #[derive(Debug, Clone)]
 pub(crate) struct Other {
     pub(crate) owner: Uid,

@@ -151,7 +151,7 @@ impl Operator {
     }
 }
 
-/// `Operate.GetReport`.
+/// Simulates the operator's call `Operate.GetReport`, which asks a peer for its state.
 fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String> {
     let pod = world.cluster.pods.get(name).filter(|pod| pod.uid == uid && world.cluster.is_up(pod.node));
     let process = world.peers.get(&uid).filter(|process| process.is_certified);

@@ -1,4 +1,5 @@
-//! One run: a network starts, is disturbed, and then has to recover.
+//! One simulated run: a network of peers starts, is disturbed by random faults and edits, and then has to recover while a simulated user
+//! follows the advice in its status conditions.
 
 use sorcha_crds::Pool;
 
@@ -15,7 +16,7 @@ const COMES_UP_S: u32 = 300;
 /// A network recovers within this time after the last disturbance, in seconds, if a person follows its conditions. A drain counts
 /// as stuck only after ten minutes, and several steps may have to follow one another.
 const CONVERGES_S: u32 = 45 * 60;
-/// After that, all peers have all transactions within this time, in seconds.
+/// After the recovery, all peers have all transactions within this time, in seconds.
 const COMPLETE_S: u32 = 120;
 /// How often the simulated user checks the conditions, in seconds.
 const PERSON_LOOKS_S: u32 = 60;

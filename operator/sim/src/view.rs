@@ -1,4 +1,5 @@
-//! What the operator has learned from its watches, which are delayed separately for each kind.
+//! The simulated operator's cache of the cluster, filled by watches that lag separately for each kind of object. `View::observed` turns it
+//! into the planner's input.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The state of a run. The child modules advance, disturb and check it.
+//! The state of one simulated run: the cluster, the peers' processes, their transactions and the active faults. The child modules advance,
+//! disturb and check it.
 
 mod check;
 mod controllers;
@@ -37,7 +38,7 @@ pub(crate) struct World {
     pub(crate) ledger: Ledger,
     /// By uid of their pods.
     pub(crate) peers: BTreeMap<Uid, Process>,
-    /// The certificate delivery of the pod template that was applied last.
+    /// How peers get their certificates (from a Secret or by enrolment) in the pod template that was applied last.
     pub(crate) delivery: Option<Delivery>,
     pub(crate) random: RandomSource,
     pub(crate) faults: Faults,

@@ -1,7 +1,8 @@
-//! Tracks which peers know which, and since when, from the events that the cores report.
+//! Tracks which peers know which, and since when, from the events that their cores (the protocol state machines) report. The discovery
+//! scenarios use it to measure how long a peer is unknown, wrongly forgotten, or still remembered after its end.
 //!
-//! It is notified when peers start, stop, learn of a peer or forget one; it never queries a core. It assumes that each machine starts only
-//! once: scenarios with restarts do not use it.
+//! `World` notifies the tracker when peers start, stop, learn of a peer or forget one; the tracker never queries a core. It assumes that
+//! each machine starts only once: scenarios with restarts do not use it.
 
 use std::collections::BTreeMap;
 

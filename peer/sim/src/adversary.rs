@@ -1,4 +1,5 @@
-//! Malicious peers: the real core, whose frames are altered before they leave.
+//! Malicious peers: each runs the real core (the protocol state machine), and `World` passes its outgoing frames through
+//! `Adversary::twist`, which alters, drops or repeats them.
 //!
 //! This module knows the frame formats and harmful changes to them; it assumes nothing about how other peers react.
 

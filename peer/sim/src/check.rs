@@ -1,7 +1,7 @@
 //! The checker: verifies each [`Property`] during a run and records violations.
 //!
-//! It observes from the outside: disks, replies, deliveries and frames. From the core it reads only the views that the real peer also
-//! exposes.
+//! `World` calls the `on_*` methods as things happen. The checker observes from the outside: disks, replies, deliveries and frames. From
+//! the core (the protocol state machine) it reads only the views that the real peer also exposes.
 
 mod convergence;
 mod delivery;
@@ -111,7 +111,8 @@ impl Checker {
         }
     }
 
-    /// A frame of an honest peer is about to be handed to the core at this end.
+    /// A frame of an honest peer is about to be handed to the core at this link end. If it carries a complete, valid transaction, that is
+    /// remembered: the receiver may acknowledge the frame only once the transaction is on its disk.
     pub fn on_frame(&mut self, link: LinkId, frame: &Frame) {
         let Message::Push(push) = &frame.message else { return };
         let Some(body) = &push.body else { return };
@@ -128,7 +129,7 @@ impl Checker {
         self.arrived.remove(&link);
     }
 
-    /// A peer sends a frame.
+    /// A peer sends a frame: checks that the transactions that it acknowledges, announces or claims to hold are on its disk.
     pub fn on_sent(&mut self, at: Micros, peer: usize, link: LinkId, frame: &Frame, disk: &Disk) {
         for id in self.acknowledged_by(link, frame.ack, frame.ack_bits) {
             self.promises(at, peer, id, (Property::HeldIsDurable, "acknowledged the frame of"), disk);
@@ -244,7 +245,7 @@ impl Checker {
         }
     }
 
-    /// Retention has removed these at a peer.
+    /// Retention has removed these transactions at a peer.
     pub fn on_expired(&mut self, peer: usize, ids: &[TxId]) {
         if let Some(promised) = self.promised.get_mut(&peer) {
             promised.retain(|id| !ids.contains(id));
@@ -313,7 +314,7 @@ impl Checker {
         }
     }
 
-    /// A peer has committed a group; the subscriber's cursor may have been in it.
+    /// A peer's disk has committed a group of writes: checks that the subscriber's cursor has skipped no transaction.
     pub fn on_cursor(&mut self, at: Micros, peer: usize, store: &Store) {
         if let Some(what) = self.deliveries.entry(peer).or_default().check_commit(at, store) {
             self.violated(at, Property::DeliveredOnce, &[peer], format!("peer {peer}: {what}"));

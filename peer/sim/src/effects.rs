@@ -1,4 +1,6 @@
-//! Executes the core's effects on the simulated disk, network and application.
+//! Executes effects on the simulated disk, network and application. An effect is an `Output` by which a peer's core (the protocol state
+//! machine) asks for I/O, such as a send, a dial or a write. `World::effect` performs it and schedules the answer as a later `Input`. Calls
+//! of `springs` are crash points: the peer crashes there if the scenario has set a trap for that `Moment`.
 
 use std::sync::Arc;
 

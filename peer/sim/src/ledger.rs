@@ -1,4 +1,4 @@
-//! Statistics of a run: frames and bytes by kind, and for each transaction which peers held it when.
+//! Statistics of a simulated run, which `World` records: frames and bytes by kind, and for each transaction which peers held it when.
 //!
 //! It only counts; `check` and the scenarios evaluate the numbers.
 
@@ -111,9 +111,9 @@ pub struct Journey {
     held: Vec<Option<Micros>>,
     /// Body bytes that were sent, by pushes and chunks.
     pub payload_sent: u64,
-    /// Of these, what the origin sent.
+    /// The part of `payload_sent` that the origin sent.
     pub payload_of_origin: u64,
-    /// Of these, what arrived at a running peer.
+    /// The part of `payload_sent` that arrived at a running peer.
     pub payload_arrived: u64,
     /// Hops of the first copy, summed over the peers that got it by gossip.
     pub hops_sum: u64,
@@ -129,7 +129,7 @@ impl Journey {
         Some((*self.held.get(peer)?)? - self.submitted)
     }
 
-    /// The same for those of these peers where it is durable.
+    /// `time_to` for each of these peers at which the transaction is durable.
     pub fn times_to(&self, peers: Range<usize>) -> impl Iterator<Item = Micros> {
         peers.filter_map(move |peer| self.time_to(peer))
     }
@@ -146,7 +146,7 @@ pub struct Ledger {
     pub egress: BTreeMap<usize, u64>,
     /// Submissions in order; the index is the token.
     pub submissions: Vec<Submission>,
-    /// Submissions without an id yet, by peer and body.
+    /// Tokens of the submissions that are not signed yet and so have no id, by peer and body root.
     unsealed: BTreeMap<(usize, Hash), u64>,
     /// One for every transaction that got an id, accepted or not.
     journeys: BTreeMap<TxId, Journey>,

@@ -1,4 +1,5 @@
-//! Thousands of real cores under a virtual clock, network and disk.
+//! A deterministic simulator of a peer network: runs thousands of real cores (the protocol state machines of `sorcha-peer-core`, which do
+//! no I/O) under a virtual clock, network and disk.
 //!
 //! The simulator knows the core's contract (inputs in, outputs and deadlines out) and the length of an
 //! encoded frame. It must not reimplement any of the protocol. The same seed always gives the same run, identified by the hash of its

@@ -1,4 +1,5 @@
-//! One simulated machine: the real core, its disk, its clocks and its uplink.
+//! One simulated machine: the real core (the protocol state machine) of its peer, its disk, its clocks, its uplink, and the faults that a
+//! scenario has given it. `World` keeps a `Machine` for each peer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,11 +99,12 @@ pub struct Machine {
     pub withholds: Option<Withholding>,
     /// The open registers that it holds.
     pub holds: OpenRegisters,
-    /// It acts as a version without private registers, chosen ones and relays.
+    /// It acts as an older version, which lacks private registers, partial holding of open registers, and relays.
     pub is_old: bool,
     /// The private registers as its running peer knows them.
     pub registers: BTreeMap<RegisterId, Arc<Declaration>>,
-    /// Overrides its row count; `None`: derived from the members that it knows.
+    /// Overrides the number of rows in its grid, the arrangement of peers by which transactions spread; `None`: derived from the members
+    /// that it knows.
     pub rows: Option<u32>,
     /// When its peer was last started.
     pub started: Micros,

@@ -1,4 +1,5 @@
-//! Reach over time as a picture: SVG, one line per cell.
+//! Draws the SVG chart of `reach --picture`: the share of live peers that hold a transaction over time. Each cell (one scenario at one
+//! network size and delay) is a line.
 //!
 //! Colours are from the Okabe-Ito palette, which people with colour blindness can distinguish.
 

@@ -1,4 +1,5 @@
-//! The properties that must hold in every run, whatever fails.
+//! The properties that must hold in every simulated run, whatever faults are injected. The checker (`check`) reports violations by these
+//! names.
 
 use clap::ValueEnum;
 use serde::Serialize;

@@ -1,4 +1,5 @@
-//! A peer that asks for everything of the private registers that it is no member of, as if it had learned all ids.
+//! An attack in the `soak` scenario: a peer asks another for the data of private registers that it is not a member of, as if it had learned
+//! their ids. The checker then verifies that the answers leak nothing.
 
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Message, Sync, SyncBound, SyncContent, SyncRange, short_id};
@@ -30,7 +31,7 @@ impl World {
         let (asked, mut registers): (Vec<TxId>, Vec<RegisterId>) = foreign.take(ASKED_MAX).copied().unzip();
         registers.sort_unstable();
         registers.dedup();
-        // Of half of them it knows only the short id, so that an answer with the whole id tells it something.
+        // For half of the transactions the peer sends only the short id, so that an answer with the whole id counts as a leak.
         let (ids, short): (Vec<TxId>, Vec<TxId>) = asked.iter().partition(|id| id.as_bytes()[0] < 128);
         let salt = sorcha_peer_core::rules::salt(&self.settings.config.network, machine.now(self.now).wall);
         let short_ids = short.iter().map(|id| short_id(salt, id)).collect();

@@ -1,4 +1,5 @@
-//! The injected faults of private registers that need to know more than one input or output: links, disks, declarations.
+//! Deliberate bugs in the handling of private registers, injected to prove that the checker catches them. They are here and not in
+//! `injected_fault` because they need the world's state (links, disks, declarations), not just one input or output.
 
 use sorcha_peer_core::event::{LoadWhat, Loaded, SendPriority};
 use sorcha_peer_core::message::{Frame, Message, Push};

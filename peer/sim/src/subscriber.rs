@@ -1,4 +1,5 @@
-//! The application that subscribes at each peer, under one cursor that survives the peer.
+//! The simulated application that subscribes to the transactions of each peer. Its cursor (what it has acknowledged) is stored on the
+//! peer's disk and survives restarts. `World` passes the events that it receives to the checker.
 //!
 //! The real `sorcha_peer_core::delivery` decides what is delivered next and what an acknowledgement covers. This module drives it over the
 //! simulated disk, as `sorcha-peer` does over its store. The application acknowledges at random, not always the latest delivery, so that
@@ -21,9 +22,9 @@ const BATCH: usize = 64;
 const ACKNOWLEDGES: f64 = 1.0 / 6.0;
 /// Share of acknowledgements that are for the last delivery.
 const OF_LAST: f64 = 0.5;
-/// Cumulative share that also includes acknowledgements of a random open delivery; the rest repeat an earlier acknowledgement.
+/// A draw from `OF_LAST` up to this acknowledges a random open delivery; a higher one repeats an earlier acknowledgement.
 const OF_OPEN: f64 = 0.9;
-/// Deliveries are acknowledged, and their ranges merge, long before a subscription reaches its limit.
+/// The `expect` message for a subscription's limit: deliveries are acknowledged, and their ranges merge, long before it is reached.
 const FEW: &str = "far fewer deliveries are open than a subscription may have";
 
 /// An event that a subscriber receives.

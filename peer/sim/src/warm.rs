@@ -1,10 +1,10 @@
 //! A warm start: quickly sets up the links that a network would have after running for a while.
 //!
-//! The real core creates them from its ordinary inputs: it dials the peers that its grid needs, and both sides exchange hellos with equal
-//! member lists, measure their round trip and reconcile. Only the network in between is skipped. Peers take turns; in each turn a peer
-//! handles everything sent to it since its last one, so that its memory is touched once per turn instead of once per frame. Effects are
-//! answered immediately. A pong arrives after the pair's round-trip time, which keeps the estimates realistic. No frame is shed, and no
-//! transaction may be in flight.
+//! The real core (the protocol state machine) creates the links from its ordinary inputs: it dials the peers that it needs in the grid (the
+//! arrangement of peers in rows by which transactions spread), and both sides exchange hellos with equal member lists, measure their round
+//! trip and reconcile. Only the network in between is skipped. Peers take turns; in each turn a peer handles everything sent to it since
+//! its last one, so that its memory is touched once per turn instead of once per frame. Effects are answered immediately. A pong arrives
+//! after the pair's round-trip time, which keeps the estimates realistic. No frame is dropped, and no transaction may be in flight.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};

@@ -1,4 +1,5 @@
-//! The event loop: takes the next event, hands it to its peer, and executes the effects.
+//! The simulator's event loop. `World` owns all machines, the network and the virtual clock; scenarios drive it. It takes the next event
+//! from the queue, hands it to a peer's core (the protocol state machine), and executes the effects (I/O requests) that the core returns.
 //!
 //! All randomness comes from the seed and all timing from the queue. The real core implements the protocol; this module does not interpret
 //! frames.
@@ -115,7 +116,7 @@ pub(crate) enum LifeEvent {
     Commit,
     /// A handshake completes, if both sides are still running.
     Dialled(Box<Dial>),
-    /// A handshake through the remote peer of this link completes, if that is linked to the target.
+    /// A handshake through a relay (the remote peer of the link `relay`) completes, if the relay is linked to the target.
     DialledThrough { op: OpId, relay: LinkId, target: usize },
     /// TCP's congestion window lets this leave.
     WindowOpen(Urgency, Box<Departure>),
@@ -156,7 +157,7 @@ pub struct World {
     pub checker: Option<Checker>,
     /// Tracks which peers know which, if a scenario enables it.
     pub acquaintance: Option<Acquaintance>,
-    /// Crashes by traps so far.
+    /// Number of crashes so far at crash points that a scenario chose with `set_trap`.
     pub trapped: u64,
     /// The last events before each violation, in the order of [`Checker::violations`].
     pub last_events: Vec<Vec<String>>,
@@ -369,7 +370,7 @@ impl World {
         Some(token)
     }
 
-    /// Overrides a peer's row count from its next start on; `None`: derived from the members that it knows.
+    /// Overrides the number of rows in a peer's grid from its next start on; `None`: derived from the members that it knows.
     pub fn let_see_rows(&mut self, peer: usize, rows: Option<u32>) {
         if let Some(rows) = rows {
             self.trace.add(self.now, Mark::Weather, peer, 9 | u64::from(rows) << 8);

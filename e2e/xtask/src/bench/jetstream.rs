@@ -1,4 +1,5 @@
-//! Sorcha beside NATS JetStream under the same load. The Go program `e2e/jetstream` measures.
+//! `cargo xtask bench jetstream`: compares Sorcha with NATS JetStream under the same load. The Go program `e2e/jetstream` measures; this
+//! module builds and runs it, and checks its JSON report against the targets.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -12,19 +13,19 @@ use crate::assets;
 use crate::shell::{Usage, Workspace, output, say};
 
 const PEER: &str = "sorcha-peer";
-/// How long the largest rate must hold: the target of docs/internals/benchmarks.md.
+/// How long the largest rate must be sustained, in seconds: the target of docs/internals/benchmarks.md.
 const SECONDS: u32 = 300;
 const ROUNDS: u32 = 3;
-/// Far above what either system carries on a few processors.
+/// Upper end of the offered rate, in messages a second: far above what either system carries on a few processors.
 const RATE_MAX: u32 = 200_000;
 
 /// Targets of docs/internals/benchmarks.md: the largest rate, and its share of JetStream's.
 const RATE_MIN: f64 = 6_000.0;
 const SHARE_MIN: f64 = 0.6;
-/// Targets too: at a fixed rate, processor time per message over all peers in microseconds.
+/// Further targets: a fixed rate, and the most processor time per message at that rate, over all peers, in microseconds.
 const CPU_US_MAX: [(u32, f64); 2] = [(1_000, 250.0), (5_000, 150.0)];
 
-/// Heading and field of the report.
+/// The table's columns: heading, and field of the report.
 const COLUMNS: [(&str, &str); 12] = [
     ("offered/s", "offered"),
     ("carried/s", "perSecond"),
@@ -60,7 +61,7 @@ pub(super) struct Options {
     programs: Option<PathBuf>,
 }
 
-/// Builds, measures, compares.
+/// Builds the programs, runs the measurement, and compares its report with the targets.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let options = &args.jetstream;
     let seconds = options.seconds.unwrap_or(SECONDS);
@@ -132,12 +133,12 @@ fn show_table(report: &Value) {
     say("CPU, client and written are per message; CPU, peak and written are sums over the five servers.\n");
 }
 
-/// A figure of Sorcha with its bound.
+/// A measured value of Sorcha with its allowed range.
 struct Target {
     what: String,
-    /// Or why there is none.
+    /// The value, or the reason why there is none.
     value: Result<f64, String>,
-    /// Up to a limit, or from a limit on.
+    /// Either zero up to a maximum, or a minimum up to infinity.
     allowed: RangeInclusive<f64>,
 }
 
@@ -182,7 +183,7 @@ fn list_targets(report: &Value, seconds: u32) -> Vec<Target> {
         let mut rows = report["sorcha"]["fixed"].as_array().into_iter().flatten();
         let value = match rows.find(|row| row["offered"] == rate) {
             None => Err("not measured".to_owned()),
-            // Overload makes larger groups, and so cheaper messages.
+            // An overloaded run does not count: its larger batches make each message cheaper.
             Some(row) if row["holds"] != true => {
                 Err(format!("the rate does not hold: {} a second at {} us", row["perSecond"], row["cpuUs"]))
             }

@@ -1,4 +1,5 @@
-//! Measurements whose report, a JSON object, is compared with limits: of real peers, and of the operator.
+//! Runs the benchmarks of real peers and of the operator for `cargo xtask bench`. Each is a program that prints a JSON report, whose values
+//! are compared with the limits in `BENCHES`.
 
 use std::process::Command;
 
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Args, Limit, Output, build_release};
 use crate::shell::{Workspace, output, say};
 
-/// Peers and attackers get addresses of their own on this network: those of one address share limits.
+/// In the `attacks` benchmark, peers and attackers get separate addresses in this /24, because clients with one address share limits.
 const ISOLATED: &str = "10.77.0.1";
 
 /// The command that measures real peers: real processes, sockets, mutual TLS and disks.
@@ -37,7 +38,7 @@ pub(super) fn operator(workspace: &Workspace) -> Result<Command> {
     Ok(command)
 }
 
-/// Measures and compares.
+/// Runs the measuring command and prints its report. With `--check`, fails if a value is outside its limit.
 pub(super) fn run(command: &mut Command, limits: &[Limit], args: &Args) -> Result<()> {
     let report: Value = serde_json::from_str(&output(command)?).context("the measurement prints no JSON")?;
     let values = find_values(limits, &report)?;
@@ -58,7 +59,7 @@ pub(super) fn run(command: &mut Command, limits: &[Limit], args: &Args) -> Resul
 fn find_values(limits: &[Limit], report: &Value) -> Result<Vec<f64>> {
     let value = |(at, ..): &Limit| {
         let value = report.pointer(at).with_context(|| format!("the report lacks {at}"))?;
-        // `null`: it never happened. Not a number is within no limits.
+        // `null` means that the measured event never happened. It becomes NaN, which misses every limit.
         Ok(value.as_f64().unwrap_or(f64::NAN))
     };
     limits.iter().map(value).collect()

@@ -1,4 +1,5 @@
-//! Sorcha beside gossipsub and iroh-gossip. The workspace `e2e/rivals` measures.
+//! `cargo xtask bench rivals`: compares Sorcha with the gossip libraries gossipsub and iroh-gossip. The separate workspace `e2e/rivals`
+//! measures; this module builds and runs it, and reports where Sorcha is behind.
 
 use std::process::{Command, Stdio};
 
@@ -11,7 +12,7 @@ use crate::shell::{Workspace, run as run_command, say};
 /// Sorcha with durable storage, although the others store nothing.
 const OURS: &str = "sorcha-disk";
 const RIVALS: [&str; 3] = ["gossipsub", "gossipsub-mesh", "iroh"];
-/// In these Sorcha must be ahead of each: the target of docs/internals/benchmarks.md.
+/// Report field and description of the metrics in which Sorcha must beat every rival: the target of docs/internals/benchmarks.md.
 const COMPARED: [(&str, &str); 3] = [
     ("lastP50Ms", "median time to the last peer, ms"),
     ("lastP95Ms", "p95 of it, ms"),
@@ -23,7 +24,7 @@ const SMALL_BYTES_MAX: u64 = 4096;
 /// Rounds of which the median counts.
 const ROUNDS: &str = "3";
 
-/// Builds, measures, compares.
+/// Builds and runs the comparison. With `--check`, fails if Sorcha is behind.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let target = workspace.target_directory()?.join("rivals");
     let mut build = workspace.cargo(["build", "--release", "--manifest-path", "e2e/rivals/Cargo.toml"]);
@@ -49,7 +50,7 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Where Sorcha is not ahead, as sentences: by how much.
+/// One sentence, with the values, for each comparison that Sorcha loses.
 fn find_behind(report: &Value) -> Result<Vec<String>> {
     let contenders = report["contenders"].as_array().context("the report lacks contenders")?;
     let payloads_of = |name: &str| {
@@ -61,7 +62,7 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
     for rival in RIVALS {
         for (ours, theirs) in payloads_of(OURS)?.iter().zip(payloads_of(rival)?) {
             for (field, what) in COMPARED {
-                // `null`: it never arrived.
+                // `null` means that the payload never arrived.
                 let value = |payload: &Value| payload[field].as_f64().unwrap_or(f64::INFINITY);
                 let (our_value, their_value) = (value(ours), value(theirs));
                 if our_value >= their_value {

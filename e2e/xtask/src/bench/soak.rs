@@ -1,4 +1,5 @@
-//! Random faults over a simulated network, and whether the simulator's checker catches faults that are injected on purpose.
+//! `cargo xtask bench soak`: runs a simulated network under random faults. It passes if no property is violated, the same seed gives the
+//! same trace, and the simulator's checker catches every bug that is injected on purpose (subcommand `plants`).
 //!
 //! `sorcha-peer-sim` simulates, checks and injects (docs/internals/simulator.md).
 
@@ -11,14 +12,14 @@ use serde_json::{Value, json};
 use super::{Args, Output, SIMULATOR, build_release};
 use crate::shell::{Workspace, output_unless_failed, say};
 
-/// Seeds unless told otherwise.
+/// Default of `--seeds`.
 const SEEDS: u64 = 300;
 /// An injected fault must be caught within so many seeds.
 const INJECTED_SEEDS_MAX: u64 = 20;
-/// There are so many injected faults at least.
+/// The simulator must report at least this many injected faults.
 const INJECTED_MIN: usize = 12;
 
-/// Builds, runs, judges.
+/// Builds and runs the simulator, and prints the verdict.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let simulator = build_release(workspace, &["--bin", SIMULATOR])?.join(SIMULATOR);
     let simulate = |verb: &str, seeds: u64| -> Result<Value> {
@@ -47,7 +48,7 @@ fn list<'a>(value: &'a Value, field: &str) -> Result<&'a Vec<Value>> {
     value[field].as_array().with_context(|| format!("the report lacks {field}"))
 }
 
-/// All that is not as it must be, as sentences.
+/// One sentence for each failed check. `again` is a second run of the first seed of `soak`.
 fn judge(soak: &Value, again: &Value, injected: &Value) -> Result<Vec<String>> {
     let mut missed = Vec::new();
     for run in list(soak, "runs")? {

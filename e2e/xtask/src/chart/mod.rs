@@ -1,4 +1,5 @@
-//! The Helm chart: what it takes from the rest of the repository, and what its tests need (`e2e/tests/chart`).
+//! `cargo xtask chart`: builds Helm, fetches the Kubernetes schemas, and runs the Helm chart's tests (`e2e/tests/chart`). The submodules
+//! make the chart's generated files for `cargo xtask generate`.
 
 pub(crate) mod template;
 pub(crate) mod values;
@@ -14,7 +15,7 @@ use crate::shell::{Workspace, run as run_command, say};
 /// Strict schemas of every supported Kubernetes, from PyPI.
 const SCHEMAS: &str = "kubernetes-validate==1.37.0";
 
-/// Lies in the directory of the schemas once they are installed, and says which they are.
+/// A file in the schemas' directory that records which version is installed.
 const STAMP: &str = ".stamp";
 
 /// Check the Helm chart: lint, rendering with every value, strict schemas; and with API servers, installing.
@@ -29,7 +30,7 @@ pub(crate) struct Args {
     prepare: bool,
 }
 
-/// Prepares, then checks.
+/// Installs the tools and, unless `--prepare` is given, runs the chart's tests.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     assets::build_helm()?;
     schemas(&assets::default_directory()?.join("schemas"))?;
@@ -41,14 +42,14 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     run_command(tests.env("SORCHA_BIN_DIR", workspace.target_directory()?.join("debug")))
 }
 
-/// A Python environment with the schemas.
+/// Installs the schemas into a Python virtual environment in `directory`, unless they are there.
 fn schemas(directory: &Path) -> Result<()> {
     let stamp = directory.join(STAMP);
     if std::fs::read_to_string(&stamp).is_ok_and(|found| found == SCHEMAS) {
         return Ok(());
     }
     say(&format!("schemas: fetching {SCHEMAS}"));
-    // `--clear`: what an interrupted call has left is of no use.
+    // `--clear` removes what an interrupted call has left.
     run_command(Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory))
         .context("the schemas need Python 3 with venv (Debian: apt-get install python3-venv)")?;
     let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", SCHEMAS];

@@ -1,13 +1,13 @@
-//! The definition of `SorchaPeerNetwork` as a template of the chart.
+//! Turns the custom resource definition of `SorchaPeerNetwork` into a template of the Helm chart, for `cargo xtask generate`.
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-/// What stands before the definition's own text. The annotation keeps it, and every network with it, at uninstall.
+/// The start of the template, before the definition's own text.
 const HEAD: &str = r"{{- /* Written by `cargo xtask generate`: the definition as in crds/generated, for Helm. */}}
 {{- if .Values.crds.install }}
 ";
 
-/// Takes the place of the definition's own `metadata`.
+/// Replaces the definition's own `metadata`. The annotation makes Helm keep the definition, and so every network, at uninstall.
 const METADATA: &str = r#"metadata: {{- include "sorcha-operator.metadata" (dict "root" . "name" "NAME" "component" "definition" "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 "#;
 
@@ -23,7 +23,7 @@ pub(crate) fn definition(text: &str) -> Result<String> {
     for field in metadata.lines().filter(|line| !line.starts_with("   ")) {
         match field.trim().split_once(": ") {
             Some(("name", value)) => name = Some(value),
-            // Those of a release, which the chart writes itself.
+            // Dropped: the chart writes its own labels and annotations.
             _ if ["labels:", "annotations:"].contains(&field.trim()) => {}
             _ => bail!("the definition's metadata holds {}, which its template would lose", field.trim()),
         }

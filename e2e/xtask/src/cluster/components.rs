@@ -1,5 +1,5 @@
-//! The programs of the test node: their command lines and their files, for a machine with cgroup v1 or v2 and a network
-//! without a way out.
+//! Command lines and configuration files of the programs that make up the one-node test cluster (etcd, containerd, Kubernetes, DNS). They
+//! work with cgroup v1 or v2, in a network without outside access.
 
 use std::process::Command;
 
@@ -10,8 +10,8 @@ use super::layout::{
     API_PORT, BRIDGE, CGROUP, DNS_SERVICE, Layout, NODE, NODE_ADDRESS, PAUSE_IMAGE, PODS, SERVICES,
 };
 
-/// The command of each program, in the order in which they are started. None waits for another: each tries again until
-/// what it needs is there. They run in the node's directory, so that paths may be relative.
+/// The command of each program, in start order. None waits for another: each retries until its dependencies are up. They run in the node's
+/// directory, so that paths may be relative.
 pub(super) fn commands(layout: &Layout) -> Vec<Command> {
     let program = |name: &str| Command::new(layout.program(name));
     let mut etcd = program("etcd");
@@ -20,7 +20,7 @@ pub(super) fn commands(layout: &Layout) -> Vec<Command> {
         "--listen-client-urls=http://127.0.0.1:2379",
         "--advertise-client-urls=http://127.0.0.1:2379",
         "--listen-peer-urls=http://127.0.0.1:2380",
-        // A kill loses nothing that the kernel has; nothing here is to survive the machine.
+        // Without fsync a killed etcd still loses nothing, and the data need not survive a crash of the machine.
         "--unsafe-no-fsync",
     ]);
     let mut containerd = Command::new("containerd");
@@ -74,7 +74,7 @@ pub(super) fn commands(layout: &Layout) -> Vec<Command> {
     vec![etcd, containerd, api_server, controllers, scheduler, kubelet, proxy, dns, volumes]
 }
 
-/// Writes the files that they read.
+/// Writes the programs' configuration files.
 pub(super) fn write_files(layout: &Layout) -> Result<()> {
     std::fs::create_dir_all(layout.path("cni"))?;
     let files = [
@@ -159,11 +159,11 @@ fn kubelet(layout: &Layout) -> Value {
         "clusterDomain": "cluster.local",
         "podLogsDir": layout.text("logs/pods"),
         "serializeImagePulls": false,
-        // The disk is not this node's to look after, and an image that is gone cannot be fetched again.
+        // No eviction and no image garbage collection: the disk belongs to the host, and a deleted image cannot be pulled again.
         "evictionHard": {"memory.available": "0%", "nodefs.available": "0%", "imagefs.available": "0%",
                          "nodefs.inodesFree": "0%", "imagefs.inodesFree": "0%"},
         "imageGCHighThresholdPercent": 100,
-        // Files of ConfigMaps and Secrets follow within this, as in every cluster.
+        // Mounted ConfigMaps and Secrets are refreshed at this interval, as in every cluster.
         "syncFrequency": "60s",
     })
 }
@@ -177,12 +177,12 @@ fn kube_proxy(layout: &Layout) -> Value {
         "clusterCIDR": PODS,
         "mode": "iptables",
         "iptables": {"minSyncPeriod": "0s"},
-        // A network of its own has none to set.
+        // Zero leaves the kernel's conntrack settings alone; the node's network namespace has none to set.
         "conntrack": {"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
     })
 }
 
-/// Names of the cluster; every other name does not exist, since there is no way out.
+/// The DNS server's configuration: it resolves the cluster's names, and answers NXDOMAIN for all others, since there is no outside access.
 fn corefile(layout: &Layout) -> String {
     format!(
         "cluster.local in-addr.arpa {{

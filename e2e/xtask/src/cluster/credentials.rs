@@ -1,4 +1,4 @@
-//! Certificates and tokens of the test node, and the files that hold them. They live as long as the node.
+//! Creates the certificates, tokens and kubeconfig files of the one-node test cluster. `cluster up` writes new ones for each node.
 
 use std::fmt::Write as _;
 
@@ -11,8 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::layout::{API_FROM_HERE, API_PORT, API_SERVICE, Layout, NODE, NODE_ADDRESS};
 
-/// Name of the credentials, user as the API server knows it, and its group. The rules for most of these users are
-/// part of every API server.
+/// Name of the kubeconfig file, user and group. The API server has built-in RBAC rules for most of these users.
 const USERS: [(&str, &str, &str); 5] = [
     ("admin", "admin", "system:masters"),
     ("controllers", "system:kube-controller-manager", ""),
@@ -21,7 +20,7 @@ const USERS: [(&str, &str, &str); 5] = [
     ("proxy", "system:kube-proxy", ""),
 ];
 
-/// Writes all of them.
+/// Writes the CA, the certificates, the token file and a kubeconfig for each user.
 pub(super) fn write(layout: &Layout) -> Result<()> {
     std::fs::create_dir_all(layout.path("pki"))?;
     let key = KeyPair::generate()?;
@@ -32,7 +31,7 @@ pub(super) fn write(layout: &Layout) -> Result<()> {
     let issuer = Issuer::new(params, key);
     write_private(&layout.path("pki/ca.crt"), &root.pem())?;
 
-    // The API server and the kubelet both present this one.
+    // The API server and the kubelet both present this server certificate.
     let names = [
         NODE,
         NODE_ADDRESS,
@@ -48,7 +47,7 @@ pub(super) fn write(layout: &Layout) -> Result<()> {
     server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     issue(layout, "server", &server, &issuer)?;
 
-    // The API server shows this one to the kubelet, for `kubectl exec` and `logs`.
+    // The API server presents this client certificate to the kubelet, for `kubectl exec` and `logs`.
     let mut client = CertificateParams::default();
     client.distinguished_name.push(DnType::CommonName, "kube-apiserver");
     client.distinguished_name.push(DnType::OrganizationName, "system:masters");
@@ -57,7 +56,7 @@ pub(super) fn write(layout: &Layout) -> Result<()> {
 
     let mut tokens = String::new();
     for (name, user, group) in USERS {
-        // As random as a key.
+        // A fresh key serves as the source of randomness.
         let token = hex::encode(Sha256::digest(KeyPair::generate()?.serialize_der()));
         writeln!(tokens, "{token},{user},{user},{group}")?;
         write_private(layout.credentials(name).as_ref(), &kubeconfig(&root, NODE_ADDRESS, &token))?;
@@ -97,7 +96,7 @@ fn kubeconfig(root: &Certificate, server: &str, token: &str) -> String {
     .to_string()
 }
 
-/// Readable by its owner alone.
+/// Writes a file that only its owner can read.
 fn write_private(path: &std::path::Path, text: &str) -> Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     std::fs::write(path, text).with_context(|| format!("{} cannot be written", path.display()))?;

@@ -1,4 +1,5 @@
-//! Ending the test node: its first process, and with it every other; then what the kernel does not remove by itself.
+//! `cargo xtask cluster down`: kills the test node's outermost process, which ends all its others. Then removes what the kernel may leave
+//! behind: the network interface, the cgroups and the node's directory.
 
 use std::path::Path;
 use std::process::Command;
@@ -18,12 +19,12 @@ const GONE_MAX: Duration = Duration::from_secs(30);
 /// Between two attempts to remove something.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Ends it and removes everything.
+/// Stops the node and removes its directory.
 pub(super) fn run(layout: &Layout) -> Result<()> {
     end(layout)?;
     let root = &layout.root;
     if root.exists() {
-        // It cannot be a directory of something else: only `up` makes this file, and only in an empty one.
+        // The marker file proves that the directory is a node's: only `up` creates it, and only in an empty directory.
         let is_own = layout.path(MARK).exists();
         ensure!(
             is_own,
@@ -43,7 +44,7 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
     Ok(())
 }
 
-/// Ends every process; files stay.
+/// Kills the node's processes and removes its interface and cgroups; its files stay.
 pub(super) fn end(layout: &Layout) -> Result<()> {
     if let Some(pid) = layout.running_pid() {
         let mut all = processes::descendants(pid.cast_unsigned());
@@ -54,19 +55,19 @@ pub(super) fn end(layout: &Layout) -> Result<()> {
     retry(GONE_MAX, PAUSE, || {
         let exists = || Path::new("/sys/class/net").join(LINK_HERE).exists();
         if exists() {
-            // It may go with the node's network at the same moment.
+            // A failure is ignored: the interface may vanish with the node's network namespace at the same moment.
             let _gone = Command::new("ip").args(["link", "delete", LINK_HERE]).output();
         }
         ensure!(!exists(), "the interface {LINK_HERE} cannot be removed");
         Ok(())
     })?;
     super::cgroups().iter().filter(|cgroup| cgroup.exists()).try_for_each(|cgroup| {
-        // The kernel refuses as long as a process is in one.
+        // The kernel refuses to remove a cgroup while a process is in it.
         retry(GONE_MAX, PAUSE, || remove_cgroup(cgroup))
     })
 }
 
-/// From the leaves up.
+/// Removes a cgroup, its children first.
 fn remove_cgroup(directory: &Path) -> Result<()> {
     for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();

@@ -1,4 +1,4 @@
-//! `kubectl` as a client of the test node.
+//! Runs `kubectl` against the one-node test cluster of `cargo xtask cluster`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,32 +16,32 @@ pub(super) struct Kubectl {
 }
 
 impl Kubectl {
-    /// From this machine.
+    /// A client for use on the host, outside the node's namespaces.
     pub(super) fn new(layout: &Layout) -> Self {
         Self { program: layout.program("kubectl"), kubeconfig: layout.kubeconfig() }
     }
 
-    /// From inside the node.
+    /// A client for use inside the node's namespaces.
     pub(super) fn of_node(layout: &Layout) -> Self {
         Self { program: layout.program("kubectl"), kubeconfig: layout.credentials("admin").into() }
     }
 
-    /// Not started yet.
+    /// Builds a `kubectl` command without starting it.
     pub(super) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
-        // The caller's preferences are not meant for the node.
+        // `KUBERC=off` ignores the user's `kubectl` preferences.
         command.args(args).env("KUBECONFIG", &self.kubeconfig).env("KUBERC", "off");
         command
     }
 
-    /// Its output; an error with its own words where it fails.
+    /// Runs `kubectl` and returns its standard output. On failure the error holds its standard error.
     pub(super) fn run(&self, args: &[&str]) -> Result<String> {
         let done = self.command(args).output().with_context(|| format!("{} does not start", self.program))?;
         ensure!(done.status.success(), "kubectl: {}", String::from_utf8_lossy(&done.stderr).trim());
         Ok(String::from_utf8(done.stdout)?)
     }
 
-    /// One object, or a list of them.
+    /// Runs `kubectl apply` with one object or a `List`.
     pub(super) fn apply(&self, object: &Value) -> Result<()> {
         let file = tempfile::NamedTempFile::new()?;
         std::fs::write(file.path(), object.to_string())?;

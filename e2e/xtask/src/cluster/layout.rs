@@ -1,4 +1,5 @@
-//! Where everything of the test node lies, and its names and addresses.
+//! File paths, names and network addresses of the one-node test cluster. In names, "here" is the host, and "there" is inside the node's
+//! network namespace.
 
 use std::path::PathBuf;
 
@@ -6,15 +7,15 @@ use std::path::PathBuf;
 pub(super) const NODE: &str = "node";
 /// Bridge of the pods; its address is the node's, the API server's and the DNS server's.
 pub(super) const BRIDGE: &str = "cni0";
-/// Pods, and the address that the node has among them.
+/// The pods' address range, and the node's address in it.
 pub(super) const PODS: &str = "10.244.0.0/24";
 pub(super) const NODE_ADDRESS: &str = "10.244.0.1";
-/// Services, the API server's and the DNS server's.
+/// The address range of Services, and the Service addresses of the API server and of DNS.
 pub(super) const SERVICES: &str = "10.96.0.0/16";
 pub(super) const API_SERVICE: &str = "10.96.0.1";
 pub(super) const DNS_SERVICE: &str = "10.96.0.10";
-/// The only way between this machine and the node: a pair of interfaces, of which one is in the node's network.
-/// Addresses for measurements between two machines (RFC 2544, C.2.2), which no other network uses.
+/// The veth pair that is the only connection between the host and the node. Its addresses are from the range reserved for benchmarks (RFC
+/// 2544, C.2.2), which no other network uses.
 pub(super) const LINK_HERE: &str = "sorcha-node";
 pub(super) const LINK_THERE: &str = "outside";
 pub(super) const LINK_HERE_ADDRESS: &str = "198.18.53.1/30";
@@ -22,16 +23,16 @@ pub(super) const LINK_THERE_ADDRESS: &str = "198.18.53.2/30";
 pub(super) const API_FROM_HERE: &str = "198.18.53.2";
 /// Port of the API server.
 pub(super) const API_PORT: u16 = 6443;
-/// Where cgroups of pods are, below every hierarchy.
+/// The parent cgroup of the pods, in every hierarchy.
 pub(super) const CGROUP: &str = "sorcha-cluster";
 /// Image that holds a pod's namespaces.
 pub(super) const PAUSE_IMAGE: &str = "sorcha.invalid/pause:1";
 /// The class of volumes, which is the default one.
 pub(super) const STORAGE_CLASS: &str = "standard";
-/// Marks a directory as that of a node.
+/// Name of the file that marks a directory as a node's, and so as safe to remove.
 pub(super) const MARK: &str = "sorcha-cluster";
 
-/// Everything of one node, below one directory.
+/// The paths of one node's files, all below `root`.
 #[derive(Debug, Clone)]
 pub(super) struct Layout {
     pub(super) root: PathBuf,
@@ -42,17 +43,17 @@ impl Layout {
         self.root.join(name)
     }
 
-    /// As text, for command lines and files.
+    /// The path of a file as a string, for command lines and configuration files.
     pub(super) fn text(&self, name: &str) -> String {
         self.path(name).to_string_lossy().into_owned()
     }
 
-    /// For clients on this machine.
+    /// The administrator's kubeconfig for clients on the host.
     pub(super) fn kubeconfig(&self) -> PathBuf {
         self.path("kubeconfig")
     }
 
-    /// Holds the id of the process with which everything ends.
+    /// The file with the id of the node's outermost process; killing that process ends the node.
     pub(super) fn pid(&self) -> PathBuf {
         self.path("pid")
     }
@@ -60,13 +61,13 @@ impl Layout {
     /// Id of the node's outermost process, if it runs.
     pub(super) fn running_pid(&self) -> Option<i32> {
         let pid: i32 = std::fs::read_to_string(self.pid()).ok()?.trim().parse().ok()?;
-        // Another process may have this id by now. One that has ended has an empty command line.
+        // Check the command line, because the id may have been reused. A process that has ended has an empty one.
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line);
         (line.starts_with("unshare") && line.contains(&*self.root.to_string_lossy())).then_some(pid)
     }
 
-    /// Programs of Kubernetes, copies or links.
+    /// The path of one of the node's programs, which is a copy or a symbolic link.
     pub(super) fn program(&self, name: &str) -> String {
         self.text(&format!("bin/{name}"))
     }
@@ -76,7 +77,7 @@ impl Layout {
         self.text("run/containerd.sock")
     }
 
-    /// The credentials of one of the node's programs.
+    /// The path of the kubeconfig of one of the node's programs.
     pub(super) fn credentials(&self, user: &str) -> String {
         self.text(&format!("pki/{user}.kubeconfig"))
     }

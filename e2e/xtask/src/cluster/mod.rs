@@ -1,6 +1,6 @@
-//! A whole Kubernetes of one node on this machine, to test on.
+//! `cargo xtask cluster`: runs a complete one-node Kubernetes cluster ("the node") on this machine, to test on.
 //!
-//! Everything lives in namespaces of its own and below one directory, so that `down` leaves nothing, also after a crash.
+//! The node has its own Linux namespaces and keeps its files below one directory, so that `down` leaves nothing, also after a crash.
 
 mod components;
 mod credentials;
@@ -60,7 +60,7 @@ enum Verb {
     Volumes,
 }
 
-/// Does what the command line says.
+/// Runs the subcommand.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let layout = Layout { root: std::path::absolute(&args.state)? };
     match &args.verb {
@@ -103,7 +103,7 @@ fn cgroups() -> Vec<PathBuf> {
     if top.join("cgroup.controllers").is_file() {
         return vec![top.join(CGROUP)];
     }
-    // `cpu,cpuacct` has links under both names: one path for each directory.
+    // `cpu` and `cpuacct` are links to one directory, so paths are resolved and deduplicated.
     let entries = std::fs::read_dir(top).into_iter().flatten().flatten();
     let hierarchies: BTreeSet<PathBuf> =
         entries.filter_map(|entry| entry.path().canonicalize().ok()).collect();

@@ -1,5 +1,5 @@
-//! The first process of the test node, inside namespaces of its own: sets up the network, starts the programs and starts
-//! each again that ends. Everything below it ends with it, and its mounts and interfaces vanish.
+//! The init process of the one-node test cluster, which `cluster up` starts in new Linux namespaces. It sets up mounts, cgroups and the
+//! network, starts the Kubernetes programs, and restarts any that exits. When it ends, so do they, and its mounts and interfaces vanish.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,14 +14,14 @@ use super::components;
 use super::layout::{BRIDGE, CGROUP, LINK_THERE, LINK_THERE_ADDRESS, Layout, NODE_ADDRESS, SERVICES};
 use crate::shell::{output, retry, run as run_command, say};
 
-/// A program that has ended is started again after this, one after the other (a guess: long enough to be no busy loop,
-/// short beside the seconds that the programs take to start).
+/// The pause before a program that has exited is restarted, one at a time (a guess: long enough to avoid a busy loop, short beside the
+/// seconds that the programs take to start).
 const RESTART_PAUSE: Duration = Duration::from_millis(200);
 
-/// The caller gives the node its interface within this after it was started.
+/// How long to wait for `cluster up` to add the node's network interface.
 const LINK_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// Directories that programs insist on, outside that of the node: each is empty, in memory, and seen here only.
+/// Fixed paths that the programs use outside the node's directory. Each gets an empty tmpfs that only the node sees.
 const OWN_DIRECTORIES: [&str; 3] = ["/run", "/var/log", "/var/lib/cni"];
 
 /// Runs until it is killed.
@@ -36,7 +36,7 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
 }
 
 fn prepare_mounts() -> Result<()> {
-    // Containers may want to see mounts that are made later; outside of this namespace nobody sees any.
+    // Shared propagation lets containers see mounts that are made later; none is visible outside this namespace.
     run_command(Command::new("mount").args(["--make-rshared", "/"]))?;
     for directory in OWN_DIRECTORIES {
         std::fs::create_dir_all(directory)?;
@@ -53,7 +53,7 @@ fn prepare_cgroups() -> Result<()> {
     }
     let processors = Path::new("/sys/fs/cgroup/cpuset").join(CGROUP);
     if processors.is_dir() {
-        // Of all hierarchies this one gives a new member nothing (cgroup-v1/cpusets).
+        // A new cpuset cgroup has no CPUs and no memory nodes, so copy those of its parent (cgroup-v1/cpusets).
         for file in ["cpuset.cpus", "cpuset.mems"] {
             let all = std::fs::read_to_string(Path::new("/sys/fs/cgroup/cpuset").join(file))?;
             std::fs::write(processors.join(file), all.trim())?;
@@ -77,7 +77,7 @@ fn prepare_network() -> Result<()> {
         &["link", "add", BRIDGE, "type", "bridge"],
         &["address", "add", &bridge_address, "dev", BRIDGE],
         &["link", "set", BRIDGE, "up"],
-        // For the node itself, before the rules translate the address of a Service.
+        // The node's own processes need a route to a Service's address before iptables translates it.
         &["route", "add", SERVICES, "dev", BRIDGE],
     ];
     for step in steps {
@@ -89,13 +89,13 @@ fn prepare_network() -> Result<()> {
     if bridged.exists() {
         std::fs::write(bridged, "1")?;
     }
-    // Pods reach one another and the node. There is no route further, and this holds should one appear.
+    // Pods reach only one another and the node. There is no route to the outside; this rule blocks it should one appear.
     let mut rule = Command::new("iptables");
     rule.args(["-A", "FORWARD", "-i", BRIDGE, "!", "-o", BRIDGE, "-m", "conntrack", "--ctstate", "NEW"]);
     run_command(rule.args(["-j", "REJECT"]))
 }
 
-/// Starts all programs, and again each that ends. As the first process of its namespace it also reaps orphans.
+/// Starts all programs and restarts any that exits. As the first process of its PID namespace it also reaps orphans.
 fn watch(layout: &Layout) -> Result<()> {
     let mut running = BTreeMap::new();
     for mut command in components::commands(layout) {
@@ -111,7 +111,7 @@ fn watch(layout: &Layout) -> Result<()> {
     }
 }
 
-/// Starts a program; answers its id in this namespace.
+/// Starts a program with its output in a log file. Returns its process id in this namespace.
 fn start(layout: &Layout, command: &mut Command) -> Result<i32> {
     let program = Path::new(command.get_program()).to_owned();
     let log = layout.path("logs").join(program.file_name().unwrap_or_default());
@@ -128,7 +128,7 @@ pub(super) fn check_machine() -> Result<()> {
     let mut probe = Command::new("unshare");
     probe.args(["--mount", "--net", "--pid", "--fork", "--mount-proc", "true"]);
     output(&mut probe).context("this machine cannot create the namespaces that a node needs")?;
-    // One of a node that runs is proof enough.
+    // Try to create each cgroup. One that exists already, from a running node, proves that it is possible.
     for directory in super::cgroups().into_iter().filter(|directory| !directory.exists()) {
         let made = std::fs::create_dir(&directory).and_then(|()| std::fs::remove_dir(&directory));
         made.with_context(|| {

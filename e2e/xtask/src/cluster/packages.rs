@@ -1,4 +1,4 @@
-//! What the node needs of the machine's distribution, installed where it is missing and can be.
+//! Installs the Debian packages that the one-node test cluster needs, and records them so that `cluster down` can say how to remove them.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use crate::assets;
 use crate::shell::{output, say};
 
-/// A file that shows that a package of Debian is there, and the package.
+/// A program or file to look for, and the Debian package that provides it.
 const NEEDED: [(&str, &str); 7] = [
     ("containerd", "containerd"),
     ("runc", "runc"),
@@ -29,7 +29,7 @@ fn missing() -> Vec<&'static str> {
     NEEDED.iter().filter(|(file, _)| !is_there(file)).map(|(_, package)| *package).collect()
 }
 
-/// An error says what is missing and cannot be installed from here.
+/// Fails if packages are missing and there is no `apt-get` to install them.
 pub(super) fn check() -> Result<()> {
     let missing = missing().join(" ");
     let can_install = missing.is_empty() || is_there("apt-get");
@@ -40,7 +40,7 @@ pub(super) fn check() -> Result<()> {
     Ok(())
 }
 
-/// Installs what is missing, and lets no service of it run or start with the machine.
+/// Installs the missing packages. If containerd is among them, its system service is disabled and stopped.
 pub(super) fn install() -> Result<()> {
     check()?;
     let missing = missing();
@@ -62,7 +62,7 @@ pub(super) fn install() -> Result<()> {
     apt(&["update"])?;
     apt(&[&["install", "-y", "--no-install-recommends"], missing.as_slice()].concat())?;
     if is_there("systemctl") && missing.contains(&"containerd") {
-        // The node runs its own. Without a running systemd only the links are removed.
+        // The node runs its own containerd. Without a running systemd the service can only be disabled, not stopped.
         output(Command::new("systemctl").args(["disable", "--quiet", "containerd.service"]))?;
         if Path::new("/run/systemd/system").exists() {
             output(Command::new("systemctl").args(["stop", "containerd.service"]))?;
@@ -71,7 +71,7 @@ pub(super) fn install() -> Result<()> {
     Ok(())
 }
 
-/// Lists the packages that were installed for a node, a line each. It outlives the node, as they do.
+/// The path of the file that lists the packages installed for a node, one per line. Like them, it outlives the node.
 fn record() -> Result<PathBuf> {
     Ok(assets::default_directory()?.join("packages"))
 }

@@ -1,4 +1,4 @@
-//! The tests that need a cluster, on the test node or on the caller's own cluster.
+//! `cargo xtask cluster test`: runs the tests that need a Kubernetes cluster, on the local one-node cluster or on the user's own.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(super) struct Args {
     kubeconfig: Option<PathBuf>,
 }
 
-/// PATH, and behind it the clients of `cargo xtask assets`, for a machine that has none.
+/// `PATH`, followed by the directories of the clients that `cargo xtask assets` builds, for a machine that has none.
 fn programs_path() -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let all = std::env::split_paths(&path).chain(assets::clients()?);
@@ -52,7 +52,7 @@ fn check_cluster(kubeconfig: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs them.
+/// Starts the test node or checks the given cluster, then builds and runs the tests.
 pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result<()> {
     let given = args.kubeconfig.clone().or_else(|| std::env::var_os("KUBECONFIG").map(PathBuf::from));
     let kubeconfig = given.unwrap_or_else(|| layout.kubeconfig());

@@ -1,4 +1,5 @@
-//! Starting the test node and giving it what a cluster has: DNS, a class of volumes, images.
+//! `cargo xtask cluster up`: starts the one-node test cluster in new Linux namespaces, waits until it is ready, and adds a DNS Service, a
+//! storage class and the project's images.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -28,10 +29,10 @@ pub(super) struct Args {
     no_images: bool,
 }
 
-/// A node that is not ready by then never is; 9 s were measured on an idle machine.
+/// Timeout for the node to become ready; 9 s were measured on an idle machine.
 const READY_MAX: Duration = Duration::from_secs(180);
 
-/// Starts it.
+/// Starts the node unless it runs already, and imports the images.
 pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result<()> {
     let started = Instant::now();
     node::check_machine()?;
@@ -86,7 +87,7 @@ fn start(layout: &Layout, programs: &[PathBuf]) -> Result<()> {
     components::write_files(layout)?;
 
     let log = File::create(layout.path("node.log"))?;
-    // With its first process every other of a PID namespace ends, its mounts and interfaces go with the last.
+    // When the first process of a PID namespace ends, all others are killed, and the node's mounts and interfaces vanish.
     let child = Command::new("setsid")
         .args(["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
         .arg(layout.program("xtask"))
@@ -102,9 +103,9 @@ fn start(layout: &Layout, programs: &[PathBuf]) -> Result<()> {
     link(child.id())
 }
 
-/// Gives the node its one interface.
+/// Connects the node to the host with a veth pair. `outermost` is the id of the `unshare` process.
 fn link(outermost: u32) -> Result<()> {
-    // Its namespaces exist once it has a child, and all of its descendants are in them.
+    // The namespaces exist once `unshare` has a child, and all of its descendants are in them.
     let inner = retry(Duration::from_secs(10), Duration::from_millis(10), || {
         let first = processes::descendants(outermost).pop_first();
         first.context("the node's first process does not start")
@@ -121,13 +122,13 @@ fn wait_until_ready(kubectl: &Kubectl) -> Result<()> {
     let outcome = retry(READY_MAX, Duration::from_millis(200), || {
         let is_ready = kubectl.run(&["get", "node", NODE, "--request-timeout=2s", "-o", condition])?;
         ensure!(is_ready == "True", "the node is not ready");
-        // Pods cannot be created without it.
+        // Pods cannot be created until the default service account exists.
         kubectl.run(&["get", "serviceaccount", "default", "-n", "default"]).map(drop)
     });
     outcome.with_context(|| format!("no node after {}: see its logs", human(READY_MAX)))
 }
 
-/// DNS behind the address that pods are told, and the class of volumes.
+/// The Service that leads the pods' DNS address to the node's DNS server, and the default storage class.
 fn cluster_services() -> Value {
     let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol});
     let ports = [port("dns", "UDP"), port("dns-tcp", "TCP")];
@@ -165,7 +166,7 @@ fn cluster_services() -> Value {
     ]})
 }
 
-/// The image that holds the namespaces of pods.
+/// Builds and imports the pause image, whose container holds a pod's namespaces.
 fn import_pause(layout: &Layout) -> Result<()> {
     let (name, tag) = PAUSE_IMAGE.split_once(':').context("it has a tag")?;
     let archive = layout.path("pause.oci.tar");
@@ -177,7 +178,7 @@ fn import_pause(layout: &Layout) -> Result<()> {
     import(layout, &archive)
 }
 
-/// Makes an image known to the node.
+/// Imports an image archive into the node's containerd.
 fn import(layout: &Layout, archive: &Path) -> Result<()> {
     let mut ctr = Command::new("ctr");
     ctr.args(["--address", &layout.containerd(), "--namespace", "k8s.io", "images", "import"]);

@@ -1,6 +1,7 @@
-//! The corpora in the repository: all findings, and few inputs that reach much code.
+//! Updates the fuzzing corpora that are committed in `e2e/fuzz/corpora`. Each has all findings (inputs that made its target fail), and a
+//! few small inputs that cover much code.
 //!
-//! Each target has a text file, in which remarks can be written: an input a line, in Base64.
+//! Each target has one text file: an input per line, in Base64, and remarks that begin with `#`.
 
 use std::path::{Path, PathBuf};
 
@@ -12,11 +13,11 @@ use super::FUZZ;
 use super::run::{Target, files};
 use crate::shell::{Workspace, complain, say};
 
-/// Between findings, which are written by hand and by runs, and the rest, which is written anew each time.
+/// The line that separates the findings, which people and runs add, from the other inputs, which `--keep` replaces.
 const REST: &str = "# What reaches much with little, by `cargo xtask fuzz --keep`:";
-/// Of a target's chosen inputs together, so that all corpora are a few hundred KB.
+/// Limit for the total size of a target's chosen inputs, so that all corpora are a few hundred KB.
 const BYTES_MAX: usize = 12 * 1024;
-/// Of one input.
+/// Limit for the size of one chosen input.
 const INPUT_BYTES_MAX: usize = 2 * 1024;
 
 fn file(workspace: &Workspace, target: &Target) -> PathBuf {
@@ -52,7 +53,7 @@ pub(super) fn add_finding(workspace: &Workspace, target: &Target, finding: &Path
     write(&file, &format!("{findings}# A {kind}.\n{line}\n"), &rest)
 }
 
-/// Replaces all but the findings by the fewest and smallest inputs of this machine's runs that reach as much.
+/// Replaces all inputs but the findings by the smallest of a minimal set with the coverage of this machine's runs, up to `BYTES_MAX`.
 pub(super) fn rewrite(workspace: &Workspace, target: &Target) -> Result<()> {
     let chosen = target.corpus.with_file_name("chosen");
     let _none = std::fs::remove_dir_all(&chosen);

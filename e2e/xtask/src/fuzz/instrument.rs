@@ -1,19 +1,20 @@
-//! This program in the place of `rustc`, for the crates of the workspace alone: it adds what libFuzzer steers by.
+//! Lets xtask act as a `rustc` wrapper (`RUSTC_WORKSPACE_WRAPPER`) during `cargo xtask fuzz`: it adds libFuzzer's coverage instrumentation
+//! to the crates of the workspace only.
 //!
-//! So the hundreds of crates that they depend on are those of every other build, and the fuzzer costs a few minutes the first time. The
-//! flags are those of cargo-fuzz, without a sanitizer: there is no unsafe code here, and a sanitizer takes a nightly compiler.
+//! The hundreds of dependencies are thus shared with every other build, and the first build takes only a few minutes. The flags are those
+//! of cargo-fuzz, without a sanitizer: there is no unsafe code here, and a sanitizer needs a nightly compiler.
 
 use std::ffi::OsString;
 use std::process::{Command, ExitCode};
 
 use crate::shell::complain;
 
-/// Tells this program that cargo calls it as a compiler.
+/// The environment variable that tells xtask that cargo calls it as the compiler's wrapper.
 pub(super) const VARIABLE: &str = "SORCHA_FUZZ_RUSTC";
 
-/// Counters at every edge with their places, and comparisons; and some optimisation, which makes the slowest targets several times as
-/// fast, with the checks that go without it. Cargo does not see these: after a change of them run `cargo clean -p sorcha-peer-core`, on
-/// which all that is instrumented depends.
+/// Edge counters with their addresses, and tracing of comparisons. Light optimisation makes the slowest targets several times as fast;
+/// debug assertions and overflow checks stay on. Cargo does not see these flags: after changing them run `cargo clean -p sorcha-peer-core`,
+/// on which all instrumented crates depend.
 const FLAGS: [&str; 8] = [
     "-Copt-level=1",
     "-Cdebug-assertions=on",
@@ -25,7 +26,8 @@ const FLAGS: [&str; 8] = [
     "-Cllvm-args=-sanitizer-coverage-trace-compares",
 ];
 
-/// Where cargo calls: runs the compiler that it names, with these flags for what goes into a target.
+/// If cargo has called xtask as a wrapper, runs the real compiler, with `FLAGS` for code that is linked into a fuzz target. Otherwise
+/// returns `None`.
 pub(crate) fn as_compiler() -> Option<ExitCode> {
     std::env::var_os(VARIABLE)?;
     let mut args = std::env::args_os().skip(1);
@@ -45,7 +47,7 @@ pub(crate) fn as_compiler() -> Option<ExitCode> {
     })
 }
 
-/// Build scripts and macros run in the compiler's own process or beside it, where no fuzzer is linked.
+/// Whether this compiler call builds code for a fuzz target. Build scripts and procedural macros run without libFuzzer linked in.
 fn goes_into_a_target(args: &[OsString]) -> bool {
     let follows = |name: &str, value: &str| args.windows(2).any(|pair| pair[0] == name && pair[1] == value);
     let is_named = args.iter().any(|arg| arg == "--crate-name");

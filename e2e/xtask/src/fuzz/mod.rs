@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: runs the targets of `e2e/fuzz` under libFuzzer, one after the other, and prints the results in a table.
 //!
-//! Inputs that reach new code stay in cargo's target directory, so that the next run continues from there; `--keep` writes the
-//! fewest that reach as much into the repository.
+//! Inputs that reach new code stay in cargo's target directory, so that the next run continues from there; `--keep` writes a small
+//! selection of them into the repository.
 
 mod corpora;
 mod instrument;
@@ -21,7 +21,7 @@ use run::{Outcome, Target, files};
 /// Where the crate of the targets lies.
 const FUZZ: &str = "e2e/fuzz";
 
-/// All targets together under `--check`.
+/// The total fuzzing time of all targets with `--check`.
 const CHECK: Duration = Duration::from_secs(60);
 
 /// Feed hostile bytes to the decoders, with libFuzzer.
@@ -54,7 +54,7 @@ pub(crate) struct Args {
     list: bool,
 }
 
-/// Builds, runs, prints.
+/// Builds and runs the chosen targets, and fails if any has a finding: an input that makes it fail.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let all = list_targets(workspace)?;
     if args.list {
@@ -122,8 +122,8 @@ fn list_targets(workspace: &Workspace) -> Result<Vec<(String, String)>> {
     Ok(found)
 }
 
-/// Builds the targets; answers where each is. As tests of the whole workspace, so that dependencies have the features that they
-/// have in `cargo xtask test`, and none is compiled a second time.
+/// Builds the targets and returns the name and path of each. They are built as tests of the whole workspace, so that dependencies have the
+/// same features as in `cargo xtask test`, and none is compiled a second time.
 fn build(workspace: &Workspace, wanted: &[&str]) -> Result<Vec<(String, PathBuf)>> {
     let mut cargo =
         workspace.cargo(["test", "--no-run", "--workspace", "--features", "sorcha-fuzz/libfuzzer"]);

@@ -1,4 +1,5 @@
-//! One target under libFuzzer: its directories, its command line, its output.
+//! Runs one fuzz target under libFuzzer for `cargo xtask fuzz`: prepares its directories, builds its command line, and parses its output. A
+//! finding is an input that makes the target crash, time out or exceed its memory.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -8,15 +9,15 @@ use anyhow::{Context as _, Result};
 
 use crate::shell::complain;
 
-/// An input takes longer only where something is wrong: most take microseconds, on a machine that may be busy.
+/// Timeout for one input. Most take microseconds, but the machine may be busy.
 const INPUT_TAKES_MAX: Duration = Duration::from_secs(10);
 /// Longer than the longest frame.
 const INPUT_BYTES_MAX: usize = 72 * 1024;
-/// A process beyond this has a leak, or takes without measure.
+/// A process that uses more memory has a leak, or allocates without a bound.
 const MEMORY_MIB_MAX: usize = 2048;
-/// For minimising a finding.
+/// Time limit for minimising a finding.
 const MINIMIZE_MAX: Duration = Duration::from_secs(20);
-/// Last lines of a target that failed, which say why.
+/// How many of the last output lines of a failed target are printed; they give the cause.
 const WORDS_MAX: usize = 25;
 
 /// A target that is built.
@@ -24,9 +25,9 @@ const WORDS_MAX: usize = 25;
 pub(super) struct Target {
     pub(super) name: String,
     program: PathBuf,
-    /// What this and earlier runs found worth keeping.
+    /// The directory of inputs that libFuzzer has collected in this and earlier runs.
     pub(super) corpus: PathBuf,
-    /// What the repository keeps, written anew by each run.
+    /// The directory for the inputs of the committed corpus, written anew by each run.
     pub(super) kept: PathBuf,
     findings: PathBuf,
 }
@@ -40,12 +41,12 @@ pub(super) struct Outcome {
     pub(super) edges: u64,
     /// Inputs that reach something that no other does.
     pub(super) inputs: u64,
-    /// Files with inputs that do harm.
+    /// Files with the inputs that made the target fail.
     pub(super) findings: Vec<PathBuf>,
 }
 
 impl Target {
-    /// With directories of its own below `home`.
+    /// Creates the target's directories below `home`, and empties `kept` and `findings`.
     pub(super) fn new(name: String, program: PathBuf, home: &Path) -> Result<Self> {
         let directory = |what: &str| {
             let path = home.join(&name).join(what);
@@ -59,7 +60,7 @@ impl Target {
         Ok(Self { name, program, corpus, kept, findings })
     }
 
-    /// libFuzzer with what holds for every use.
+    /// The target's command with the libFuzzer options that all uses share.
     pub(super) fn fuzzer(&self) -> Command {
         let mut fuzzer = Command::new(&self.program);
         fuzzer
@@ -94,7 +95,7 @@ impl Target {
         Ok(outcome)
     }
 
-    /// A smaller input that does the same harm; the finding itself where none is found.
+    /// A smaller input that causes the same failure, or the finding itself if there is none.
     pub(super) fn minimize(&self, finding: &Path) -> Result<Vec<u8>> {
         let smallest = self.findings.with_file_name("smallest");
         let _none = std::fs::remove_file(&smallest);
@@ -114,7 +115,8 @@ pub(super) fn files(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// `#8192 pulse cov: 310 ft: 802 corp: 120/4096b …` while it runs, `stat::number_of_executed_units: 8192` at the end.
+/// Parses libFuzzer's statistics: `#8192 pulse cov: 310 ft: 802 corp: 120/4096b …` while it runs, and
+/// `stat::number_of_executed_units: 8192` at the end.
 fn parse_output(words: &str) -> Outcome {
     let mut outcome = Outcome::default();
     for line in words.lines() {

@@ -1,4 +1,4 @@
-//! Container images as archives, byte for byte the same for the same content.
+//! Writes container images as tar archives for `cargo xtask image`. The same content always gives the same bytes.
 //!
 //! An archive follows the OCI image layout 1.0, which containerd, Podman and registries' tools take, and has the index of
 //! `docker save` besides, which Docker before 25 needs.
@@ -9,10 +9,10 @@ use sha2::{Digest as _, Sha256};
 
 use crate::static_programs::Platform;
 
-/// User and group of everything that its program does not write to.
+/// User and group id of all files that the image's program does not write to.
 pub(crate) const ROOT: u32 = 0;
 
-/// An entry of a tar archive: its name, which ends with `/` for a directory, mode, user and group, content.
+/// An entry of a tar archive: name (ending with `/` for a directory), mode, id of both user and group, content.
 pub(crate) type Entry<'a> = (&'a str, u32, u32, &'a [u8]);
 
 /// Archives these entries, without times and names of users.
@@ -46,9 +46,9 @@ fn descriptor(kind: &str, blob: &[u8]) -> Value {
     json!({"mediaType": media_type, "digest": format!("sha256:{}", digest(blob)), "size": blob.len()})
 }
 
-/// The archive of an image and its id, the digest that `docker images` and `crictl images` show.
+/// Returns an image's id (the digest that `docker images` and `crictl images` show) and its archive.
 ///
-/// `config` is that of the image's configuration: user, entrypoint, labels (OCI image-spec 1.0, config.md).
+/// `config` is the `config` object of the image's configuration: user, entrypoint, labels (OCI image-spec 1.0, config.md).
 pub(super) fn image(
     (name, tag): (&str, &str),
     platform: Platform,
@@ -76,7 +76,7 @@ pub(super) fn image(
     })
     .to_string();
     let manifest_digest = digest(manifest.as_bytes());
-    // containerd takes only whole names.
+    // containerd accepts only fully qualified names.
     let registry = if name.contains('/') { "" } else { "docker.io/library/" };
     let mut listed = descriptor("manifest.v1+json", manifest.as_bytes());
     listed["platform"] = json!({"architecture": platform.architecture(), "os": "linux"});

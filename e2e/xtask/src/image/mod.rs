@@ -1,4 +1,5 @@
-//! Container images of the programs, made without a container engine: a static program and CA roots, nothing else.
+//! `cargo xtask image`: builds the container images of the programs without a container engine. Each has a static program and CA roots,
+//! nothing else.
 
 pub(crate) mod archive;
 
@@ -39,7 +40,7 @@ pub(crate) struct Args {
     target: Platform,
 }
 
-/// The programs, by whose names their images are called.
+/// The programs; each image has the name of its program.
 pub(crate) const NAMES: [&str; 3] = ["sorcha-peer", "sorcha-operator", "sorcha-bridge"];
 
 /// User and group: "nobody" of distroless images, as in the pods' security context.
@@ -89,7 +90,7 @@ fn program_image(name: &str, tag: &str, binary: &[u8], platform: Platform) -> Re
     ];
     let (description, ports) = match name {
         "sorcha-peer" => {
-            // The peer writes to the last one. A container engine's new volume takes its owner from it.
+            // The peer writes to `var/lib/sorcha`. A new volume that a container engine mounts there takes that directory's owner.
             files.extend([("var/", 0o755, ROOT, &[][..]), ("var/lib/", 0o755, ROOT, &[])]);
             files.push(("var/lib/sorcha/", 0o750, USER, &[]));
             ("A peer of a Sorcha network", json!({"7450/tcp": {}, "7451/tcp": {}, "7452/tcp": {}}))
@@ -117,7 +118,7 @@ fn program_image(name: &str, tag: &str, binary: &[u8], platform: Platform) -> Re
     archive::image((name, tag), platform, &config, &files)
 }
 
-/// The archive of an image that holds one static program of another's making.
+/// The archive of an image that holds only this static program, such as the test cluster's `pause`.
 pub(crate) fn of_program(name: &str, tag: &str, binary: &[u8]) -> Result<Vec<u8>> {
     let config = json!({"Entrypoint": ["/program"], "User": format!("{USER}:{USER}")});
     let files = [("program", 0o755, ROOT, binary)];

@@ -1,4 +1,5 @@
-//! Packages for machines without Rust: a tarball, Debian packages, a manifest for krew, and checksums.
+//! `cargo xtask package`: builds packages for machines without Rust: a tarball, Debian packages, a manifest for krew (the plugin manager of
+//! kubectl), and checksums.
 
 mod deb;
 
@@ -19,7 +20,7 @@ const POSTINST: &str = include_str!("../../../../peer/packaging/postinst");
 const PRERM: &str = include_str!("../../../../peer/packaging/prerm");
 const LICENCE: &str = include_str!("../../../../LICENSE");
 
-/// The programs, each with its package.
+/// The programs, as (cargo package, binary).
 const PROGRAMS: [(&str, &str); 4] = [
     ("sorcha-peer", "sorcha-peer"),
     ("sorcha-operator", "sorcha-operator"),
@@ -146,7 +147,7 @@ fn program_files(built: &Path, runnable: &Path, name: &str) -> Result<Vec<File>>
     Ok(files)
 }
 
-/// Passes on the files below `top` as entries of an archive, with all directories.
+/// Calls `archive` with the files as tar entries below the directory `top`, together with all their parent directories.
 fn with_entries<T>(files: &[File], top: &str, archive: impl FnOnce(&[Entry<'_>]) -> Result<T>) -> Result<T> {
     let mut contents: BTreeMap<String, (u32, &[u8])> = BTreeMap::new();
     for File { path, mode, content } in files {
@@ -161,7 +162,7 @@ fn with_entries<T>(files: &[File], top: &str, archive: impl FnOnce(&[Entry<'_>])
     archive(&entries)
 }
 
-/// Compressed without name and time.
+/// Compresses with gzip, leaving out name and time so that the result is reproducible.
 fn gzip(content: &[u8]) -> Result<Vec<u8>> {
     let mut gzip = Command::new("gzip")
         .args(["-9", "--no-name", "--stdout"])

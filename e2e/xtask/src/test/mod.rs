@@ -1,4 +1,4 @@
-//! All tests of the workspace, and a closing summary that says what ran, how long, and what was skipped.
+//! `cargo xtask test`: runs all tests of the workspace, and ends with a summary of what ran, for how long, and what was skipped.
 
 mod programs;
 mod summary;
@@ -33,7 +33,7 @@ pub(crate) struct Args {
     e2e: bool,
 }
 
-/// Builds, runs, counts.
+/// Builds and runs the tests, and prints the summary.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let started = Instant::now();
     say("Building the programs and all tests in debug (some minutes the first time, seconds later).");
@@ -42,8 +42,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         (_, true) => vec!["--package", E2E],
         _ => vec!["--workspace"],
     };
-    // Where it can be, the same packages are selected as below, so that features are resolved once and nothing is
-    // compiled twice.
+    // Build with the same package selection as the tests where possible, so that features are resolved once and nothing is compiled twice.
     let to_build =
         if args.e2e { vec!["--workspace", "--bins"] } else { [&to_run[..], &["--all-targets"]].concat() };
     run_command(workspace.cargo(["build"]).args(to_build))?;

@@ -1,4 +1,4 @@
-//! Runs the test programs that cargo has built, side by side: many of them wait more than they work.
+//! Builds the test binaries for `cargo xtask test` and runs several in parallel, because many of them wait more than they work.
 
 use std::io::{BufRead as _, BufReader, PipeReader};
 use std::path::{Path, PathBuf};
@@ -19,15 +19,16 @@ const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
 const WAITING_PROGRAM: &str = "operator (tests/)";
 /// How many of its tests run at once for each processor. Guess: with 4, some missed their deadlines on busy processors.
 const WAITING_TESTS_PER_PROCESSOR: usize = 3;
-/// API servers, kubectl and Helm take a third of the tests' processor time. With this they collect garbage less often than by Go's default.
+/// The value of `GOGC`. API servers, kubectl and Helm take a third of the tests' processor time; with this they collect garbage less often
+/// than by Go's default.
 const GO_HEAP_GROWTH_PERCENT: &str = "400";
-/// Lines read ahead.
+/// Capacity of the queue of output lines between the reading thread and its consumer.
 const LINES_QUEUED_MAX: usize = 1024;
 
 /// One test program.
 #[derive(Debug)]
 pub(super) struct Program {
-    /// `sorcha_peer`, `chaos (tests/)`.
+    /// Its name in reports, such as `sorcha_peer` or `chaos (tests/)`.
     pub(super) name: String,
     path: PathBuf,
     /// Folder of its package, in which cargo runs it.
@@ -40,7 +41,7 @@ pub(super) struct Run {
     pub(super) name: String,
     pub(super) lines: Vec<String>,
     pub(super) took: Duration,
-    /// It ended with 0.
+    /// Whether its exit code was 0.
     pub(super) is_ok: bool,
 }
 
@@ -50,7 +51,7 @@ pub(super) fn build(workspace: &Workspace, packages: &[&str]) -> Result<Vec<Prog
     let messages = output(cargo.args(packages))?;
     let programs = messages.lines().filter_map(|line| program(&serde_json::from_str(line).ok()?));
     let mut programs: Vec<Program> = programs.collect();
-    // The longest begin first, so that none runs alone at the end: they are under `tests/`.
+    // Start the slowest programs, those under `tests/`, first, so that none runs alone at the end.
     programs.sort_by_key(|program| (program.name != WAITING_PROGRAM, !program.name.ends_with("(tests/)")));
     Ok(programs)
 }
@@ -108,7 +109,7 @@ pub(super) fn run_to_end(name: String, mut command: Command) -> Result<Run> {
     let (reader, writer) = std::io::pipe().context("no pipe for the tests' output")?;
     command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
     let mut child = command.spawn().with_context(|| format!("{name} does not start"))?;
-    // The command holds the pipe's writing end, and the reader waits until all of these are closed.
+    // `command` still holds the pipe's write ends, and the reader sees the end of the output only once all are closed.
     drop(command);
     let lines = collect_lines(&mut child, &read_lines(reader));
     let is_ok = child.wait().is_ok_and(|status| status.success());

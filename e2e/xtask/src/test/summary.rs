@@ -1,7 +1,7 @@
-//! Reads the output of test programs and counts.
+//! Parses the output of the test binaries, and makes the closing summary of `cargo xtask test`: passed, failed and skipped tests.
 //!
-//! A test that cannot run here prints `SKIPPED: <test>: <reason>`, past the harness's capture, and passes; it is
-//! counted as skipped. So is one that is `#[ignore]`d.
+//! A test that cannot run on this machine prints `SKIPPED: <test>: <reason>`, bypassing the harness's output capture, and passes. It is
+//! counted as skipped, and so is a test with `#[ignore]`.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ struct Count {
     skipped: u64,
 }
 
-/// Results of all.
+/// Results of all test programs.
 #[derive(Debug, Default)]
 pub(super) struct Summary {
     /// Name, results and duration, in the order in which they ended.
@@ -56,7 +56,7 @@ impl Summary {
                 }
             }
         }
-        // The harness counts them as passed.
+        // The harness counts the tests that printed `SKIPPED` as passed.
         total.passed = total.passed.saturating_sub(skipped);
         total.skipped += skipped;
         if results == 0 || !run.is_ok && total.failed == 0 {
@@ -119,9 +119,9 @@ fn excerpt(lines: &[String]) -> Vec<String> {
     lines
 }
 
-/// `test result: ok. 3 passed; 0 failed; 1 ignored; …`
+/// Parses the harness's line `test result: ok. 3 passed; 0 failed; 1 ignored; …`.
 fn result(line: &str) -> Option<Count> {
-    // A test that writes past the harness may leave its last line open.
+    // Search the whole line: a test that bypasses the output capture may have printed text without a newline before it.
     let (_, rest) = line.split_once("test result: ")?;
     let number = |word: &str| {
         let before = rest.split(word).next()?.trim_end();

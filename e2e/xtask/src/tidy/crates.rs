@@ -1,4 +1,5 @@
-//! Which crates may depend on which, and which dependencies a crate must not reach.
+//! The dependency rules of `cargo xtask tidy`: a crate may depend only on crates of lower layers, and must not pull in the libraries that
+//! `NEVER` bans for it, even indirectly.
 //!
 //! The layers are those of the table in ARCHITECTURE.md, "Crates".
 
@@ -39,7 +40,7 @@ const NEVER: [(&[&str], &[&[&str]]); 10] = [
         &[NETWORK, CLUSTER_CLIENT, DATABASE],
     ),
     (&["sorcha-peer-sim", "sorcha-operator-sim"], &[NETWORK, CLUSTER_CLIENT, DATABASE]),
-    // Part of both programs.
+    // Linked into both the peer and the operator.
     (
         &["sorcha-web", "sorcha-cli", "sorcha-client", "sorcha-tls"],
         &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE],
@@ -50,9 +51,9 @@ const NEVER: [(&[&str], &[&[&str]]); 10] = [
         &[DATABASE],
     ),
     (&["sorcha-peer"], &[CLUSTER_TYPES, CLUSTER_CLIENT]),
-    // Its only state is that of the peer and of Sorcha.
+    // The bridge stores nothing itself: its state is in the peer and in the Sorcha installation.
     (&["sorcha-bridge"], &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE]),
-    // Builds in seconds.
+    // xtask must build in seconds.
     (&["xtask"], &[NETWORK, CLUSTER_TYPES, DATABASE, &["serde-saphyr"]]),
     (&["sorcha-e2e", "sorcha-fuzz"], &[]),
 ];
@@ -65,7 +66,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let mut violations = Vec::new();
     for package in metadata["packages"].as_array().context("cargo metadata lists no packages")? {
         let manifest = std::fs::read_to_string(text(package, "manifest_path"))?;
-        // All that it pulls in when it is built alone, with the features that it asks for itself.
+        // List all that the crate pulls in when it is built alone, with the features that it asks for itself.
         let args = ["tree", "--package", text(package, "name"), "--edges", "normal,no-proc-macro"];
         let tree = output(workspace.cargo(args).args(["--prefix", "none", "--format", "{p}"]))?;
         violations.extend(check_package(package, &manifest, &tree, &layers(&architecture)));

@@ -1,4 +1,5 @@
-//! Rules for a single Rust file: length, opening comment, no unfinished work, no lint disabled without a reason.
+//! The rules of `cargo xtask tidy` for a single Rust file: length, opening comment, no unfinished work, no commented-out code, no lint
+//! disabled without a reason.
 
 use super::source::{Source, has_word};
 
@@ -8,7 +9,7 @@ pub(super) const LINES_LONG: usize = 400;
 /// A longer file gives its reason in a line `//! Size: …`.
 const LINES_MAX: usize = 600;
 
-/// It only dispatches inputs to subsystems. Its limit has no exception.
+/// The core's top-level file, which must only dispatch inputs to subsystems. No stated reason lifts its line limit.
 const DISPATCHER: &str = "peer/core/src/peer.rs";
 const DISPATCHER_LINES_MAX: usize = 400;
 

@@ -1,5 +1,5 @@
-//! Rules for imports (ARCHITECTURE.md, invariant 7): no cycles between the modules of a crate, and a subsystem of peer/core imports
-//! only those below it.
+//! The import rules of `cargo xtask tidy` (ARCHITECTURE.md, invariant 7): no cycles between the modules of a crate, and a subsystem of
+//! peer/core imports only the subsystems that `SUBSYSTEMS` allows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,10 +68,10 @@ fn reaches(edges: &BTreeMap<(&str, &str), &str>, from: &str, to: &str) -> bool {
     seen.contains(to)
 }
 
-/// Imports of a file by paths that begin with `crate` or `super`, but for tests and documentation.
+/// A file's imports by paths that begin with `crate` or `super`, except those in tests and documentation.
 fn find_imports(source: &Source) -> Vec<Import> {
     let path = source.path.trim_end_matches(".rs").split_once("/src/");
-    // The root declares all modules.
+    // Skip the crate root, which declares all modules.
     let Some((folder, path)) = path.filter(|(_, path)| !["lib", "main"].contains(path)) else {
         return Vec::new();
     };

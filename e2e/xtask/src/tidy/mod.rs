@@ -1,4 +1,4 @@
-//! Checks the rules of ARCHITECTURE.md and CONTRIBUTING.md. Each violation is a sentence with its place and what to do.
+//! `cargo xtask tidy`: checks the rules of ARCHITECTURE.md and CONTRIBUTING.md. Each violation is a sentence with its place and its fix.
 //!
 //! Reads the repository's files and cargo's description of it; compiles nothing.
 
@@ -27,7 +27,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let files = output(&mut git).context("tidy needs git and a clone, not an unpacked archive")?;
     let mut sources = Vec::new();
     for path in files.lines() {
-        // Images are no text, and a deleted file is listed until that is committed.
+        // Skip what cannot be read as text: images, and deleted files that git lists until the deletion is committed.
         let Ok(text) = std::fs::read_to_string(root.join(path)) else { continue };
         violations.extend(texts::check(root, path, &text));
         if Path::new(path).extension() == Some("rs".as_ref()) {

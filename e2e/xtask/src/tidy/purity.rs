@@ -1,4 +1,5 @@
-//! The pure crates call no clock, entropy, environment, file, socket or thread (ARCHITECTURE.md, invariant 1).
+//! A rule of `cargo xtask tidy`: the crates that must be deterministic ("pure") use no clock, entropy, environment, file, socket or thread
+//! (ARCHITECTURE.md, invariant 1). It searches their code for the banned names.
 //!
 //! `crates.rs` checks the same of their dependencies.
 
@@ -27,7 +28,7 @@ const BANNED: [(&[&str], &str); 6] = [
 /// Allows a hash map on this line or the next.
 const NEVER_ITERATED: &str = "// tidy: never iterated";
 
-/// Names of impure things in what ships.
+/// One violation for each banned name in the non-test code of a pure crate's file.
 pub(super) fn check(source: &Source) -> Vec<String> {
     if !PURE.iter().any(|pure| source.path.starts_with(pure)) {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! A Rust file, taken apart into code and comments.
+//! Splits a Rust file into code and comments, so that the rules of `cargo xtask tidy` can search one without matching the other.
 
 use std::ops::Range;
 
@@ -8,14 +8,14 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 /// A file and its parts. In each part blanks stand in place of everything else, so that lines and columns are those of the text.
 #[derive(Debug)]
 pub(super) struct Source {
-    /// From the root of the repository.
+    /// The path, relative to the root of the repository.
     pub(super) path: String,
     pub(super) text: String,
-    /// Without literals.
+    /// The code without comments and literals.
     pub(super) code: String,
     /// The code without what is compiled for tests or documentation only.
     pub(super) shipped_code: String,
-    /// With their slashes.
+    /// The comments, with their delimiters.
     pub(super) comments: String,
 }
 

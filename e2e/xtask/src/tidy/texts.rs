@@ -1,4 +1,5 @@
-//! Rules for every text file: no path of one machine, links that lead somewhere, a changelog that is kept.
+//! The rules of `cargo xtask tidy` for every text file: no absolute path that exists on one machine only, no broken relative link in
+//! Markdown, and a section for unreleased changes in the changelog.
 
 use std::path::Path;
 

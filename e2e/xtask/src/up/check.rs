@@ -1,4 +1,5 @@
-//! `up --check`: what the README promises, done once, with one line of results.
+//! `cargo xtask up --check`: a smoke test of what the README promises. It starts a network, submits transactions, kills a peer and waits
+//! for its return, restarts the network, and prints one line of timings.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,10 +12,10 @@ use super::network::{Network, Peer};
 use crate::processes;
 use crate::shell::{complain, say};
 
-/// A network that has been built before is linked again within this (limit of this version).
+/// At its second start a network must be fully linked within this time (limit of this version).
 const LINKED_AGAIN_MAX: Duration = Duration::from_secs(3);
 
-/// Transactions whose way to all peers is timed.
+/// Number of transactions whose spread to all peers is timed.
 const TIMED: usize = 20;
 
 /// Runs the check. Its temporary directory is kept after a failure, with the logs of all peers.
@@ -67,7 +68,7 @@ fn wait_until_held(network: &Network, peers: &[Peer], id: &str) -> Result<()> {
     })
 }
 
-/// From before a submission over REST until the last peer serves the transaction, sorted.
+/// The sorted times from a submission over REST until the last peer serves the transaction.
 fn time_spread(network: &Network, peers: &[Peer]) -> Result<Vec<Duration>> {
     let mut times = Vec::with_capacity(TIMED);
     for number in 0..TIMED {
@@ -82,7 +83,8 @@ fn time_spread(network: &Network, peers: &[Peer]) -> Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// Kills the last peer and submits at the first; how long until the killed one is back with everything.
+/// Kills the last peer and submits at the first. Returns the time until the killed peer is back and holds both the new transaction and the
+/// earlier one with the id `before`.
 fn kill_and_return(network: &Network, before: &str) -> Result<Duration> {
     let peers = network.peers()?;
     let (origin, victim) = (&peers[0], &peers[peers.len() - 1]);

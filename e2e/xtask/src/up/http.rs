@@ -1,6 +1,6 @@
-//! As much HTTP/1.1 as it takes to ask a peer's local API something (RFC 9112).
+//! A minimal HTTP/1.1 client (RFC 9112), with which `cargo xtask up --check` calls a peer's local REST API.
 //!
-//! One connection per request, answers with a known length or up to the end of the connection.
+//! Each request has its own connection, and the response is read until the server closes it.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-/// A local API that does not answer within this does not answer.
+/// Timeout for connecting, and for each read and write.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
-/// Bytes of an answer at most; status pages take less than a tenth.
+/// Size limit of a response; status pages take less than a tenth.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The JSON that the server answers, or an error with its status code. `request` is a method and a path: `GET /v1/status`.

@@ -1,4 +1,5 @@
-//! A network of real peers on this machine: builds the programs, then hands over to `sorcha-operator local`.
+//! `cargo xtask up`: runs a network of real peers on this machine. It builds the programs, then hands over to `sorcha-operator local`,
+//! which starts the peers as processes.
 
 mod check;
 mod http;
@@ -46,7 +47,7 @@ pub(crate) struct Args {
 const PEER: &str = "sorcha-peer";
 const OPERATOR: &str = "sorcha-operator";
 
-/// Builds, then runs or checks.
+/// Builds the programs, then runs the network or, with `--check`, tests it.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     // A relative path is meant from the caller's directory, the default from the top of the clone.
     let is_default = args.file.as_os_str() == QUICKSTART && !args.file.exists();
@@ -74,7 +75,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     Err(error).with_context(|| format!("{OPERATOR} does not start"))
 }
 
-/// The operator's local mode, over a manifest.
+/// The command that runs a manifest in the operator's local mode.
 fn operator_command(programs: &Path, manifest: &Path, state: &Path) -> Command {
     let mut operator = Command::new(programs.join(OPERATOR));
     operator.arg("local").arg("--file").arg(manifest).arg("--state-dir").arg(state);
@@ -82,7 +83,7 @@ fn operator_command(programs: &Path, manifest: &Path, state: &Path) -> Command {
     operator
 }
 
-/// Builds the programs; answers where they are.
+/// Builds the programs and returns their directory.
 fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
     let (profile, directory) = match args {
         Args { release: true, .. } => ("release", "release"),
@@ -95,7 +96,7 @@ fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
     let mut build =
         workspace.cargo(["build", "--profile", profile, "--package", PEER, "--package", OPERATOR]);
     if profile == "light" {
-        // Without the Kubernetes client and an allocator in C: half of the time.
+        // Leaving out the Kubernetes client and the C allocator halves the build time.
         build.arg("--no-default-features");
     }
     run_command(&mut build)?;

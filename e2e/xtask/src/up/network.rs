@@ -1,4 +1,5 @@
-//! A network under the operator's local mode, as seen from outside: the operator's files, and its peers' REST APIs.
+//! Starts, observes and stops a network for `cargo xtask up --check`. `sorcha-operator local` runs the peers as processes of this machine;
+//! this module sees them only through the operator's files and the peers' REST APIs.
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -14,16 +15,16 @@ use super::{OPERATOR, PEER, http, operator_command};
 use crate::processes;
 use crate::shell::{output, retry};
 
-/// From the start to all peers linked, and every other wait for the network.
+/// Timeout for all peers to link after the start, and for every other wait for the network.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The operator's deadline for stopping its peers is 10 s each, all at once.
 const STOP_MAX: Duration = Duration::from_secs(30);
 
-/// Between two looks at the peers: the precision of all times that are measured.
+/// The polling interval, and so the precision of all measured times.
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// One peer by `endpoints.json`.
+/// One peer, as the operator lists it in `endpoints.json`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Peer {
     pub(super) name: String,
@@ -67,7 +68,7 @@ impl Network {
         Ok(Self { operator, started, programs, state, errors })
     }
 
-    /// Looks until there is something to see. Fails at once where the operator has ended or a peer cannot be started.
+    /// Polls `look` until it returns a value, for at most `WAIT_MAX`. Fails at once if the operator has ended or a peer cannot be started.
     pub(super) fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
         let began = Instant::now();
         loop {
@@ -102,7 +103,7 @@ impl Network {
         Ok(peers.iter().map(peer).collect())
     }
 
-    /// Waits until every peer says that it is linked to all others; how long after the start that was.
+    /// Waits until every peer says that it is linked to all others. Returns the time since the operator's start.
     pub(super) fn wait_until_linked(&self) -> Result<Duration> {
         self.wait_for("all peers are linked to one another", || {
             let peers = self.peers().ok()?;
@@ -113,7 +114,7 @@ impl Network {
         })
     }
 
-    /// Submits a text by the command line, as the README says; its id.
+    /// Submits a text through the command line, as the README describes. Returns the transaction's id.
     pub(super) fn submit_by_cli(&self, peer: &Peer, text: &str) -> Result<String> {
         let mut submit = Command::new(self.programs.join(PEER));
         submit.arg("--endpoints").arg(self.endpoints_file()?);

@@ -1,4 +1,5 @@
-//! The properties that must hold at every step, or after the last disturbance.
+//! The checks of the operator simulator: no pod or volume is removed with the only copy of a transaction, peers keep their way of getting
+//! certificates, the status conditions are true, and the network recovers after the last disturbance.
 
 use sorcha_crds::{Delivery, Pool};
 use sorcha_operator_plan::names;
@@ -33,7 +34,7 @@ impl World {
         }
     }
 
-    /// Called when a pod is deleted for good.
+    /// Called when a pod is deleted for good. Reports a violation if its volume has the only copy of a transaction.
     pub(crate) fn check_removed(&mut self, pod: &Pod) {
         let Some(claim) = self.cluster.claim_of(pod).filter(|claim| !claim.is_deleting) else { return };
         let alone = self.cluster.held_alone(&self.ledger, claim.volume).count();
@@ -63,7 +64,7 @@ impl World {
         self.ledger.given_up.add(&lost);
     }
 
-    /// Called when a claim is deleted with its volume.
+    /// Called when a claim is deleted with its volume. Reports a violation if that has the only copy of a transaction.
     pub(crate) fn check_volume_deleted(&mut self, claim: &Claim) {
         let alone = self.cluster.held_alone(&self.ledger, claim.volume).count();
         if alone > 0 {

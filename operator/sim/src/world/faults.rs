@@ -1,4 +1,5 @@
-//! The faults of a run, and changes that people make to the network.
+//! What disturbs a simulated run: faults of nodes, pods and API requests, and changes that users make to the network's manifest or objects.
+//! `run` picks the disturbances at random and applies them with `World::disturb`.
 
 use clap::ValueEnum as _;
 use sorcha_crds::{Delivery, Pool, Size, SorchaPeerNetwork, SorchaPeerNetworkSpec};

@@ -1,4 +1,5 @@
-//! Simulates the peers: certificates, links, the exchange of transactions, and drains.
+//! A coarse model of the peer processes in the pods: they get certificates, link, accept and exchange transactions, and drain (accept
+//! nothing more and hand their transactions over to the peers that stay).
 
 use sorcha_crds::Delivery;
 
@@ -11,7 +12,7 @@ const CATCHING_UP_MS: i64 = 3_000;
 
 /// A peer that gets no certificate serves its applications after this time.
 const WITHOUT_CERTIFICATE_MS: i64 = 5_000;
-/// How recently a peer may have started to serve without the operator's last check of its pod noticing.
+/// A peer that started to serve within this time may have been missed by the operator's last check of its pod.
 const JUST_BEGUN_MS: i64 = 5_000;
 
 /// The process in a pod.
@@ -85,7 +86,7 @@ impl World {
         linked.collect()
     }
 
-    /// Peers that wait for a certificate ask for it, and all follow the network's root.
+    /// Peers without a certificate ask for one, and all peers pick up changes of the network's root certificate.
     fn certify_peers(&mut self) {
         let Some(authority) = self.cluster.authority.clone() else { return };
         let pods: Vec<Pod> =
@@ -136,7 +137,7 @@ impl World {
         is_asked_for || is_kept
     }
 
-    /// Peers that this one is linked to.
+    /// Number of peers that the peer in this pod is linked to.
     pub(crate) fn links_of(&self, pod: Uid) -> usize {
         self.linked().iter().filter(|(other, _)| *other != pod).count()
     }

@@ -1,4 +1,6 @@
-//! The properties that must hold after all faults have ended and enough time has passed.
+//! The checks that must pass after all faults have ended and enough time has passed: stores are equal, no acknowledged transaction is lost,
+//! and outboxes (accepted transactions that no other peer is known to hold) are empty. Also `watch`, the periodic check for unanswered
+//! effects and oversized collections.
 
 use sorcha_peer_core::types::{TxId, WallTime};
 
@@ -23,7 +25,7 @@ fn counted(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
     machines.iter().filter(|machine| counts(machine))
 }
 
-/// Those of them that hold all open registers.
+/// The counted machines that hold all open registers ("full" peers, as opposed to partial ones).
 fn full(machines: &[Machine]) -> impl Iterator<Item = &Machine> {
     counted(machines).filter(|machine| !machine.holds.is_partial())
 }
@@ -42,7 +44,7 @@ impl Checker {
             - entries.iter().filter(|entry| self.secrecy.register_of(&entry.id).is_some()).count() as u64
     }
 
-    /// The first thing that does not hold yet of private registers and partial peers.
+    /// The first property of private registers or partial peers that does not hold yet.
     fn find_unsettled(&self, at: Micros, machines: &[Machine]) -> Option<Finding> {
         let settlement = Settlement { at, machines: counted(machines).collect() };
         let find_loss = || {

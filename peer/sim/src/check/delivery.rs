@@ -1,4 +1,6 @@
-//! Checks that one subscriber gets every transaction once and in order, and that the gaps reported to it are real.
+//! Checks that one subscriber gets every transaction once and in order, and that the gaps reported to it are real. `Checker` keeps one
+//! `Delivery` per peer. A position is a transaction's place in the order of arrival at that peer; the cursor is the subscriber's durable
+//! record of the positions that it has acknowledged.
 
 use std::collections::BTreeSet;
 
@@ -22,7 +24,7 @@ pub(super) struct Delivery {
     /// Position of the durable cursor.
     cursor: u64,
     order: OrderChecker,
-    /// The positions that are known to be set aside.
+    /// The positions whose transactions are known to be set aside, because a declaration made them invalid.
     hidden: BTreeSet<u64>,
 }
 
@@ -99,7 +101,7 @@ impl Delivery {
         wrong.map(|what| (Property::DeliveredInOrder, format!("{id}, number {position}, {what}")))
     }
 
-    /// Checks the cursor after the store has committed a batch of writes. Returns a transaction that it skipped.
+    /// Checks the cursor after the store has committed a batch of writes. Returns a message if the cursor skipped a transaction.
     pub(super) fn check_commit(&mut self, at: Micros, store: &Store) -> Option<String> {
         self.note_set_aside(store);
         self.order.committed(at, store);

@@ -1,6 +1,8 @@
-//! What must hold of private registers and partial peers after all faults have ended.
+//! The checks of private registers and partial peers that must pass after all faults have ended. A private register is a series of
+//! transactions that only its members get; its declaration is the signed history of its members, writers and owners. A partial peer holds
+//! only some of the open registers.
 //!
-//! No peer knows the whole truth of a register, so each member is compared with those that it takes for members.
+//! No peer has an authoritative member list, so each member is compared with the peers that its own declaration lists as members.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ pub(super) fn allows(declaration: &Declaration, header: &Header) -> bool {
     origin.and_then(|origin| declaration.last_valid(origin)).is_some_and(|last| header.number() <= last)
 }
 
-/// Whether a peer has saved a declaration that would tell another that it is no member.
+/// Whether peer `at` has saved a declaration that would tell peer `of` that `of` is not a member.
 fn has_notice(at: &Machine, of: &Machine, id: RegisterId) -> bool {
     let (Some(ours), Some(theirs)) = (at.disk.store.registers.get(&id), of.disk.store.registers.get(&id))
     else {
@@ -34,7 +36,7 @@ fn has_notice(at: &Machine, of: &Machine, id: RegisterId) -> bool {
     ours.removal_of(uri).is_some() || theirs.declarations.current().iter().any(is_void)
 }
 
-/// The machines that stay, at one moment.
+/// The honest machines that have not left, at the virtual time `at`.
 #[derive(Debug)]
 pub(super) struct Settlement<'a> {
     pub(super) at: Micros,
@@ -61,7 +63,7 @@ impl Settlement<'_> {
         }
     }
 
-    /// Before this, retention may have removed transactions of the register at some peer.
+    /// The publication time before which retention may have removed transactions of the register at some peer.
     fn floor(&self, declaration: &Declaration) -> WallTime {
         let now = self.machines.iter().map(|machine| machine.now(self.at).wall).max().unwrap_or_default();
         WallTime::from_unix_ms(
@@ -104,7 +106,7 @@ impl Settlement<'_> {
         None
     }
 
-    /// Finds a change by a present owner that is on its disk and does not count.
+    /// Finds a membership change that a current owner signed and a peer has on its disk, but that the peer does not apply.
     pub(super) fn find_lost_change(&self) -> Option<Finding> {
         for machine in &self.machines {
             for (id, saved) in &machine.disk.store.registers {
@@ -175,7 +177,7 @@ impl Settlement<'_> {
         (!is_returned).then(|| (Property::ReturnedToOutbox, vec![peer], detail))
     }
 
-    /// Finds a partial peer and a full one that differ in one of the former's registers, from `floor` on.
+    /// Finds a partial peer that differs from a full peer in the registers that the partial one holds, from time `floor` on.
     pub(super) fn find_unequal_part(&self, floor: WallTime) -> Option<Finding> {
         let full = self.machines.iter().find(|machine| !machine.holds.is_partial())?;
         self.machines.iter().filter(|machine| machine.holds.is_partial()).find_map(|partial| {
@@ -197,7 +199,7 @@ impl Settlement<'_> {
     }
 }
 
-/// What a peer has saved of a register, in short: each declaration with its roles, and then those that it acts on.
+/// Describes a register at a peer: each saved declaration with its roles, then the declaration that the peer acts on.
 fn describe(machine: &Machine, id: &RegisterId) -> String {
     let short = |uri: &str| uri.rsplit(['-', '/']).next().unwrap_or(uri).parse().unwrap_or(-1);
     let roles = |one: &Declaration| {

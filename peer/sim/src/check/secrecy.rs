@@ -1,4 +1,6 @@
-//! Inspects every frame for anything of a private register that its receiver must not learn.
+//! Inspects every frame that an honest peer sends for leaks of a private register (a series of transactions that only its members get). A
+//! frame may name the register or its transactions only if the sender considers the receiver a member. Exceptions: repeating what the
+//! receiver named first, telling it of its removal, and cancelling chunks that it was promised.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,7 +24,7 @@ enum Secret {
 #[derive(Debug)]
 struct Mention {
     secret: Secret,
-    /// The frame does not say that the sender has it, so it may repeat what the receiver has said.
+    /// True if the frame only asks for the secret or denies having it. That is no leak if the receiver named it first.
     may_echo: bool,
 }
 
@@ -32,17 +34,17 @@ pub struct Secrecy {
     /// In the order of signing.
     transactions: Vec<(TxId, RegisterId)>,
     register_of: BTreeMap<TxId, RegisterId>,
-    /// The short ids of the first so many transactions, by salt.
+    /// By salt: how many of `transactions` are indexed so far, and their ids by short id.
     short_ids: BTreeMap<u64, (usize, BTreeMap<[u8; 8], TxId>)>,
-    /// Sender, receiver and secret.
+    /// Which sender has named which secret to which receiver, as (sender, receiver, secret).
     said: BTreeSet<(usize, usize, Secret)>,
-    /// By peer and register, the declarations that the peer has sent by which it is a member.
+    /// By peer and register: the declarations that the peer has sent and that list it as a member.
     believed: BTreeMap<(usize, RegisterId), Vec<Arc<Declaration>>>,
     /// Link ends at which a hello was sent.
     greeted: BTreeSet<LinkId>,
     /// The private registers that pending store queries are about.
     summarized: BTreeMap<(usize, OpId), Vec<RegisterId>>,
-    /// Those of the query whose answer is being handled; the fingerprints that are sent now cover them.
+    /// The private registers of the store query whose answer is being handled; the fingerprints that are sent now cover them.
     summarizing: Vec<RegisterId>,
 }
 
@@ -234,8 +236,8 @@ fn is_sum_of_some(total: u64, parts: &[u64]) -> bool {
     is_sum_of_some(total.wrapping_sub(*first), rest) || is_sum_of_some(total, rest)
 }
 
-/// Whether a declaration may be sent to a peer to tell it that it is no member. `believed`: the declarations that it has sent by
-/// which it is one.
+/// Whether `sent` may go to the peer `uri` to tell it that it is not a member. `known`: the sender's declaration. `believed`: the
+/// declarations that `uri` has sent and that list it as a member.
 fn tells_of_removal(
     sent: &Declaration,
     known: &Declaration,
@@ -250,7 +252,7 @@ fn tells_of_removal(
         sent.number == removal.number && sent.signer == removal.by
             || sent.number < removal.number && sent.has(uri, Role::Member)
     });
-    // A peer that knows that its remover is no owner any more needs another owner's word.
+    // A peer that knows that its remover is no longer an owner accepts the removal only from another owner.
     let refuses_remover = removal
         .is_some_and(|removal| believed.iter().any(|one| one.changes(&removal.by, Role::Owner).len() > 1));
     is_notice

@@ -4,7 +4,8 @@
 //! in the order of their numbers. A transaction that arrives before its predecessors waits for them, for 10 s. Then the predecessors
 //! are reported as missing; if they arrive after all, they are delivered marked as late.
 //!
-//! The checks use only the deliveries, the disk and the virtual time.
+//! The checks use only the deliveries, the disk and the virtual time. An origin is the peer that signed a transaction; it numbers its
+//! transactions anew in each incarnation (start). A position is a place in the order of arrival at the subscriber's peer.
 
 use std::collections::BTreeMap;
 

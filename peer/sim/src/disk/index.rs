@@ -1,4 +1,5 @@
-//! A disk's transaction keys in reconciliation order, and range queries over them.
+//! The keys of a simulated disk's transactions, sorted by publication time and id. It answers the range queries of reconciliation, in which
+//! two peers compare fingerprints (sums of ids) of key ranges to find the transactions that one of them lacks.
 
 use sorcha_peer_core::envelope::SyncKey;
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
@@ -63,7 +64,7 @@ impl Index {
     }
 }
 
-/// Answers one query about the transactions at these sorted places.
+/// Answers one query about the transactions with these sorted keys.
 pub(super) fn view_of_places(places: &[SyncBound], query: &RangeQuery) -> RangeView {
     let sum = |places: &[SyncBound]| {
         let mut sum = Fingerprint::default();

@@ -1,4 +1,4 @@
-//! A peer's disk: what was written is safe only once a group has been committed and synced.
+//! A peer's simulated disk. Writes are queued and then committed together as a group; only a committed write is sure to survive a crash.
 //!
 //! It behaves as the real store does towards the core (one writer, group commit, atomic groups, one order of
 //! arrival, cursors) and can be slow, full, fail, lose power, or be replaced by an older copy. It knows nothing of the
@@ -78,7 +78,7 @@ pub struct Disk {
     pub backup: Option<Box<Store>>,
     /// The fault injected into its driver, if any.
     injected: Option<InjectedFault>,
-    /// With [`InjectedFault::OmittedSync`]: what has really reached the disk, and commits since.
+    /// With [`InjectedFault::OmittedSync`]: what has really reached the disk, and the number of commits since then.
     reached: Box<Store>,
     unreached: u32,
 }
@@ -110,7 +110,7 @@ impl Disk {
         let (mut new, mut done) = (Vec::new(), Vec::new());
         for write in std::mem::take(&mut self.syncing) {
             match &write {
-                // Retention has removed it since the peer loaded it.
+                // Retention has removed the transaction since the peer loaded it.
                 Write::Replace { op, envelope } if !self.store.holds(&envelope.id()) => {
                     let fault =
                         StoreFault::Refused(format!("transaction {} is not held any more", envelope.id()));

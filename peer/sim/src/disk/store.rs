@@ -1,4 +1,5 @@
-//! What is durable on a disk, and how writes and retention change it.
+//! The durable content of a simulated disk (transactions, their order of arrival, the outbox, private registers), and how writes and
+//! retention change it. `Disk` applies committed writes here; the core's reads and the checker are answered from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,7 +62,7 @@ pub enum Write {
 pub struct Arrived {
     /// The id of the transaction.
     pub id: TxId,
-    /// The peer that published it or, if it is numbered within its register, the [`stream_of`] both.
+    /// The peer that published it. If it is numbered within its register: the [`stream_of`] that peer and that register.
     pub origin: PeerId,
     /// Its incarnation and sequence.
     pub number: (u64, u64),

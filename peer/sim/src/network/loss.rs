@@ -1,4 +1,5 @@
-//! Loss and late arrival: frames shed by a full queue, and segments that TCP retransmits.
+//! Two kinds of loss on the simulated network: an overloaded sender sheds (drops) a whole frame, or TCP loses a segment and retransmits it,
+//! so that the frame arrives late.
 
 use sorcha_peer_core::message::Message;
 

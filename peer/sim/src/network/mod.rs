@@ -88,7 +88,7 @@ struct End {
     stalled: u32,
 }
 
-/// The two links that carry a relayed one.
+/// The two direct links that carry a relayed link: dialler to relay, and acceptor to relay.
 #[derive(Debug)]
 struct Carriers {
     /// The ends at the dialler and at the acceptor; their opposites are at the relay.
@@ -198,8 +198,8 @@ impl Network {
         self.relayed.get(&LinkId(end.0 & !1))
     }
 
-    /// Breaks the relayed links that a link has carried until it was closed at this end. Returns their ends that learn of it, each
-    /// with the delay: the one at the same peer, or the far one if that peer is the relay and `is_running`.
+    /// Breaks the relayed links that were carried by the link just closed at the end `closed`. Returns the relayed ends to notify, each
+    /// with its delay: the end at the closing peer, or the far end if the closing peer is the relay and `is_running`.
     pub fn break_carried(&mut self, closed: LinkId, is_running: bool) -> Vec<(Micros, LinkId)> {
         let mut told = Vec::new();
         for (link, Carriers { ends, is_broken }) in &mut self.relayed {

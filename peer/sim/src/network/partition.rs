@@ -1,4 +1,4 @@
-//! Which peers cannot reach which for a while.
+//! A partition of the simulated network: which peers cannot reach which while it lasts.
 
 /// The sides of a partition; peers on different sides cannot reach each other.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,4 +1,5 @@
-//! Runs cells, some in parallel, and compares their metrics with their thresholds.
+//! Runs the cells of the `reach` scenario files, some in parallel, and compares their metrics with their thresholds ("bars"). A cell is one
+//! scenario at one network size and one delay, run with several seeds.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};

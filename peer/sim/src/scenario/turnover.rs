@@ -1,4 +1,5 @@
-//! Churn: peers that join and leave.
+//! Churn for the `reach` and `discovery` scenarios: at a fixed interval a random peer leaves or dies, and a new one joins. `audience` says
+//! which peers must get a transaction despite the churn.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Opens and ends links, direct and relayed, and hands what arrives on them to the peers.
+//! The part of `World` that opens and closes simulated links, direct or through a relaying peer, and hands what arrives on them to the
+//! peers. A `LinkId` names one end of a link; `Network::other` gives the peer at the opposite end.
 
 use sorcha_peer_core::event::{DialError, Input, LinkOrigin, TransportKind};
 use sorcha_peer_core::message::Message;
@@ -43,7 +44,7 @@ impl World {
                 self.trace.add(self.now, Mark::Frame, peer, detail);
                 self.ledger.on_arrived(peer, &frame.message);
                 let honest = self.machines[sender].adversary.is_none();
-                // An old version does not take the acknowledgement of a partial peer for a promise.
+                // An older version does not treat a partial peer's acknowledgement as a promise that the transaction is stored.
                 let promises = !self.machines[sender].is_old || !self.machines[peer].holds.is_partial();
                 if let Some(checker) = self.checker.as_mut().filter(|_| honest && promises) {
                     checker.on_frame(link, &frame);

@@ -1,4 +1,5 @@
-//! Starts each peer's subscriber and passes its events to the checker.
+//! The part of `World` that runs each peer's subscriber (the simulated application that reads transactions): passes its events to the
+//! checker, and writes its acknowledgements to the disk.
 
 use super::{LifeEvent, World};
 use crate::check::counts;

@@ -1,4 +1,5 @@
-//! How fast, and at what cost, transactions reach all peers: the figures of docs/internals/benchmarks.md.
+//! The `reach` scenario: how fast, and at what cost, transactions reach all peers. A run links the peers, applies the faults, warms up, and
+//! then submits the measured transactions at fixed intervals. Its results are in docs/internals/benchmarks.md.
 
 mod faults;
 pub mod report;
@@ -167,7 +168,7 @@ impl Reach {
         if !self.heartbeat && self.faults.churn_per_minute <= 0.0 {
             settings.config.heartbeat_interval = HEARTBEAT_NEVER;
         }
-        // The core spreads its rounds between half and one and a half of the interval.
+        // The longest time between two rounds of reconciliation: the core waits 0.5 to 1.5 times the interval.
         let round = settings.config.sync_interval.as_micros() as Micros * 3 / 2;
         let mut world = World::new(settings);
         self.start(&mut world);

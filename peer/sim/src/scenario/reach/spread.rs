@@ -1,4 +1,5 @@
-//! Evaluates the ledger: which peers held each transaction when, and at what cost.
+//! Computes the metrics of a `reach` run from the ledger (the run's raw statistics): how long transactions took to reach the peers
+//! (`Spread`), and how many frames and bytes that cost (`Stretches`).
 
 use std::collections::BTreeMap;
 
@@ -61,7 +62,7 @@ pub(super) struct Spread {
     pub(super) at_all: f64,
     /// Number of pairs (transaction, peer of its audience).
     pub(super) pairs: f64,
-    /// The same share over time: ms, share.
+    /// The share of delivered pairs over time: (ms, share).
     pub(super) over_time: Vec<(f64, f64)>,
 }
 

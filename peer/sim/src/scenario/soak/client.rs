@@ -1,4 +1,5 @@
-//! The simulated application: submits transactions, and retries with the same idempotency key if it got no answer.
+//! The simulated application of the `soak` scenario: submits transactions. When its peer restarts, it repeats submissions with the same
+//! idempotency key: those that were not accepted, and some that were.
 
 use rand::RngCore;
 use sorcha_peer_core::KnownRecords;

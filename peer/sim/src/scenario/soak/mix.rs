@@ -1,4 +1,5 @@
-//! The faults of a run and their rates: generated from a seed, or read from a file.
+//! The fault mix of a `soak` run: which faults are injected and how often. It is generated from a seed or read from a YAML file; `plan`
+//! turns it into a schedule.
 
 use std::path::PathBuf;
 

@@ -115,7 +115,7 @@ impl Soak {
         let references_after = Some(REFERENCES_AFTER);
         let retention_age = (mix.retention_seconds > 0).then(|| Duration::from_secs(mix.retention_seconds));
         let mut config = Config { references_after, retention_age, ..self.settings.config.clone() };
-        // The bodies here are small, and are to be exchanged all the same.
+        // Let peers exchange chunks with each other (swarm) even for the small bodies of this scenario.
         config.swarm_chunks_min = Some(0);
         config.trust_domains.extend(registers::DOMAINS.map(str::to_owned));
         if self.injected == Some(InjectedFault::UndeclaredPublished) {

@@ -1,4 +1,5 @@
-//! The schedule of actions on the world, derived from the seed and the mix before the run starts.
+//! The schedule of a `soak` run: timed submissions, faults and recoveries, derived from the seed and the mix (the rates of the faults)
+//! before the run starts. `play` executes it.
 
 use clap::ValueEnum;
 use rand::Rng;
@@ -241,7 +242,7 @@ impl Plan {
             restored.push(peer);
         });
         for peer in restored {
-            // Restart it at the end, unless another action already has.
+            // Restart the peer at the end, unless another action already has.
             self.start_again(self.length, peer);
         }
     }
@@ -262,7 +263,7 @@ impl Plan {
         self.each("soak bootstrap", mix.bootstrap_every_seconds, |plan, rng, at, peer| {
             let draw: u64 = rng.random();
             plan.act(at, Some("other bootstraps"), move |world, _| {
-                // One that exists, and one that does not.
+                // One address that exists, and one that does not.
                 let existing = address_of((draw % world.machines.len() as u64) as usize);
                 let addresses = vec![existing, Address::new("10.255.255.255:7450")];
                 world.tell(peer, Input::Bootstrap { addresses });

@@ -1,4 +1,5 @@
-//! Executes a plan: faults, then healing, then convergence, and optionally a peer that leaves.
+//! Executes one `soak` run: applies the scheduled faults, ends them all ("healing"), and waits until the peers' stores are equal
+//! ("convergence"). Depending on the run's `Mix`, it then removes a member from a private register, and lets a peer drain and leave.
 
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -199,7 +200,7 @@ fn leave(world: &mut World, client: &mut Client, seed: u64) {
     }
     let mut rng = random::child(seed, "soak leave", 0);
     let staying = world.machines.iter().filter(|machine| counts(machine) && machine.runs());
-    // The last member of a register that could take its transactions cannot drain.
+    // A peer cannot drain if one of its private registers has no other member to take its transactions.
     let staying = staying.filter(|machine| registers::can_hand_over(machine, &world.machines));
     let staying: Vec<usize> = staying.map(|machine| machine.number).collect();
     let Some(leaver) = staying.choose(&mut rng).copied().filter(|_| staying.len() > 2) else { return };

@@ -1,4 +1,5 @@
-//! Three organisations with their private registers, and the owners that create and change them.
+//! The private registers of a `soak` run: three organisations share three registers, whose owners create them and change their members at
+//! random. Only members get a private register's transactions; each change is a new signed declaration of members and roles.
 
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -143,8 +144,9 @@ impl Register {
             return;
         };
         let (peer, mut edit) = (machine.identity.uri.clone(), Edit::of(&known));
-        // Two owners that remove each other at the same time split the register (docs/internals/registers.md), so they have ranks.
-        // These hold for every peer that may own it, because the editor may not know yet that it does.
+        // Two owners that remove each other at the same time split the register (docs/internals/registers.md), so an editor never changes
+        // an owner with a lower rank number. This covers every member that may become an owner, because the editor may not know yet that it
+        // is one.
         let rank = |peer: usize| (peer as u64 / 3 + world.settings.seed / 3) % 3;
         if self.may_own(&peer) && edit.members.contains_key(&peer) && rank(machine.number) < rank(at) {
             return;
