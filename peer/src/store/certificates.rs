@@ -1,5 +1,8 @@
-//! The archive of signers' certificates. Each is stored once for all its transactions, with a copy that replaces it where the disk has
-//! damaged it. It stays while open transactions need it, which the floor tells, or private ones, which are counted.
+//! The archive of signers' certificates. Each certificate is stored once for all its transactions, plus a second copy against disk damage.
+//!
+//! A certificate stays while a transaction needs it. For transactions of open registers (which every peer may hold) the archive notes the
+//! last publication time, and `sweep` compares that with the floor, the time before which retention has removed them. Transactions of
+//! private registers (for members only) have no common floor, so the archive counts them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -81,8 +84,8 @@ impl<'txn> CertificateArchive<'txn> {
         Ok(())
     }
 
-    /// Removes certificates whose transactions are all open and older than `floor`, ms. Looks at a bounded number of them from `begin` on,
-    /// and continues at the first after the last. Returns where the next sweep begins.
+    /// Removes certificates whose transactions are all open and older than `floor`, ms. Looks at a bounded number of certificates, from the
+    /// digest prefix `begin` on, and wraps around at the end of the table. Returns where the next sweep begins.
     pub(super) fn sweep(&mut self, floor: u64, begin: u64) -> Result<u64, StorageError> {
         self.last_time = None;
         let mut first = [0; 32];

@@ -1,4 +1,9 @@
 //! `sorcha-peer store check`: verifies every row of a store and compares all tables with one another.
+//!
+//! The check runs offline on a read-only view of the database, with the journal (write-ahead log) replayed in memory, and collects faults
+//! in a `CheckReport`. The log holds the transactions by position (order of arrival); an "order" is an index of them by publication time.
+//! Open registers are those that every peer may hold, private ones have members. A private transaction is "set aside" while its register's
+//! declarations (signed lists of members and writers) do not allow it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -58,7 +63,7 @@ pub fn check(directory: &Path) -> Result<CheckReport, OpenError> {
 /// A running check.
 pub(super) struct Check {
     pub(super) report: CheckReport,
-    /// As the store has it; earlier layouts do not.
+    /// The counters from the `meta` table; `None` for layouts before `JOURNAL_SCHEMA`.
     state: Option<LogState>,
     /// The last assigned position.
     head: u64,
@@ -261,7 +266,7 @@ impl Check {
         Ok(())
     }
 
-    /// Compares the log with the indices of registers, and the transactions that are set aside with theirs.
+    /// Compares the log with the indices of registers, and the transactions that are set aside with their own indices.
     fn check_register_indices(&mut self, snapshot: &ReadTransaction) -> Result<(), DbError> {
         let Some(state) = self.state.filter(|_| self.report.layout >= REGISTERS_SCHEMA) else {
             return Ok(());

@@ -14,7 +14,8 @@ struct ChecksumField {
 /// The field's key and its eight bytes.
 pub(super) const FIELD_BYTES: usize = 9;
 
-/// Appends the checksum to a row. `place` seeds it, so that a row copied to another place does not match.
+/// Appends the checksum to a row. `place` (for a log entry its position) seeds the checksum, so that a row copied to another place does not
+/// match.
 pub(super) fn append(row: &mut Vec<u8>, place: u64) {
     let checksum = Some(compute(row, place));
     ChecksumField { checksum }.encode(row).expect("a vector has room");

@@ -1,6 +1,7 @@
-//! Counts the transactions that each cursor still has to deliver, by its filter.
+//! Counts the transactions that each cursor (a subscriber's stored place in the log) still has to deliver, by the subscriber's filter.
 //!
-//! The labels of the latest transactions are kept in memory. Earlier ones are counted without the filter.
+//! A filter matches a transaction's labels: its origin (the publishing peer) and its register. The labels of the latest transactions are
+//! cached in memory. Earlier transactions are counted without the filter, so the count may be too high.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -18,9 +19,9 @@ const CACHED_MAX: usize = 65_536;
 /// A cursor and the number of its undelivered transactions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CursorLag {
-    /// Of the cursor.
+    /// The name of the cursor.
     pub name: String,
-    /// What it has acknowledged.
+    /// The positions that its subscriber has acknowledged.
     pub state: CursorState,
     /// Unacknowledged transactions that match the filter of its subscriber.
     pub behind: u64,
@@ -28,7 +29,7 @@ pub struct CursorLag {
     pub has_gap: bool,
 }
 
-/// Counts with cached labels, which all requests share.
+/// Computes the lag of cursors. All requests share its cache of labels.
 #[derive(Debug, Default)]
 pub struct CursorLagCounter(Mutex<Window>);
 
@@ -41,7 +42,7 @@ struct Window {
     from: u64,
     /// ... up to this one.
     to: u64,
-    /// How often a transaction had been set aside when the labels were read.
+    /// `LogState::vacated` when the labels were read. A change means that transactions have left the log, and resets the cache.
     vacated: u64,
     labels: Vec<(PeerId, String)>,
     indices: HashMap<(PeerId, String), usize>,

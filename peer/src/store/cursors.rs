@@ -1,8 +1,8 @@
 //! Named cursors: what a subscriber has acknowledged, and which transactions it wants.
 //!
-//! A cursor is a position up to which everything is acknowledged, and runs of further positions that were acknowledged out of order. The row
-//! of runs ends with a checksum of the whole cursor. It has eight bytes, which older programs skip because a run has sixteen. A damaged
-//! cursor starts again from the beginning: its subscriber gets transactions twice, but misses none.
+//! A cursor is a position up to which everything is acknowledged, and runs (inclusive ranges) of further positions that were acknowledged
+//! out of order. The row of runs ends with a checksum of the whole cursor. The checksum has eight bytes, which older versions skip because
+//! a run has sixteen. A damaged cursor starts again from the beginning: its subscriber gets transactions twice, but misses none.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -15,14 +15,15 @@ use super::error::DbError;
 use super::schema::{CURSOR_FILTERS, CURSOR_RUNS_MAX, CURSORS, CURSORS_AHEAD, CURSORS_MAX};
 use crate::wildcard::matches_any;
 
-/// Precedes the names of private registers where they are compared with labels, which have no control characters.
+/// Prefix that tells the name of a private register from an open register of the same name when a filter is matched. Names have no control
+/// characters.
 pub(super) const PRIVATE_MARK: char = '\0';
 
-/// Which transactions a subscriber wants: those that match one of the registers or patterns, and one of the origins. Without any of a
-/// kind, all match.
+/// Which transactions a subscriber wants: those that match one of the registers or patterns, and one of the origins. No registers and no
+/// patterns: every register matches. No origins: every origin matches.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct CursorFilter {
-    /// Labels of registers.
+    /// Names of registers.
     #[prost(string, repeated, tag = "1")]
     pub registers: Vec<String>,
     /// Ids of peers, 32 bytes each.
@@ -94,7 +95,7 @@ fn checksum_of(name: &str, position: u64, runs: &[u8]) -> [u8; 8] {
     checksum::compute(runs, place).to_le_bytes()
 }
 
-/// Decodes runs, which ascend from the position. A run that does not is damaged and skipped: its transactions are delivered again.
+/// Decodes runs, which ascend from the position. A run that does not ascend is damaged and skipped: its transactions are delivered again.
 fn decode_runs(position: u64, row: &[u8]) -> Vec<Run> {
     let number = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));
     let runs = row.chunks_exact(RUN_BYTES).map(|run| (number(&run[..8]), number(&run[8..])));

@@ -1,5 +1,5 @@
-//! Transactions that the disk has damaged. The read that finds one has it removed, other peers are asked for it, and it is stored at its old
-//! position again when it arrives.
+//! Tracks transactions that the disk has damaged. The read that finds such a transaction asks the writer thread to remove it, and other
+//! peers are asked for it. When it arrives, it is stored at its old position in the log again.
 //!
 //! Readers that reach the position meanwhile wait for a moment. A reader that has waited in vain is told of a gap, and gets the transaction
 //! later under a new position.
@@ -33,7 +33,7 @@ pub(super) type DamageListener = Box<dyn Fn(TxId) + Send>;
 /// A removed transaction that has not returned yet.
 #[derive(Default)]
 struct Missing {
-    /// Where it returns to; `None` once a reader was told of a gap there.
+    /// The position at which it will be stored again; `None` once a reader was told of a gap there.
     position: Option<u64>,
     /// Until when readers wait for it; `None`: they do not.
     wait_until: Option<Instant>,
@@ -115,7 +115,7 @@ impl DamageTracker {
         was_missing
     }
 
-    /// Checks a transaction that the store does not have: an error says that it is missing because of damage.
+    /// For a transaction that the store does not have: fails if it is missing because of damage.
     pub(super) fn check_id(&self, id: &TxId) -> Result<(), DbError> {
         match self.state.lock().missing.get(id) {
             Some(missing) if missing.remaining_wait().is_some() => Err(DbError::Refetching),
@@ -124,7 +124,8 @@ impl DamageTracker {
         }
     }
 
-    /// Checks positions without transactions before a reader is told of a gap: an error asks it to wait.
+    /// Called before a reader is told that these positions are empty. Fails with `Refetching` while the reader should wait for one of them;
+    /// otherwise the transactions that are missing there lose their old positions.
     pub(super) fn check_gap(&self, (from, to): Run) -> Result<(), DbError> {
         let mut state = self.state.lock();
         let is_here = |missing: &&mut Missing| missing.position.is_some_and(|at| (from..=to).contains(&at));
@@ -164,7 +165,8 @@ pub(super) struct DamagedRows {
 
 impl DamagedRows {
     /// Finds the rows of a damaged transaction. Where the log entry does not say which transaction it is, the indices are searched, which
-    /// takes some tenths of a second for a million transactions. `buffered`: the id that the buffer of ids has at its position.
+    /// takes some tenths of a second for a million transactions. `buffered`: the id that the in-memory `IdBuffer` has for the transaction's
+    /// position.
     pub(super) fn find(
         snapshot: &ReadTransaction,
         damaged: &DamagedTransaction,

@@ -1,7 +1,7 @@
 //! The open database behind a lock. It can be closed, reopened and compacted while readers wait for it.
 //!
-//! The groups that the journal has made durable share one write transaction, which is committed only when a reader or a sync needs it: a
-//! commit costs as much as dozens of transactions.
+//! The writer thread applies operations in groups. Groups that are already durable in the journal (write-ahead log) share one write
+//! transaction, which is committed only when a reader or a sync needs it: a commit costs as much as dozens of transactions.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -22,8 +22,8 @@ pub(super) struct DatabaseSlot {
     generation: AtomicU64,
     opened: Condvar,
     uncommitted: Mutex<Option<WriteTransaction>>,
-    /// A snapshot would lack what a reader may already know of. Where `uncommitted` is empty all the same, an error has lost that
-    /// transaction, and the database must be reopened.
+    /// The committed state lacks changes that a reader may already know of, so a reader must commit first. If this is set and `uncommitted`
+    /// is empty, an error has lost that transaction, and the database must be reopened.
     is_behind: AtomicBool,
 }
 
@@ -108,7 +108,7 @@ impl DatabaseSlot {
         database.map_or(Ok(()), |database| catch_panic(|| Ok(database.close()?)))
     }
 
-    /// A snapshot of all groups that were answered.
+    /// A snapshot that includes every group whose callers were answered.
     pub(super) fn begin_read(&self) -> Result<ReadTransaction, DbError> {
         if self.is_behind.load(Ordering::SeqCst) {
             self.lock_writes().commit()?;

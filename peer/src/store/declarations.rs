@@ -1,4 +1,7 @@
-//! The declarations of private registers, one row for each register. A damaged row is skipped: the members send its declarations again.
+//! Stores the declarations of private registers, one row for each register. Declarations are the signed history of a register's members,
+//! writers and owners. A damaged row is skipped: the members send its declarations again.
+//!
+//! A row also has, for each origin (publishing peer), the last transaction number that is valid in the register.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,14 +19,14 @@ use super::error::DbError;
 use super::schema::{PRIVATE_ORDER, REGISTER_NAMES, REGISTERS, SET_ASIDE_ORDER};
 use super::{checksum, private_index, register_order};
 
-/// Seed of all checksums: a row names its register, so it needs no other place.
+/// Seed of all checksums: a row names its register, so the seed need not depend on the row's key.
 const CHECKSUM_PLACE: u64 = 0;
 
 /// LZ4 shrinks nothing by more than this factor, so a greater length is damage.
 const LZ4_RATIO_MAX: usize = 255;
 
-/// A [`RegisterUpdate`] in a row or in the journal. A forgotten register keeps a row without declarations, so that a repair does not take
-/// an older one from a free page.
+/// A [`RegisterUpdate`] in a row or in the journal. A forgotten register keeps a row without declarations, so that a repair does not revive
+/// an older version of the row from a free page.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct RegisterRecord {
     #[prost(bytes = "bytes", tag = "1")]
@@ -115,7 +118,8 @@ pub(super) fn create_tables(txn: &WriteTransaction) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Replaces the row of a register. Its revision is at least `revision_min`: the time in ms, which also passes that of a damaged row.
+/// Replaces the row of a register. Its revision is at least `revision_min`: the time in ms, so that it also exceeds the unreadable revision
+/// of a damaged row.
 pub(super) fn save(
     txn: &WriteTransaction,
     update: &RegisterUpdate,
@@ -161,7 +165,7 @@ pub(super) fn read_all(snapshot: &ReadTransaction) -> Result<Vec<StoredRegister>
         if declarations.is_empty() {
             continue;
         }
-        // Those that are set aside count, because retention must reach them.
+        // Transactions that are set aside (hidden as not valid) count too, because retention must reach them.
         let (start, end) = register_order::bounds_of(register);
         let has_transactions = register_order::read_total(&totals, register)?.count > 0
             || register_order::first_key(&set_aside, Bound::Included(start), &end)?.is_some();

@@ -1,5 +1,5 @@
-//! The files of a store in the state directory: their names, the lock, and the replacement of a damaged database. Knows nothing of what is in
-//! them.
+//! The files of a store in the state directory: their names, the lock, and the replacement of a damaged database. This module does not
+//! interpret their content.
 
 use std::fmt;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
@@ -16,7 +16,7 @@ use super::schema::JOURNAL_BLOCK_BYTES;
 
 /// The database in a state directory.
 pub(super) const DATABASE_FILE: &str = "store.redb";
-/// The groups that the database has not synced.
+/// The write-ahead log: groups of operations that the database has not synced yet.
 pub(super) const JOURNAL_FILE: &str = "store.journal";
 /// A new database; it gets its final name once it is complete.
 pub(super) const NEW_DATABASE_FILE: &str = "store.redb.new";
@@ -24,7 +24,7 @@ pub(super) const NEW_DATABASE_FILE: &str = "store.redb.new";
 const LOCK_FILE: &str = "store.lock";
 /// Bodies of damaged transactions that no other peer is known to hold, by transaction id.
 const REMAINS_DIRECTORY: &str = "damaged";
-/// Files in that directory; further bodies are not kept (guess: more are a case for another disk).
+/// Files in that directory; further bodies are not kept (guess: with more damage the disk needs replacing).
 const REMAINS_MAX: usize = 64;
 /// Damaged databases that are kept beside the present one.
 const DAMAGED_DATABASES_MAX: usize = 3;
@@ -96,7 +96,7 @@ impl StoreFiles for DirectoryFiles {
     }
 
     fn drop_cache(&self) {
-        // Only advice: where the system ignores it, the verification sees the cache instead of the disk.
+        // Only advice: where the system ignores it, the verification after a reopen sees the cache instead of the disk.
         for path in [&self.database, &self.database.with_file_name(JOURNAL_FILE)] {
             if let Ok(file) = File::open(path) {
                 let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
@@ -206,7 +206,7 @@ pub(super) fn install_new_database(
             std::fs::remove_file(directory.join(JOURNAL_FILE))?;
         }
         sync_directory(directory)?;
-        // The first one is from before anything was lost, the last ones show what still fails.
+        // Keeps the oldest copy, from before anything was lost, and the newest ones, which show what still fails.
         while keep_old && numbers.len() > DAMAGED_DATABASES_MAX {
             let old = numbers.remove(1);
             for file in [DATABASE_FILE, JOURNAL_FILE] {

@@ -1,4 +1,8 @@
 //! Applies a group of operations in one write transaction of the database.
+//!
+//! A group is the batch of queued operations that is made durable together. The writer thread, the replay of the journal (write-ahead log)
+//! and the repair all call `apply`, and commit afterwards. The outbox lists the transactions submitted at this peer that no other peer is
+//! known to hold; a position is a transaction's place in the log.
 
 use std::ops::Bound;
 
@@ -32,9 +36,9 @@ pub(super) struct AppliedGroup {
     pub(super) head_before: u64,
     /// Transactions in the store.
     pub(super) transactions: u64,
-    /// Those of open registers.
+    /// Transactions of open registers, which every peer may hold.
     pub(super) open_transactions: u64,
-    /// Publication time of the oldest open one.
+    /// Publication time of the oldest open transaction.
     pub(super) oldest: Option<WallTime>,
     /// Retention ran, and has nothing more to remove for now.
     pub(super) retention_is_done: bool,
@@ -46,7 +50,8 @@ pub(super) struct AppliedGroup {
     pub(super) is_unrepeatable: bool,
 }
 
-/// Writes the operations into `txn`, which the caller commits. A transaction that `damage` misses returns to its position.
+/// Writes the operations into `txn`, which the caller commits. A transaction that `damage` lists as missing is stored at its old position
+/// again.
 pub(super) fn apply(
     txn: &WriteTransaction,
     operations: &[Operation],
@@ -128,7 +133,8 @@ impl Group<'_, '_> {
                     let key = range_index::key_of(*key);
                     if retention::remove_from_outbox(&mut self.transactions, &key)? {
                         applied.is_changed = true;
-                        // If a crash undid the deletion, a later group of the journal could restore it and shift all positions.
+                        // If a crash undid the deletion, a later group of the journal could restore the set-aside transaction and shift all
+                        // positions.
                         applied.is_unrepeatable |=
                             self.transactions.delete_set_aside(&range_index::id_of(&key))?.is_some();
                     }

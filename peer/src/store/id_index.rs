@@ -1,8 +1,8 @@
 //! The index from the id of a transaction to its position.
 //!
 //! Ids are hashes, so each new one would change another page of [`IDS`]. New ids therefore wait in an [`IdBuffer`] in memory, and are
-//! appended to [`NEW_IDS`] for the case of a crash. A sweep goes round the buffer in the order of ids and moves them to [`IDS`], many for each
-//! page. When a database is opened, [`merge_new_ids`] moves all that are left.
+//! appended to [`NEW_IDS`] for the case of a crash. A sweep moves them from the buffer to [`IDS`] in the order of ids, many for each page;
+//! a round is one pass from the lowest id to the highest. When a database is opened, [`merge_new_ids`] moves all that are left.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,8 +33,8 @@ const IDS_PER_ROW: usize = 120;
 /// Positions by id.
 pub(super) type IdPositions = BTreeMap<TxId, u64>;
 
-/// The ids that are not in [`IDS`] yet. It is ahead of what is committed: a reader asks it before it takes its snapshot, and believes it only
-/// if the log has that position.
+/// The ids that are not in [`IDS`] yet. The buffer is ahead of what is committed: a reader looks an id up here before taking its snapshot,
+/// and trusts the result only if the snapshot's log has that position.
 #[derive(Default)]
 pub(super) struct IdBuffer(Mutex<State>);
 
@@ -48,10 +48,10 @@ struct State {
     head_at_round_start: u64,
     /// No id up to this position is in the buffer any more.
     merged_up_to: u64,
-    /// No open transaction that was first published after this time, ms, is stored under a later one, once
-    /// `is_republished_known`.
+    /// Upper bound, ms, of the first publication times of open transactions that were republished, and so are indexed under a later time.
+    /// Valid once `is_republished_known`.
     republished_until: u64,
-    /// The transactions of earlier runs are considered too.
+    /// `republished_until` also covers the transactions that were stored before the database was opened.
     is_republished_known: bool,
 }
 
@@ -181,7 +181,7 @@ impl<'txn> IdIndex<'txn> {
         }
     }
 
-    /// Notes that a transaction that was first published at this time, ms, is stored under a later one.
+    /// Notes that a transaction first published at this time, ms, was republished, and is indexed under the later time.
     pub(super) fn note_republished(&self, first_published: u64) {
         if let Some(buffer) = self.buffer {
             let republished_until = &mut buffer.0.lock().republished_until;
@@ -189,8 +189,8 @@ impl<'txn> IdIndex<'txn> {
         }
     }
 
-    /// Whether an open transaction that was first published at this time, ms, can only be in the buffer or, under that time, in the order of
-    /// time. `newest` reads the latest time in that order.
+    /// Whether the lookup of an open transaction first published at this time, ms, may skip `IDS`: if it is stored, it is in the buffer or
+    /// under that time in the index by publication time. `newest` reads the latest time in that index.
     pub(super) fn is_found_by_time(
         &self,
         first_published: u64,

@@ -1,4 +1,6 @@
 //! Idempotency keys: each is remembered for the configured time, then removed a few at a time.
+//!
+//! A client sends such a key with a submission, so that a retry finds the id of the first transaction and does not publish a second one.
 
 use redb::{ReadableTable, StorageError, Table, WriteTransaction};
 use sorcha_peer_core::types::{TxId, WallTime};

@@ -4,8 +4,8 @@
 //!
 //! Each group has a frame: a checksum of what follows without the padding (XXH3, 128 bits), the number of the store (8 bytes), the number of
 //! the group (8) and the length of the payload (8), all little-endian; the payload, a [`GroupRecord`] in Protocol Buffers; and zeros up to a
-//! multiple of 4 KiB, so that no write touches the page of an earlier frame. Frames are found by their numbers, wherever
-//! they lie. The file consists of blocks, and a block is reused once the database has synced all of its groups.
+//! multiple of 4 KiB, so that no write touches the page of an earlier frame. Recovery scans the whole file and orders the frames by group
+//! number, not by offset. The file consists of blocks, and a block is reused once the database has synced all of its groups.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,7 +38,7 @@ const OPERATION_EXTRA_BYTES: usize = 64;
 /// A point in the sequence of groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct JournalMark {
-    /// Number of the last group before it.
+    /// Number of the last group before this point.
     group: u64,
     /// Bytes of the frames before it, counted since the journal was opened.
     bytes: u64,
@@ -47,11 +47,11 @@ pub(super) struct JournalMark {
 #[derive(Debug)]
 pub(super) struct Journal {
     file: Box<dyn StorageBackend>,
-    /// Number of the store; frames of another store are ignored.
+    /// Random number that identifies the store; frames of another store are ignored.
     store: u64,
-    /// After the last group.
+    /// The point after the last group.
     last: JournalMark,
-    /// The database has synced the groups before it.
+    /// The database has synced the groups before this point.
     synced: JournalMark,
     /// The number of the last group in each block.
     blocks: [u64; JOURNAL_BLOCKS_MAX as usize],
@@ -74,7 +74,8 @@ impl Journal {
         let mut bytes = vec![0; file.len()?.min(JOURNAL_BLOCKS_MAX * JOURNAL_BLOCK_BYTES) as usize];
         file.read(0, &mut bytes)?;
         let frames = frames_after(&bytes.into(), store, applied).into_values();
-        // A crash can cut off only the last frame. A later one was written after the damaged one had been synced and answered.
+        // A crash can cut off only the last frame. An intact frame after a gap shows that a group was lost after it had been synced and
+        // answered.
         let frames: Vec<Frame> = frames.filter(|frame| frame.is_intact).collect();
         if let Some((frame, last)) =
             frames.iter().zip(applied..).find(|(frame, last)| frame.number != last + 1)
@@ -103,7 +104,7 @@ impl Journal {
             let groups = last.group - applied;
             tracing::info!(groups, "groups that the database lacked were read from the journal");
         }
-        // Any block may have one of these groups.
+        // Any block may hold a replayed group, so no block is free until the database has synced.
         Ok(Self { file, store, last, synced, blocks: [last.group; _], end: 0 })
     }
 
@@ -160,8 +161,8 @@ impl Journal {
             && operations.iter().all(is_accepted)
     }
 
-    /// Writes and syncs the frame of a group. After an error the journal must be reopened. `head` is the last position assigned before the
-    /// group.
+    /// Writes and syncs the frame of a group. After an error the journal must be reopened. `head` is the last position in the transaction
+    /// log that was assigned before the group.
     pub(super) fn append(&mut self, operations: &[Operation], now: WallTime, head: u64) -> io::Result<()> {
         let record = GroupRecord {
             now_unix_ms: now.as_unix_ms(),

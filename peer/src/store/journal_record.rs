@@ -1,4 +1,7 @@
 //! The payload of a frame of the journal: the operations of a group in Protocol Buffers.
+//!
+//! The journal is the store's write-ahead log; it writes one frame for each group (batch) of operations. `record_operations` converts a
+//! group for writing, and `read_operations` converts it back for the replay after a crash and for a repair.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ use super::operation::Operation;
 use super::types::Source;
 use super::{checksum, peer_records};
 
-/// How often a group has a certificate, so that a repair finds one although the disk has damaged the other.
+/// Copies of each certificate in a group's record, so that a repair finds one although the disk has damaged the other.
 const CERTIFICATE_COPIES: usize = 2;
 
 /// The payload of a frame.
@@ -92,7 +95,7 @@ struct PersistRecord {
     /// When it was published again; 0: never.
     #[prost(uint64, tag = "8")]
     again_unix_ms: u64,
-    /// In place of `certificate`: it is the first one in the group with this checksum.
+    /// Set in place of `certificate`: refers to the first certificate in the group that has this checksum.
     #[prost(fixed64, optional, tag = "9")]
     certificate_checksum: Option<u64>,
 }

@@ -1,8 +1,10 @@
-//! Transactions by their labels, which are origin and register. A subscriber of one register is told of gaps and lag of that register alone.
+//! Tells whether retention has removed a transaction that a subscriber's filter would have matched. Filters match a transaction's labels:
+//! its origin (the publishing peer) and its register (a named series of transactions). So a subscriber of one register is told of gaps and
+//! lag of that register alone.
 //!
-//! Of the transactions that retention removed, only the last position for each pair of labels is kept: enough to tell whether a reader
-//! beyond it has missed any. Pairs that are not known, because there were too many or an earlier version removed them, are counted
-//! together, and match every subscriber.
+//! Of the transactions that retention removed, only the last position for each pair of labels is kept: enough to tell whether a reader may
+//! have missed any from a given position on. Pairs that are not known, because there were too many or an earlier version removed them, are
+//! counted together, and match every subscriber.
 //!
 //! A peer of an earlier version may publish an open transaction under the name of a private register. The two are told apart: a filter
 //! means the private register where the store has its declaration, and otherwise the open one.
@@ -123,8 +125,9 @@ impl<'txn> RemovedLabels<'txn> {
     }
 }
 
-/// Prepares the tables for the start with this incarnation. `previous` is the incarnation before, `head` the last assigned position. Where a
-/// version without these tables ran in between, or before, any transaction up to `head` may have been removed.
+/// Prepares the tables when the peer starts. `incarnation` is the number of this start, `previous` that of the start before, `head` the
+/// last assigned position. Where a version without these tables ran in between, or before, any transaction up to `head` may have been
+/// removed.
 pub(super) fn begin_run(
     txn: &WriteTransaction,
     previous: u64,

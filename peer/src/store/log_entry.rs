@@ -1,5 +1,5 @@
-//! The log entry: how a transaction is stored in the `log` table. Larger bodies and chunk trees lie in tables of their own, certificates in
-//! the archive.
+//! The log entry: how a transaction is stored in the `log` table, under its position (order of arrival). Larger bodies, their chunk trees
+//! (Merkle trees) and the signers' certificates lie in tables of their own.
 
 use bytes::Bytes;
 use prost::Message as _;

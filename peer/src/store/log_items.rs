@@ -1,4 +1,7 @@
 //! Reads the log as a subscriber needs it: transactions, and what became of the positions between them.
+//!
+//! A position is a transaction's place in the order of arrival at this peer. A gap is a range of empty positions; `Positions` says whether
+//! a subscriber has missed transactions there. The read fails while a damaged transaction in a gap is still awaited from other peers.
 
 use redb::ReadTransaction;
 

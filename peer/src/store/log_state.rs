@@ -1,4 +1,8 @@
-//! Numbers that change with the transactions in the store. They are read at the beginning of a group and written once at its end.
+//! The store's counters and marks in the `meta` table, which change with its transactions. They are read at the beginning of a group (a
+//! batch of writes) and written once at its end.
+//!
+//! Open transactions are those of registers that every peer may hold; private ones are for a register's members only. The outbox lists the
+//! transactions submitted here that no other peer is known to hold.
 
 use redb::{ReadableTable, Table};
 
@@ -18,7 +22,7 @@ pub(super) struct LogState {
     pub(super) bytes: u64,
     /// The part of `bytes` that private transactions take.
     pub(super) private_bytes: u64,
-    /// How often a transaction was set aside.
+    /// How often a private transaction was set aside: taken out of the log because its register's declarations do not allow it.
     pub(super) vacated: u64,
     /// See [`META_OPEN_UNINDEXED`]; `None`: open transactions are not indexed by register.
     pub(super) open_unindexed: Option<u64>,

@@ -14,15 +14,15 @@ use super::schema::{
 use super::transaction_reader::TransactionReader;
 use super::transaction_tables::TransactionTables;
 
-/// Migrates from `layout` to the current one. From layout 1 this reads all transactions. Earlier layouts have only open ones, so the
-/// tables of private registers begin empty.
+/// Migrates from `layout` to the current one. From layout 1 this reads all transactions. Tables that the old layout lacks, such as those of
+/// private registers, begin empty.
 pub(super) fn migrate(database: &Database, layout: u64, file: &Path) -> Result<(), DbError> {
     let started = Instant::now();
     let state = (layout < 2).then(|| compute_log_state(database)).transpose()?;
     let now = crate::clock::wall_now().as_unix_ms();
     let txn = database.begin_write()?;
     if let Some(state) = state {
-        // Layout 1 does not say when a certificate was last used: that is now for all of them.
+        // Layout 1 does not say when a certificate was last used: all count as used now.
         let mut times = txn.open_table(CERTIFICATE_TIMES)?;
         for row in txn.open_table(CERTIFICATES)?.iter()? {
             times.insert(row?.0.value(), now)?;
@@ -31,7 +31,7 @@ pub(super) fn migrate(database: &Database, layout: u64, file: &Path) -> Result<(
     }
     {
         let mut meta = txn.open_table(META)?;
-        // A store with a journal keeps its number: the groups that a crash has left there are found by it.
+        // A store with a journal keeps its identifying number: recovery finds the journal's frames by that number.
         if layout < JOURNAL_SCHEMA {
             meta.insert(META_STORE, crate::random::number())?;
         }

@@ -1,7 +1,9 @@
-//! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the incarnation of the peer's run.
+//! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the incarnation (start number).
 //!
 //! One writer thread commits operations in groups and answers them once they are synced. Reads run beside it on snapshots. The store trusts
-//! its callers to have verified what they write.
+//! its callers to have verified what they write. The log holds the transactions by position, their order of arrival; its head is the last
+//! assigned position. A cursor is a subscriber's named place in the log. A register is a named series of transactions: open to all peers,
+//! or private to the members that its signed declarations list. A transaction that the declarations do not allow is set aside (hidden).
 //!
 //! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal` and database.
 //! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `id_index`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
@@ -123,7 +125,7 @@ impl Store {
         Self::open_from(options, WallTime::default())
     }
 
-    /// `begin`: see [`positions::begin_run`].
+    /// `begin`: the time from which the first position of this run is computed, see [`positions::begin_run`].
     fn open_from(options: &StoreOptions, begin: WallTime) -> Result<(Self, RecoveredState), OpenError> {
         let damaged = match Self::open_intact(options, begin) {
             Err(error @ (OpenError::Damaged { .. } | OpenError::Foreign { .. })) => error,
@@ -234,7 +236,7 @@ impl Store {
         let _first = self.shared.queue.after_replies.set(Box::new(listener));
     }
 
-    /// Stores a transaction with the next group. The reply is its position; a known transaction keeps its first one, and one
+    /// Stores a transaction with the next group. The reply is its position; a known transaction keeps its first position, and a transaction
     /// that is set aside is refused.
     pub fn persist(
         &self,
@@ -259,8 +261,8 @@ impl Store {
         self.push(Operation::ListOutbox(limit), reply, |outcome| outcome.outbox);
     }
 
-    /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in it again. Those that
-    /// are set aside are deleted.
+    /// Takes transactions out of the outbox because other peers hold them. After a crash some may be in the outbox again. Transactions that
+    /// are set aside are also deleted from the store.
     pub fn remove_from_outbox(&self, keys: Vec<SyncKey>) {
         self.shared.queue.push(Operation::RemoveFromOutbox(keys), None);
     }
@@ -294,7 +296,7 @@ impl Store {
         self.shared.queue.push(Operation::DeleteRecord(peer), None);
     }
 
-    /// Acknowledges all positions of a state for a cursor. It never moves back, nor beyond the head.
+    /// Marks all positions in `state` as acknowledged. The cursor never moves back, nor beyond the head.
     pub async fn advance_cursor(&self, name: &str, state: CursorState) -> Result<(), StoreFault> {
         let name = name.to_owned();
         self.push_and_wait(Operation::Acknowledge { name, state, filter: None }).await.map(|_| ())
@@ -404,7 +406,8 @@ impl Store {
             .read_by_id(ids, |snapshot, reader| transaction_reader::read_presence(snapshot, reader, ids))
     }
 
-    /// The highest valid number of each origin in a private register, also where retention has removed that transaction.
+    /// The highest valid transaction number of each origin (publishing peer) in a private register, also where retention has removed that
+    /// transaction.
     pub fn last_numbers(&self, register: RegisterId) -> Result<Vec<(PeerId, TransactionNumber)>, StoreFault> {
         self.shared.read(|snapshot| declarations::read_last_numbers(snapshot, register))
     }
@@ -502,7 +505,7 @@ impl Store {
         self.shared.read(|snapshot| log_items::read_after(snapshot, &self.shared.damage, position, limit))
     }
 
-    /// Labels of the last transactions within a run of positions, at most `limit`, the last one first.
+    /// Origin and register of the last transactions within a range of positions, at most `limit`, the last one first.
     pub fn transaction_labels(
         &self,
         (from, to): Run,
@@ -520,7 +523,7 @@ impl Store {
     }
 
     /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because retention has removed it, or because
-    /// another store has assigned that position. Never `false` where it has.
+    /// another store has assigned that position. May be a false positive, never a false negative.
     pub fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> Result<bool, StoreFault> {
         self.shared.read(|snapshot| labels::may_have_removed(snapshot, from, filter))
     }

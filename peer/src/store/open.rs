@@ -1,4 +1,7 @@
 //! Opens the database of a store: creates or migrates its tables, and begins a new run of the peer.
+//!
+//! A run lasts from one start of the peer to its end, and has a number, the incarnation, that is higher than all earlier ones. The layout
+//! is the version of the tables. `Store::open` uses these steps; the offline commands use the read-only variants.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -36,7 +39,7 @@ use crate::random;
 /// Page cache of a database that is written or read once.
 const TEMPORARY_CACHE_BYTES: usize = 64 * 1024 * 1024;
 
-/// Opens a database. A small one is verified, a large one only after a crash.
+/// Opens a database. A small database is always verified, a large one only after a crash.
 pub(super) fn open_database(
     files: &dyn StoreFiles,
     cache_bytes_max: u64,
@@ -91,7 +94,7 @@ pub(super) fn open_read_only(file: &Path) -> Result<Database, DbError> {
     Ok(builder.create_with_backend(overlay)?)
 }
 
-/// Applies the journal to a database opened by [`open_read_only`], whose layout has one.
+/// Applies the journal to a database opened by [`open_read_only`], whose layout must have a journal.
 pub(super) fn apply_journal_read_only(database: &Database, file: &Path) -> Result<(), DbError> {
     match File::open(file.with_file_name(JOURNAL_FILE)) {
         Ok(journal) => Journal::recover(database, Box::new(OverlayFile::new(journal)?)).map(|_| ()),

@@ -1,4 +1,7 @@
-//! The operations of the writer's queue, and their results.
+//! The write operations that `Store` queues for the writer thread, and their results. The writer makes them durable in groups (batches).
+//!
+//! The outbox lists the transactions submitted here that no other peer is known to hold. Declarations are the signed lists of a private
+//! register's members and writers; a transaction that they do not allow is set aside (hidden from reads).
 
 use std::sync::Arc;
 
@@ -87,7 +90,7 @@ impl Operation {
 /// What an operation did, durable once its group is. An operation sets only the fields that concern it.
 #[derive(Default)]
 pub(super) struct Outcome {
-    /// Position of the transaction, possibly since an earlier operation; for a register, the last assigned position.
+    /// Position of the transaction in the log, which an earlier operation may have stored; for `SaveRegister`, the last assigned position.
     pub(super) position: u64,
     /// Whether there was a cursor or a damaged transaction to delete.
     pub(super) existed: bool,

@@ -1,5 +1,7 @@
-//! Rebuilds the outbox after a repair that could not read it. The peer's own transactions of the last day count as held by no other peer,
-//! until other peers report them. This runs at the start after the repair, because a repair does not know whose store it is.
+//! Rebuilds the outbox after a repair that could not read it. The outbox lists the transactions submitted at this peer that no other peer
+//! is known to hold. This peer's own transactions of the last day are put back into it, until other peers report that they hold them.
+//!
+//! This runs at the start after the repair, because a repair does not know which peer the store belongs to.
 
 use redb::{ReadableTable, WriteTransaction};
 use sorcha_peer_core::types::PeerId;
@@ -11,8 +13,8 @@ use super::private_index::NumberKey;
 use super::range_index::{self, TimeKey};
 use super::schema::{BY_TIME, IDS, LOG, META, META_OUTBOX_LOST, NUMBERS, OUTBOX, SET_ASIDE_IDS};
 
-/// Age of the transactions, relative to the newest one, ms. Older ones have reached other peers, unless this peer was alone for a day. Where
-/// retention has removed them from other peers, they would be delivered a second time.
+/// Greatest age of the transactions that are put back, relative to the newest one, ms. Older ones have reached other peers, unless this
+/// peer was alone for a day. Where retention has removed them from other peers, they would be delivered a second time.
 const PUBLISHED_WITHIN_MS: u64 = 24 * 60 * 60 * 1000;
 
 pub(super) fn rebuild_if_lost(txn: &WriteTransaction, own: PeerId) -> Result<(), DbError> {

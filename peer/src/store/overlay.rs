@@ -1,4 +1,5 @@
-//! A file whose writes stay in memory. With it a check can open a database that has to be repaired first, and change nothing.
+//! A storage backend for redb that reads a file and keeps all writes in memory. With it the offline commands (`check`, `stats`, `repair`)
+//! can open a database that redb has to recover first, and leave the file unchanged.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,5 +1,5 @@
-//! Records of other peers. With them a peer finds its network after a restart without its bootstrap addresses. A damaged record is skipped:
-//! other peers send it again.
+//! Stores the records of other peers. A record is what a peer says about itself, signed, including its addresses. With them a peer finds
+//! its network after a restart without its bootstrap addresses. A damaged record is skipped: other peers send it again.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use sorcha_peer_core::types::bounds::ROSTER_MEMBERS_MAX;
 use super::checksum;
 use super::error::DbError;
 
-/// Seed of all checksums: a record names its peer, so it needs no other place.
+/// Seed of all checksums: a record names its peer, so the seed need not depend on the row's key.
 const CHECKSUM_PLACE: u64 = 0;
 
 /// Decodes a record and verifies its checksum.

@@ -1,5 +1,9 @@
-//! Positions in the log, the order of arrival. Each start of the store begins far above the last one, so that no position is assigned twice,
-//! even by a store that was restored from a copy. This module knows which positions were never assigned, and which were but are empty now.
+//! Positions in the log: the numbers of transactions in their order of arrival. After each start of the store, positions continue far above
+//! the last assigned one (the head), so that no position is assigned twice, even by a store that was restored from a copy.
+//!
+//! This module tells a reader why positions are empty: they were never assigned (skipped at a start), their transactions were set aside
+//! (private ones that are not valid; "vacated"), or their transactions were removed. Only in the last case has the reader missed anything.
+//! A `Run` is an inclusive range of positions.
 
 use redb::{
     ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError, Table,
@@ -13,8 +17,8 @@ use super::log_state::LogState;
 use super::schema::{LOG, META, STARTS, STARTS_MAX, VACATED, VACATED_MAX, open_if_exists};
 use super::types::LogItem;
 
-/// Moves the head of the log above all positions that were assigned before, by the time `wall`; 0: the run continues where the last one
-/// ended.
+/// Moves the head of the log above all positions that were assigned before, to a position computed from the time `wall`. If `wall` is 0,
+/// positions continue without a jump.
 pub(super) fn begin_run(txn: &WriteTransaction, wall: WallTime) -> Result<(), DbError> {
     let mut starts = txn.open_table(STARTS)?;
     if wall == WallTime::default() {
@@ -116,13 +120,13 @@ impl Positions {
         Ok(unassigned)
     }
 
-    /// Whether a reader with everything before this position has it from another store.
+    /// Whether a reader that continues at `position` got its place from another store: the position before it was never assigned here.
     pub(super) fn is_foreign(&self, position: u64) -> Result<bool, StorageError> {
         let unassigned = self.unassigned((position, u64::MAX))?;
         Ok(unassigned.first().is_some_and(|(first, last)| (first + 1..=*last).contains(&position)))
     }
 
-    /// Describes positions without transactions to a reader with everything before them.
+    /// Describes positions without transactions to a reader that has read everything before `from`.
     pub(super) fn describe_gap(&self, (from, to): Run, items: &mut Vec<LogItem>) -> Result<(), StorageError> {
         let mut next = from;
         for (first, last) in self.unassigned((from, to))? {

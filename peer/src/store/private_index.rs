@@ -1,5 +1,7 @@
-//! The indices of the private transactions that the store holds: by publication time for reconciliation and retention, and by number, which
-//! finds those of a removed writer.
+//! The indices of the transactions of private registers (those that only their members hold): by publication time for reconciliation and
+//! retention, and by number, which finds the transactions of a writer that was removed from the register.
+//!
+//! A transaction's number is (incarnation, sequence): which start of its origin, the publishing peer, and the count within that start.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
-//! The bounded queue of the writer. It decides when a group of operations is ready, not what they do.
+//! The bounded queue of the store's writer thread. The writer takes operations in groups (batches) that share one sync; this queue decides
+//! when a group is due, and does not execute operations.
+//!
+//! An operation is "awaited" if its caller waits for a reply. An awaited operation of a local client makes the group due at once, other
+//! awaited ones are paced by `GroupPacer`, and the rest wait up to `UNAWAITED_WAIT_MAX`.
 
 use std::collections::VecDeque;
 use std::sync::OnceLock;
@@ -14,8 +18,8 @@ use crate::group_pacer::GroupPacer;
 /// How long an operation without a waiting caller may stay in the queue (guess).
 const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Longest time between the starts of two groups. It is longer than the signer's interval, so that under load the transactions of other peers
-/// are committed together with this peer's own.
+/// Longest time between the starts of two groups. It is longer than the batch interval of `HeaderSigner`, so that under load the
+/// transactions of other peers are committed together with this peer's own.
 const INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// A group with this many awaited operations starts at once (measured with 256 clients at `ack=1`: a limit of 256 gives 15 % fewer answers a
 /// second).

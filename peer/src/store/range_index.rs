@@ -1,6 +1,6 @@
-//! An index over transactions in the order of (publication time, id), or of (register, publication time, id). Reconciliation compares and
-//! splits ranges of such an order, and the index answers without reading every id. Keys have `N` bytes and end in the id; the keys of nodes
-//! have `M`, one more.
+//! An index over transactions in the order of (publication time, id), or of (register, publication time, id). Reconciliation (two peers
+//! finding out which transactions one of them lacks) compares and splits ranges of such an order, and the index answers without reading
+//! every id. Keys have `N` bytes and end in the id; the keys of nodes have `M`, one more.
 //!
 //! It is a counted tree. A node of level 0 covers up to [`FANOUT_MAX`] adjacent transactions, a node of level 1 as many nodes of level 0,
 //! and so on. The row of a node holds its number of children and the fingerprint (count and sum of the ids) of all that it covers; its key
@@ -158,7 +158,7 @@ fn find_node<const N: usize, const M: usize>(
 type Children<'a, const N: usize> =
     Box<dyn Iterator<Item = Result<([u8; N], Fingerprint), StorageError>> + 'a>;
 
-/// The fingerprints of what the nodes of a level have as children from `lower` on, each with its lower bound.
+/// The children of the nodes of `level` from `lower` on, each as lower bound and fingerprint: nodes of the level below, or transactions.
 pub(super) fn children_from<'a, const N: usize, const M: usize>(
     keys: &'a impl ReadableTable<&'static [u8; N], ()>,
     nodes: &'a impl ReadableTable<&'static [u8; M], &'static [u8; 44]>,
@@ -363,7 +363,7 @@ impl<const N: usize, const M: usize> RangeIndexReader<N, M> {
         Ok(RangeView { fingerprint: total, detail })
     }
 
-    /// The keys of a range. Each comes after a bound between it and the key before it, or the start of the range.
+    /// The keys of a range, each as (bound, key). The bound separates the key from the previous key, or from the start of the range.
     fn keys(
         &self,
         from: [u8; N],

@@ -1,4 +1,7 @@
 //! The end of the log in memory, from which subscribers that keep up are served without a read of the database.
+//!
+//! The writer thread adds the transactions of each group (batch of operations) once it is durable. On a miss the subscriber reads the
+//! database.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! Transactions in the order of (register, publication time, id), with the total of each register. Reconciliation compares a selection of
-//! registers in it; one that lies wholly in a range is answered from its total.
+//! An index of transactions by (register, publication time, id). A register is a named series of transactions; its total is the fingerprint
+//! (count and sum of ids) of all of them. Reconciliation, in which two peers compare what they hold, queries ranges of selected registers
+//! here. A register that lies wholly within a range is answered from its total.
 //!
-//! Private and open registers have separate tables: a remote peer chooses the ids of its open registers, and must not reach a private one
-//! by naming its id.
+//! Private registers (for members only) and open ones (for every peer) have separate tables: a remote peer chooses the ids of its open
+//! registers, and must not reach a private one by naming its id.
 
 use std::ops::Bound;
 
@@ -141,7 +142,7 @@ impl<'txn> RegisterOrder<'txn> {
 pub(super) struct SelectionReader {
     index: RangeIndexReader<56, 57>,
     totals: ReadOnlyTable<&'static [u8; 16], (u64, &'static [u8; 32])>,
-    /// By id, each with its floor.
+    /// Sorted by id, each with its floor: the publication time before which its transactions are left out.
     registers: Vec<(RegisterId, WallTime)>,
 }
 

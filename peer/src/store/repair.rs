@@ -1,6 +1,9 @@
 //! Repairs a damaged store. It writes a new database with every intact transaction: from the tables, from single pages where the tables do not
 //! lead to them, and from the journal. Indices are computed anew, so the signed header alone says whether a transaction is private. The
 //! report lists the lost transactions, which reconciliation fetches from other peers. The damaged files are kept.
+//!
+//! `sorcha-peer store repair` calls this, and so does `Store::open` when it finds damage. A position is a transaction's place in the log;
+//! the journal is the write-ahead log of groups (batches) of operations.
 
 mod from_journal;
 mod from_pages;
@@ -92,7 +95,7 @@ pub fn repair(directory: &Path) -> Result<RepairReport, OpenError> {
     })
 }
 
-/// Whether a file that does not open as a database was a store: something of one is left in it or in the journal, or it is blank.
+/// Whether a file that does not open as a database was a store: the file or the journal has remains of a store, or the file has only zeros.
 fn is_store(file: &Path, journal: &Bytes) -> Result<bool, DbError> {
     if !journal::salvage(journal, None, 0).is_empty() || !PageScan::read(File::open(file)?)?.is_empty() {
         return Ok(true);
@@ -105,7 +108,8 @@ fn is_store(file: &Path, journal: &Bytes) -> Result<bool, DbError> {
     Ok(true)
 }
 
-/// Sets aside what the declarations in the new database do not allow: a page does not say whether its transactions were set aside.
+/// Sets aside (hides) the private transactions that their registers' declarations in the new database do not allow: a page does not say
+/// whether its transactions were set aside.
 fn set_aside_invalid(new: &Database) -> Result<(), DbError> {
     let txn = new.begin_write()?;
     {
@@ -121,8 +125,8 @@ fn set_aside_invalid(new: &Database) -> Result<(), DbError> {
     Ok(txn.commit()?)
 }
 
-/// Returns whether the new database has a private transaction already. One that was restored is found at several positions, and moves to
-/// the latest, because readers have skipped the others.
+/// Returns whether the new database already has the private transaction `id`. A transaction that was set aside and restored is found at
+/// several positions, and moves to the latest, because readers have skipped the others.
 fn keep_latest_position(
     tables: &mut TransactionTables<'_>,
     id: &TxId,
@@ -161,7 +165,7 @@ struct Repair {
     kept: u64,
     /// Positions whose transactions are lost.
     damaged: BTreeSet<u64>,
-    /// The first of them, for the report.
+    /// The first `LOST_MAX` lost transactions, for the report.
     lost: Vec<LostTransaction>,
     more_may_be_lost: bool,
     notes: Vec<String>,

@@ -1,8 +1,9 @@
-//! Retention: removes the oldest transactions by publication time, in bounded steps, and moves the floor.
+//! Retention: removes the oldest transactions by publication time, in bounded steps, and moves the floor, the publication time before which
+//! the peer keeps nothing. The writer thread runs one step for each `ApplyRetention` operation.
 //!
-//! Everything published before the floor is removed or about to be, so this one number replaces tombstones. Transactions in the outbox are
-//! skipped, since no other peer is known to hold them. Limits and floor concern the open registers; each private register has a time of its
-//! own.
+//! Everything published before the floor is removed or about to be, so this one number replaces tombstones. Transactions in the outbox
+//! (submitted here, and not known to be held by another peer) are skipped. Limits and floor concern the open registers, which every peer
+//! may hold; each private register (for members only) has a cut-off time of its own.
 
 use std::ops::Bound;
 
@@ -42,7 +43,7 @@ pub(super) fn remove_expired(
             skipped += 1;
             continue;
         }
-        // The floor lies between milliseconds, so all transactions of this one are removed.
+        // The floor lies between milliseconds, so all transactions of this millisecond are removed.
         floor = floor.max(WallTime::from_unix_ms(tables.state.cleared + 1));
         freed += tables.remove(&key)?;
         removed += 1;
@@ -103,8 +104,8 @@ pub(super) fn remove_expired_private(
     Ok(removed > 0 || resume_at.is_some())
 }
 
-/// Takes a transaction out of the outbox, because another peer holds it. Removes an open one where retention has skipped it before.
-/// Returns whether it was in the outbox.
+/// Takes a transaction out of the outbox, because another peer holds it. If it is an open transaction that retention has skipped before,
+/// also removes it from the store. Returns whether it was in the outbox.
 pub(super) fn remove_from_outbox(tables: &mut TransactionTables<'_>, key: &TimeKey) -> Result<bool, DbError> {
     let was_in_outbox = tables.outbox.remove(key)?.is_some();
     if was_in_outbox && range_index::published_ms(key) < tables.state.cleared && tables.has_open(key)? {

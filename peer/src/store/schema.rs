@@ -2,6 +2,10 @@
 //!
 //! Transactions lie in a log in the order of their arrival, so that a commit appends to one place. Each other lookup has an index of
 //! fixed-width keys that leads to the position in the log.
+//!
+//! A register is a named series of transactions: open to every peer, or private to its members. A private transaction is "set aside" while
+//! its register does not allow it. An origin is the peer that published a transaction, an incarnation the number of a peer's start. The
+//! writer thread commits operations in groups, which the journal (write-ahead log) makes durable first.
 
 use redb::{Key, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, Value};
 
@@ -37,7 +41,7 @@ pub(super) const META_SWEPT: &str = "certificates_swept";
 pub(super) const META_STORE: &str = "store";
 /// Lifetime of an idempotency key in ms, as configured for this run. In the database, so that the journal is applied with the same one.
 pub(super) const META_KEY_AGE: &str = "key_age";
-/// The same in stores of versions in which it was not configurable: 24 h.
+/// Lifetime of an idempotency key in stores of versions in which it was not configurable: 24 h.
 pub(super) const KEY_AGE_BEFORE: u64 = 24 * 60 * 60 * 1000;
 /// In [`META`]: number of the last group in the database; later groups are in the journal.
 pub(super) const META_GROUP: &str = "group";
@@ -108,7 +112,7 @@ pub(super) const SET_ASIDE_IDS: TableDefinition<&[u8; 32], (u64, &[u8; 104])> =
     TableDefinition::new("set_aside_ids");
 /// The transactions that are set aside by (register, publication time, id).
 pub(super) const SET_ASIDE_ORDER: TableDefinition<&[u8; 56], ()> = TableDefinition::new("set_aside_order");
-/// First -> last position of each run whose transactions were set aside. No reader misses anything there.
+/// First -> last position of each range whose transactions were set aside. No reader misses anything there.
 pub(super) const VACATED: TableDefinition<u64, u64> = TableDefinition::new("vacated");
 /// At most one row: the key of [`PRIVATE_ORDER`] at which the next step of retention continues.
 pub(super) const RETENTION_RESUME: TableDefinition<&[u8; 56], ()> = TableDefinition::new("retention_resume");
@@ -186,7 +190,7 @@ pub(super) const STARTS_MAX: u64 = 16_384;
 pub(super) const VACATED_MAX: u64 = 65_536;
 /// Log entries that one step adds to [`OPEN_ORDER`] (guess: as long as the largest group takes).
 pub(super) const OPEN_INDEX_STEP_MAX: usize = 4096;
-/// Cursors; a further one is refused (guess: an application has a handful).
+/// Most cursors in a store; a further one is refused (guess: an application has a handful).
 pub(super) const CURSORS_MAX: u64 = 4096;
 /// Rows of [`REMOVED_LABELS`], 1 MB; beyond it half of them are merged (guess: a network has fewer pairs of origin and register).
 pub(super) const REMOVED_LABELS_MAX: u64 = 8192;

@@ -1,5 +1,6 @@
-//! Private transactions that are not valid by their register's declarations. Their log entries and ids move to tables of their own, so that
-//! no other read finds them; bodies and certificates stay where they are.
+//! Tables for transactions that are "set aside": transactions of a private register that its declarations (the signed lists of its members
+//! and writers) do not allow. Their log entries and ids move to these tables, so that no other read finds them; bodies and certificates
+//! stay where they are. A later declaration can make them valid again.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub(super) fn find(
     }))
 }
 
-/// A transaction that is set aside and in the outbox, with its whole body.
+/// A returned transaction, with its whole body: one that this peer published, which is set aside and still in the outbox.
 pub(super) fn read_returned(
     snapshot: &ReadTransaction,
     id: &TxId,
@@ -52,7 +53,7 @@ pub(super) fn read_returned(
     })
 }
 
-/// A transaction that was taken out of the tables.
+/// A set-aside transaction on its way into or out of these tables.
 pub(super) struct SetAsideRow {
     /// Where it was in the log. Its body is stored under this position.
     pub(super) position: u64,

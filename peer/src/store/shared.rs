@@ -1,4 +1,7 @@
-//! What the handles of a store share with its writer thread.
+//! The state that the `Store` handles share with the writer thread, and the retry loop that reads run in.
+//!
+//! A read that fails waits for the database to be reopened, or has a damaged transaction removed and fetched again, and then retries. The
+//! writer calls in here after each group (batch of operations), to publish the last log position and the statistics.
 
 use std::fmt;
 use std::fs::File;
@@ -39,7 +42,7 @@ const FIRST_INDEX_STEP_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Shared {
     /// The peer of the store.
     pub(super) own: PeerId,
-    /// The database, for messages.
+    /// Path of the database, for messages.
     pub(super) file: PathBuf,
     pub(super) files: Box<dyn StoreFiles>,
     pub(super) cache_bytes_max: u64,
@@ -167,7 +170,8 @@ impl Shared {
         self.read(|snapshot| LogState::read(&snapshot.open_table(META)?))
     }
 
-    /// Has the writer index open transactions by register, step by step until all are. The receiver hears of the end of the first step.
+    /// Asks the writer to index the open transactions by register, step by step until all are indexed. The returned channel gets a message
+    /// when the first step has ended.
     pub(super) fn request_index_step(&self) -> mpsc::Receiver<()> {
         let (sender, done) = mpsc::sync_channel(1);
         let reply: Reply<Outcome> = Box::new(move |_| sender.send(()).unwrap_or_default());
@@ -181,7 +185,7 @@ impl Shared {
         if unindexed == Some(0) {
             return Ok(());
         }
-        // Also while it is under way: an error of the disk ends the writer's steps.
+        // Asks again even while indexing is under way: an error of the disk ends the writer's chain of steps.
         let done = self.request_index_step();
         if unindexed.is_none()
             && done.recv_timeout(FIRST_INDEX_STEP_WAIT_MAX).is_ok()
@@ -272,7 +276,7 @@ impl Shared {
         self.head.send_if_modified(|head| std::mem::replace(head, group.state.head) != group.state.head);
     }
 
-    /// Moves the ids whose turn has come from the buffer to the database. `head` is the last assigned position.
+    /// Moves the ids that are due from the in-memory `IdBuffer` to the database. `head` is the last assigned position.
     pub(super) fn sweep_ids(&self, head: u64, now: Instant) -> Result<(), DbError> {
         let count = self.ids.count_due(now);
         if count > 0 {

@@ -1,5 +1,9 @@
 //! Reads transactions on a snapshot, and verifies them before they leave the store. Log entries have a checksum, certificates a digest, and
 //! larger bodies the root hash in their header.
+//!
+//! The log holds transactions by position, their order of arrival. A small body lies in the log entry, a larger one in segments (rows of a
+//! table of their own). A body is verified in chunks of 16 KiB, the leaves of a Merkle tree. A mismatch is returned as
+//! `DbError::DamagedTransaction`, on which the store removes the transaction and fetches it again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +29,7 @@ pub(super) struct TransactionReader {
     segments: ReadOnlyTable<(u64, u32), &'static [u8]>,
     trees: ReadOnlyTable<(u64, u8, u32), &'static [u8]>,
     certificates: CertificateReader,
-    /// What the buffer of ids knew before the snapshot was taken.
+    /// Positions of ids that were only in the in-memory `IdBuffer` just before the snapshot was taken.
     buffered: IdPositions,
 }
 
@@ -289,7 +293,8 @@ impl TransactionReader {
     }
 }
 
-/// Which of the transactions the store holds, and in which private register. The header says that, because it has a checksum.
+/// Which of the transactions the store holds, and in which private register. The register is read from the header, because the log entry
+/// has a checksum.
 pub(super) fn read_presence(
     snapshot: &ReadTransaction,
     reader: &TransactionReader,

@@ -1,5 +1,9 @@
-//! All tables that a transaction is written to, in one write transaction of the database: it is added to all of them, changed in all, or
-//! removed from all.
+//! Writes transactions: opens all their tables in one write transaction of the database, and keeps the tables consistent when a transaction
+//! is added, replaced or removed. The writer thread, retention and the repair use it.
+//!
+//! The log holds transactions by position (order of arrival). An "order" is an index by publication time: `by_time` for the transactions of
+//! open registers, which every peer may hold; `open_order` for the same by register, built on demand; `private` for private registers. A
+//! private transaction that its register does not allow is "set aside": moved from the log to `aside`.
 
 use std::ops::Bound;
 
@@ -133,7 +137,8 @@ impl<'txn> TransactionTables<'txn> {
         Ok(self.ids.get(id)?)
     }
 
-    /// As [`Self::position_of`]. A recent transaction is looked for by its time, whose pages are in the cache, unlike that of its id.
+    /// As [`Self::position_of`]. A recent transaction is looked up in the index by time, whose newest pages are cached, unlike the random
+    /// page of its id.
     pub(super) fn find(&self, envelope: &Envelope) -> Result<Option<u64>, DbError> {
         let (header, id, keys) = (envelope.header(), envelope.id(), &self.by_time.keys);
         let newest = || Ok(keys.last()?.map_or(0, |(key, _)| range_index::published_ms(key.value())));
@@ -181,7 +186,7 @@ impl<'txn> TransactionTables<'txn> {
 
     /// Writes the log entries of [`Self::append`].
     pub(super) fn write_appended(&mut self) -> Result<(), DbError> {
-        // A cursor pays only for several rows.
+        // A redb cursor is worth its cost only for several rows.
         if self.appended.len() <= 1 {
             if let Some((position, row)) = self.appended.pop() {
                 self.log.insert(position, row.as_slice())?;
@@ -364,7 +369,8 @@ impl<'txn> TransactionTables<'txn> {
         self.free(position, &row, number.is_some())
     }
 
-    /// Frees what belongs to a log entry that was removed. Returns the bytes of all as [`Self::insert`] counts them.
+    /// Frees what belongs to a log entry that was removed. Returns the bytes of the entry, body and chunk tree as [`Self::insert`] counts
+    /// them.
     fn free(&mut self, position: u64, row: &[u8], is_private: bool) -> Result<u64, DbError> {
         if is_private && let Ok(entry) = LogEntry::decode_row(row) {
             self.certificates.release(&entry.certificate)?;

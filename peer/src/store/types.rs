@@ -1,4 +1,7 @@
 //! The data types of the store's interface.
+//!
+//! A register is a named series of transactions; open ones are for every peer, private ones for their members. A private transaction is
+//! "set aside" (hidden) while its register does not allow it. A group is a batch of writes that is made durable together.
 
 use std::path::PathBuf;
 use std::sync::Arc;

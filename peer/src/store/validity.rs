@@ -1,5 +1,8 @@
-//! Makes the transactions of a private register follow its declarations: sets aside those that are not valid, and restores those that are
-//! valid again.
+//! Applies a change of a private register's declarations (the signed lists of its members and writers) to its stored transactions. Those
+//! that are no longer valid are set aside, that is, moved out of the log; those that are valid again are restored.
+//!
+//! A `RegisterUpdate` has the last valid transaction number of each origin (publishing peer). `Operation::SaveRegister` and the repair call
+//! this.
 
 use sorcha_peer_core::register::RegisterUpdate;
 use sorcha_peer_core::types::PeerId;
@@ -8,7 +11,7 @@ use super::error::DbError;
 use super::private_index::{self, NumberKey};
 use super::transaction_tables::TransactionTables;
 
-/// Sets aside what an update does not allow. Transactions of `own` return to the outbox.
+/// Sets aside the transactions that an update does not allow. Those that `own`, this peer, has published return to its outbox.
 pub(super) fn set_aside_invalid(
     tables: &mut TransactionTables<'_>,
     update: &RegisterUpdate,

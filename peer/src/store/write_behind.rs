@@ -1,7 +1,8 @@
-//! The file of the database, with write-behind: the writes and syncs of a commit can be left to another thread, so that the next groups
-//! need not wait for the disk.
+//! The file of the database, with write-behind: the writes and syncs of a commit can be left to another thread, so that the store's writer
+//! thread can go on with the next operations. It is a storage backend for redb; reads see the queued writes.
 //!
-//! No write passes a sync that was requested before it. The disk therefore only has states that a crash without this file could leave too.
+//! No write overtakes a sync that was requested before it. So a crash leaves only states on the disk that it could also leave without
+//! write-behind.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,7 +15,8 @@ use redb::{BackendError, StorageBackend};
 
 use super::error::is_disk_full;
 
-/// Bytes in the queue from which a write waits until the queue is empty (guess: two usual checkpoints).
+/// Bytes in the queue from which a write waits until the queue is empty (guess: two usual checkpoints, the synced commits that are
+/// deferred).
 const QUEUED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Adjacent pages are written with one system call, up to about this size (guess: the copy stays in the processor's cache).
 const JOINED_BYTES_MAX: usize = 256 * 1024;
@@ -109,7 +111,7 @@ impl WriteBehindFile {
         self.0.state.lock().mode = Mode::Usual;
         let shared = Arc::clone(&self.0);
         let thread = std::thread::Builder::new().name("store-sync".to_owned());
-        // In both cases the next call reports an error.
+        // Whichever thread drains the queue, an error is kept, and the next call reports it.
         if thread.spawn(move || drop(shared.drain())).is_err() {
             drop(self.0.drain());
         }

@@ -1,6 +1,7 @@
-//! The writer thread. It takes groups of operations from the queue, makes them durable, and only then answers. From time to time a checkpoint
-//! syncs the database, which frees the journal. After an error of the disk it reopens the database; while the disk is nearly full it
-//! refuses transactions.
+//! The store's writer thread. It takes groups (batches) of operations from the queue, makes them durable, and only then answers. Most
+//! groups become durable in the journal, a write-ahead log; the others by a synced commit of the database. From time to time a checkpoint
+//! syncs the database, which frees the journal. After an error of the disk the writer reopens the database; while the disk is nearly full
+//! it refuses transactions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -167,7 +168,7 @@ impl Writer {
         self.shared.queue.answer_group(|| refuse(replies, fault));
     }
 
-    /// Commits a group. An error closes the session of the database, so it is reopened for further reads. Unless the disk is full the group
+    /// Commits a group. After an error the database is unusable, so it is reopened for further reads. Unless the disk is full the group
     /// is tried once more, which also finds what the failed commit has made durable.
     fn commit_with_retry(&mut self, operations: &[Operation]) -> Result<AppliedGroup, StoreFault> {
         let error = match catch_panic(|| self.commit(operations)) {
@@ -323,7 +324,7 @@ impl Writer {
         }
     }
 
-    /// Refuses a group before the disk is full: an error would close the session of the database.
+    /// Refuses a group before the disk is full: a failed write would make the database unusable until it is reopened.
     fn check_space(&mut self, requests: &[Request]) -> Result<(), StoreFault> {
         if let Some((until, fault)) = &self.refuse_until
             && Instant::now() < *until
@@ -331,7 +332,7 @@ impl Writer {
             return Err(fault.clone());
         }
         let Some(available) = self.shared.files.available_bytes() else { return Ok(()) };
-        // The journal once, and twice as much in the database.
+        // Room for a journal of full length, and twice as much for its groups in the database.
         self.has_spare_space = available >= RESERVE_BYTES + 3 * JOURNAL_BLOCKS_MAX * JOURNAL_BLOCK_BYTES;
         let bytes: usize = requests.iter().map(|(operation, _)| operation.bytes()).sum();
         let unsynced = self.journal.as_ref().map_or(0, Journal::unsynced_bytes);

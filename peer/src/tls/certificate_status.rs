@@ -1,5 +1,5 @@
-//! Certificates that this peer uses although remote peers refuse them: expired or revoked ones, and a self-signed one until the first is
-//! issued.
+//! Decides whether this peer loads its own certificate although remote peers refuse it: an expired or revoked one, or a self-signed one
+//! until the first is issued.
 //!
 //! The peer accepts transactions meanwhile, and publishes them again with its next certificate (docs/operating/certificates.md).
 
@@ -11,7 +11,7 @@ use sorcha_pki::{CertificateInfo, CheckError, TrustBundle};
 pub enum CertificateStatus {
     /// It has a trusted root.
     Trusted,
-    /// They refuse it, for this reason.
+    /// Remote peers refuse it, for this reason.
     Refused(String),
     /// None has been issued to this peer yet.
     SelfSigned,
@@ -21,9 +21,9 @@ pub enum CertificateStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tolerance {
     None,
-    /// One that was valid: it is expired or revoked, or the clock is wrong.
+    /// A certificate with a known root that is expired or revoked, or the clock is wrong.
     Lapsed,
-    /// Any of this peer, which gets a new one by itself.
+    /// Also a certificate with an unknown root. For a peer that gets a new certificate by itself.
     Untrusted,
 }
 

@@ -1,4 +1,8 @@
-//! Remembers certificates that were checked: a peer shows the same one on each link, in its record and with its signatures.
+//! Checks the certificates of remote peers against the trusted roots, and caches the results: a peer shows the same certificate on each
+//! link, in its record and with its signatures. Each load of the credentials creates a new cache.
+//!
+//! Handshakes accept only the current roots. Signatures are also checked against retired roots, those of a replaced certificate authority.
+//! The roster is the signed list of members of a network without an operator.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +14,7 @@ use sorcha_pki::{CheckError, SpiffeId, TrustBundle, VerifiedChain};
 
 use super::member_keys::MemberKeys;
 
-/// About 300 bytes each. Beyond it all are removed.
+/// Cached chains, about 300 bytes each. A full cache is cleared.
 const CHAINS_MAX: usize = 4_096;
 
 /// The roots of one load, and the certificates that were checked by them.
@@ -19,7 +23,8 @@ pub struct ChainCache {
     current: Arc<TrustBundle>,
     history: TrustBundle,
     members: Option<MemberKeys>,
-    /// By SHA-256 of the certificate (DER). Only those without intermediates: others are valid only together with them.
+    /// By SHA-256 of the certificate (DER). Only certificates without intermediates are cached: the others are valid only together with
+    /// their intermediates.
     chains: Mutex<HashMap<[u8; 32], Arc<VerifiedChain>>>,
 }
 

@@ -1,4 +1,8 @@
 //! The certificate, key and roots of a peer, checked, with the TLS configurations made of them.
+//!
+//! `TlsState` holds the current `Credentials`, and replaces them at each reload. The file `denied` lists bans and revocations. The roster
+//! is the signed list of members of a network without an operator. Retired roots, those of a replaced certificate authority, still verify
+//! old transactions.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -30,7 +34,7 @@ pub type FilesDigest = [u8; 32];
 /// The result of one load.
 #[derive(Debug)]
 pub struct Credentials {
-    /// Of the files that were loaded.
+    /// Digest of the files that were loaded, to detect a change.
     pub files_digest: FilesDigest,
     /// Bans and revocations.
     pub deny_list: DenyList,
@@ -62,7 +66,8 @@ pub struct Credentials {
     pub server: Arc<ServerConfig>,
     /// For dialling peers.
     pub client: Arc<ClientConfig>,
-    /// For the calls of a tunnel. Accepts any certificate, since TLS within the tunnel checks the remote peer.
+    /// For the HTTP/1.1 calls that tunnel a link through a proxy. Accepts any certificate, since TLS within the tunnel checks the remote
+    /// peer.
     pub tunnel_client: Arc<ClientConfig>,
 }
 
@@ -93,7 +98,7 @@ impl Credentials {
     }
 
     /// The peers that the network has shut out: revoked for good, banned in the file `denied`, or removed from the roster. A peer whose
-    /// earlier certificates are revoked goes on with a new one, and is not among them.
+    /// earlier certificates are revoked goes on with a new one, and is not excluded.
     pub(crate) fn excluded_peers(&self) -> BTreeSet<PeerId> {
         let Denied { bans, revoked } = &self.deny_list.denied;
         let revoked = revoked.iter().filter(|(_, issued_before)| issued_before.is_none());
@@ -230,7 +235,7 @@ pub(super) fn credentials_from(
     }
     let roster = (!content.roster.is_empty()).then(|| Roster::from_bytes(&content.roster)).transpose();
     let roster = roster.map_err(TlsError::invalid(&files.trust.with_file_name(ROSTER_FILE)))?;
-    // The peer gets a new certificate by itself, and new roots count at once.
+    // With a roster the peer gets a new certificate by itself, so new roots are loaded even if they do not trust the present one.
     let tolerance = if roster.is_some() { Tolerance::Untrusted } else { tolerance };
     let description = describe(leaf).map_err(TlsError::invalid(&files.certificate))?;
     let (issuer_sha256, certificate_status) = match bundle.check_chain(leaf, intermediates, now) {

@@ -1,11 +1,12 @@
-//! The keys of the members, where a roster lists them. A certificate for another key is refused, even though its root is trusted.
+//! The public key of each member, from the roster: the signed list of members of a network without an operator. `ChainCache` refuses a
+//! certificate of a removed member, or for another key, even though its root is trusted.
 
 use std::collections::BTreeMap;
 
 use sorcha_pki::{CheckError, PublicKey, SpiffeId, VerifiedChain};
 use sorcha_roster::Roster;
 
-/// By name; `None`: removed.
+/// The key of each member by name; `None`: the member was removed.
 #[derive(Debug)]
 pub(super) struct MemberKeys {
     own: SpiffeId,

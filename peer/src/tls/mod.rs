@@ -2,6 +2,8 @@
 //!
 //! A reload creates everything anew and swaps it at once, so that no handshake combines the key of one load with the roots of
 //! another.
+//!
+//! The credentials include the bans and revocations of the file `denied`. The Kubernetes operator can also push that text directly.
 
 mod certificate_status;
 mod chain_cache;
@@ -41,7 +43,7 @@ pub struct TlsState {
     identity: SpiffeId,
     /// The file `denied`, which may not exist.
     denied_file: Option<PathBuf>,
-    /// What the operator sent directly, before its file has arrived.
+    /// The text of `denied` that the operator has pushed, for the time until the mounted file is updated.
     pushed: Mutex<Option<PushedDenied>>,
     current: ArcSwap<Credentials>,
     /// Notified of each load.
@@ -51,7 +53,7 @@ pub struct TlsState {
     renewal_error: Mutex<Option<String>>,
 }
 
-/// Replaces the content of the file `denied` until that changes.
+/// Text that is used in place of the file `denied` until the file no longer has the digest `file_sha256`.
 #[derive(Debug)]
 struct PushedDenied {
     file_sha256: [u8; 32],
@@ -68,8 +70,9 @@ impl TlsState {
     }
 
     /// Loads the credentials of a peer that starts, and the bans and revocations of `denied_file`. The certificate may be expired or
-    /// revoked, or the clock may be wrong: see [`Credentials::certificate_fault`]. A peer that `enrols` may have none. If a line of
-    /// `denied_file` is invalid, what was `denied_before` stays denied; if that is unknown, this fails.
+    /// revoked, or the clock may be wrong: see [`Credentials::certificate_fault`]. A peer that `enrols` (requests its certificate itself)
+    /// may have none yet, and then uses a self-signed one. If a line of `denied_file` is invalid, what was `denied_before` stays denied;
+    /// without `denied_before` this fails, unless the line may be of a later version.
     pub fn load_to_start(
         directory: &Path,
         denied_file: Option<PathBuf>,
@@ -140,7 +143,7 @@ impl TlsState {
         Ok(())
     }
 
-    /// Uses this text in place of the file `denied`, until that changes. [`TlsState::reload`] applies it.
+    /// Uses this text in place of the file `denied`, until the file changes. [`TlsState::reload`] applies it.
     pub fn push_denied(&self, text: Vec<u8>) -> Result<(), TlsError> {
         let file_sha256 = Sha256::digest(read_denied(self.denied_file.as_deref())?).into();
         *self.pushed.lock() = Some(PushedDenied { file_sha256, text });
@@ -171,7 +174,7 @@ impl TlsState {
         TrustBundle::default().with_revocations(denied.revoked).is_revoked(&self.identity, current.not_before)
     }
 
-    /// Why this peer cannot renew its certificate.
+    /// Sets or clears the reason why this peer cannot renew its certificate.
     pub fn set_renewal_error(&self, error: Option<String>) {
         *self.renewal_error.lock() = error;
     }
@@ -186,13 +189,13 @@ impl TlsState {
         *self.load_error.lock() = error.map(ToString::to_string);
     }
 
-    /// Of the files as they are now.
+    /// The digest of the files as they are now.
     fn files_digest(&self) -> Result<FilesDigest, FileError> {
         let denied_sha256 = Sha256::digest(self.denied_text()?).into();
         Ok(digest_of(&read_identity(&self.directory, self.identity.peer())?, denied_sha256))
     }
 
-    /// For the next handshake, signature or check.
+    /// The credentials for the next handshake, signature or check.
     pub fn current(&self) -> Arc<Credentials> {
         self.current.load_full()
     }

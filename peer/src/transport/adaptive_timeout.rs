@@ -6,7 +6,7 @@ use std::time::Duration;
 /// TCP sends a lost handshake segment again after 1 s, and after 2 s more (RFC 6298).
 const TIMEOUT_MIN: Duration = Duration::from_secs(4);
 const TIMEOUT_MAX: Duration = Duration::from_secs(12);
-/// Timeout in means of successful dials. Guess.
+/// The timeout as a multiple of the mean duration of successful dials. Guess.
 const MEANS: u32 = 4;
 
 /// The mean is smoothed as TCP smooths its round-trip time (RFC 6298 § 2).
@@ -16,7 +16,7 @@ pub(super) struct AdaptiveTimeout {
 }
 
 impl AdaptiveTimeout {
-    /// Records how long a successful dial took. Of two at the same moment one may be lost, which a mean tolerates.
+    /// Records how long a successful dial took. Of two concurrent calls one may be lost, which a mean tolerates.
     pub(super) fn record(&self, time: Duration) {
         let (mean, time) = (self.mean_us.load(Ordering::Relaxed), time.as_micros() as u64);
         self.mean_us.store(if mean == 0 { time } else { (7 * mean + time) / 8 }, Ordering::Relaxed);

@@ -1,4 +1,7 @@
 //! Limits how many bytes a second this peer exchanges with all others together.
+//!
+//! Each direction has one `ByteRate` that all connections share. A connection's `Throttle` charges it after each read or write, and sleeps
+//! before the next one if the rate is exceeded.
 
 use std::pin::Pin;
 use std::sync::Arc;

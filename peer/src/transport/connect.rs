@@ -18,7 +18,7 @@ use super::resolver::Resolver;
 
 /// The system's resolver asks the next DNS server after 5 s (resolv.conf(5)): two of three may be down.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// To one address.
+/// Timeout of the TCP connect to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Until the next address is tried in parallel (RFC 8305 § 8, "Connection Attempt Delay").
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -29,7 +29,8 @@ const ERRORS_SHOWN_MAX: usize = 4;
 /// A proxy may try several addresses itself.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects to `host:port`. Returns the remote address, or behind a proxy what is known of it.
+/// Connects to `host:port`. Returns the remote address, or behind a proxy the target if that is an IP address, otherwise the proxy's
+/// address.
 pub(crate) async fn connect(proxy: Option<&Proxy>, address: &str) -> Result<(TcpStream, SocketAddr), String> {
     let Some(proxy) = proxy else { return connect_directly(address).await };
     let failed = |error: &str| format!("connect to {address} through the proxy {}: {error}", proxy.address);

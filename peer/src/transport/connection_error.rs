@@ -22,7 +22,7 @@ impl ConnectionError {
         Self::Untrusted(format!("its certificate is refused: {reason}"))
     }
 
-    /// Of an error of TLS or of the socket.
+    /// Classifies an error of TLS or of the socket.
     pub(crate) fn of(error: &io::Error) -> Self {
         match error.get_ref().and_then(|inner| inner.downcast_ref::<RustlsError>()) {
             Some(RustlsError::InvalidCertificate(CertificateError::Other(reason))) => {

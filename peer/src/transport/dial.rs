@@ -1,5 +1,8 @@
-//! Opens links: resolves the address, connects, checks the identity of the remote peer, and starts the stream of frames, with one
-//! transport after the other.
+//! Opens links (connections to other peers that carry frames): resolves the address, connects, checks the identity of the remote peer, and
+//! starts the gRPC stream of frames.
+//!
+//! A dial tries the transports in the order that the selector gives: `Stream` (directly on TCP), `Exchange` (a tunnel of unary gRPC calls)
+//! and `Rest` (a tunnel of HTTP/1.1 calls). A "service" is a DNS SRV name that stands for several peers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -43,7 +46,7 @@ const CALL_TLS_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expected {
     AnyPeer,
-    /// This peer may itself be among those of a service.
+    /// Any peer but this one, which may itself be among the targets of a service.
     AnyOtherPeer,
     Peer(PeerId),
 }
@@ -102,7 +105,7 @@ impl Dial<'_> {
         Err(DialError::Unreachable(format!("{address}: {}", errors.join("; "))))
     }
 
-    /// Fails if each peer would refuse this peer's certificate, and log that.
+    /// Fails if this peer's own certificate is unusable: every remote peer would refuse it, and log the refusal.
     pub(super) fn check_own_certificate(self) -> Result<(), DialError> {
         match self.inner.tls.current().certificate_fault(jiff::Timestamp::now()) {
             Some(fault) => Err(DialError::Untrusted(format!("{} is not dialled: {fault}", self.address))),
@@ -143,8 +146,8 @@ impl Dial<'_> {
                 }
                 Err(error) => error,
             };
-            // The certificate may be that of a proxy that ends TLS: a tunnel shows that of the peer. Other errors are the same with
-            // each transport.
+            // The certificate may be that of a proxy that ends TLS: inside a tunnel the remote peer shows its own. Other errors are the
+            // same with each transport.
             let may_differ = matches!(error, DialError::Unfinished(_) | DialError::Untrusted(_));
             first_error = Some(add_error(first_error, *transport, error));
             if !may_differ {
@@ -188,7 +191,7 @@ impl Dial<'_> {
         let (id, link) = inner.links.add(info, own.certificate_sha256).ok_or_else(|| {
             DialError::Unreachable(format!("connect to {address}: this peer has the maximum number of links"))
         })?;
-        // If the dial fails or is cancelled.
+        // Removes the link again if the dial fails or is cancelled.
         let cleanup = scopeguard::guard(id, |id| inner.links.remove(id));
         let failed = |error: String| match link.info.connection.error.get() {
             Some(error) => connection_failed(address, error),
@@ -301,7 +304,7 @@ async fn identify(
     }
 }
 
-/// Checks that this peer answers at an address, and closes the connection.
+/// Checks that `peer` answers at an address, and closes the connection.
 pub(super) async fn check_peer_at(inner: &Inner, at: SocketAddr, peer: PeerId) -> Result<(), DialError> {
     let address = Address::new(at.to_string());
     let connected = connect_directly(address.as_str()).await;
@@ -309,7 +312,7 @@ pub(super) async fn check_peer_at(inner: &Inner, at: SocketAddr, peer: PeerId) -
     identify(inner, &address, Expected::Peer(peer), (Either::Left(tcp), remote)).await.map(|_| ())
 }
 
-/// For a gRPC channel that uses this connection, and fails when it has ended.
+/// A connector for a gRPC channel: yields this connection once, and fails every reconnect.
 pub(crate) fn single_connection<S: Send + 'static>(
     stream: S,
 ) -> impl Service<Uri, Response = TokioIo<S>, Error = std::io::Error, Future: Send> + Send + 'static {

@@ -1,7 +1,8 @@
 //! Finds out by which addresses remote peers reach this one.
 //!
-//! A peer that dials names the address in the request that opens the link. A peer that was dialled dials back when asked, only to
-//! the source address of the request, so that no request can direct it to a third party.
+//! There are two sources. A remote peer that dials this one names the dialled address in the request that opens the link. And this peer can
+//! ask a peer that it has dialled to dial back. That peer dials only the source IP address of the request, so that no request can direct it
+//! to a third party.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,9 +23,9 @@ use super::link::Links;
 use super::peer_stream::PeerInfo;
 use super::{Inner, dial};
 
-/// One dial back: TCP and a slow handshake.
+/// Timeout of one dial back: TCP and a slow handshake.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The answer to a request for one: some more round trips.
+/// Timeout of a request to dial back: the dial, and some more round trips.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two dials to one peer. Guess: a peer asks three others at once after a change, each once.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -36,7 +37,7 @@ const RESULTS_MAX: usize = 64;
 #[derive(Debug)]
 pub(super) struct DialBack {
     dials: Semaphore,
-    /// One for each peer.
+    /// One request at a time for each remote peer.
     requests: KeyedSemaphore<PeerId>,
     pub(super) results: broadcast::Sender<DialBackResult>,
     /// The link on which this peer has asked last.
@@ -65,7 +66,7 @@ impl DialBack {
         }
     }
 
-    /// Asks a peer that this one has dialled, each time the next one, to dial this peer at `port`.
+    /// Asks one of the peers that this one has dialled, in round-robin order, to dial this peer at `port`.
     pub(super) async fn ask_next_peer(&self, links: &Links, port: u16) -> Option<DialBackResult> {
         let (id, link) = links.next_dialled(LinkId(self.last_asked.load(Ordering::Relaxed)))?;
         self.last_asked.store(id.0, Ordering::Relaxed);

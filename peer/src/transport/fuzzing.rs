@@ -3,7 +3,7 @@
 use super::http2_frames::ControlFrameCounter;
 pub use super::tunnel::fuzzing::carried;
 
-/// The count does not depend on how the bytes are split; the first byte is the length of the parts.
+/// Checks that the count of HTTP/2 control frames does not depend on how the bytes are split; the first byte is the length of the parts.
 pub fn control(input: &[u8]) {
     let [size, input @ ..] = input else { return };
     for begin in [ControlFrameCounter::of_client(), ControlFrameCounter::of_server()] {
@@ -13,7 +13,7 @@ pub fn control(input: &[u8]) {
     }
 }
 
-/// The head of a proxy's answer: what a message repeats of it stays on one line.
+/// Parses the headers of a proxy's answer, and checks that the parts that error messages quote have no control characters.
 pub fn proxy(input: &[u8]) {
     if let Some(status) = super::http_proxy::status_line(input) {
         assert!(!status.chars().any(char::is_control), "{status:?}");

@@ -19,7 +19,7 @@ pub(super) struct HandshakeQueue {
 #[derive(Debug)]
 struct State {
     next_id: u64,
-    /// All connections of the queue, the oldest first, with what drops them.
+    /// All connections of the queue, the oldest first, each with the token that evicts it.
     connections: BTreeMap<u64, CancellationToken>,
     permits: usize,
     /// Connections that wait for a permit, the newest last.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Keys of one rate limit, about 64 bytes each. Keys beyond it are not limited; the handshake queue bounds them.
+/// Keys of one rate limit, about 64 bytes each. Further keys are not rate-limited; only the handshake queue bounds their connections.
 const KEYS_MAX: usize = 65_536;
 
 /// A rate limit, kept as the time at which its whole burst is available again (generic cell rate algorithm, ITU-T I.371).
@@ -19,18 +19,18 @@ pub(crate) struct RateLimit {
 }
 
 impl RateLimit {
-    /// `used` of the burst is not available yet, as the time in which it refills.
+    /// `used`: the part of the burst that is spent at the start, given as the time that it takes to refill.
     pub(crate) fn new(used: Duration, now: Instant) -> Self {
         Self { full_at: now + used }
     }
 
-    /// Takes what refills in the time `cost`. Returns how long the caller has to wait to stay within `burst`.
+    /// Charges `cost`, given as the time that it takes to refill. Returns how long the caller has to wait to stay within `burst`.
     pub(super) fn take(&mut self, cost: Duration, burst: Duration, now: Instant) -> Duration {
         self.full_at = self.full_at.max(now) + cost;
         self.full_at.saturating_duration_since(now + burst)
     }
 
-    /// Takes it only if the caller need not wait for it.
+    /// Charges `cost` only if the caller need not wait. Returns whether it was charged.
     pub(crate) fn try_take(&mut self, cost: Duration, burst: Duration, now: Instant) -> bool {
         let mut taken = *self;
         let is_allowed = taken.take(cost, burst, now).is_zero();
@@ -44,7 +44,7 @@ impl RateLimit {
 /// A rate limit for each key.
 #[derive(Debug)]
 pub(super) struct KeyedRateLimit<K> {
-    /// One refills in this time.
+    /// The time in which one use refills.
     interval: Duration,
     burst: Duration,
     keys: Mutex<RateLimits<K>>,
@@ -110,7 +110,7 @@ pub(super) struct KeyedSemaphore<K: Ord> {
     permits_max: usize,
 }
 
-/// Returned when it is dropped.
+/// A permit of a `KeyedSemaphore`, released when it is dropped.
 #[derive(Debug)]
 pub(super) struct KeyedPermit<K: Ord> {
     key: K,

@@ -1,4 +1,8 @@
 //! The open links: the send queue of each, the task that reads it, and the table of all.
+//!
+//! A link is a gRPC stream of frames to one remote peer. Received frames go as `Input`s to the driver, the task that runs the core (the
+//! protocol's state machine). Frames about status reports, and those of connections that are relayed over the link, are handled within the
+//! transport.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -57,7 +61,7 @@ pub(super) struct Link {
     pub(super) info: PeerInfo,
     /// SHA-256 of the certificate that this peer showed.
     pub(super) own_certificate_sha256: [u8; 32],
-    /// Notified when one of the two has a new certificate: the side that dialled replaces the link.
+    /// Notified when either peer has a new certificate: the side that dialled replaces the link.
     pub(super) outdated: Notify,
     /// For further calls on the connection of a link that this side has dialled.
     pub(super) channel: OnceLock<Channel>,
@@ -161,7 +165,7 @@ impl Links {
         Some(Arc::clone(&link.relay))
     }
 
-    /// Of the direct links that this side has dialled, the one after `last`; after the newest the oldest.
+    /// The next direct link after `last` that this side has dialled, in round-robin order.
     pub(super) fn next_dialled(&self, last: LinkId) -> Option<(LinkId, Arc<Link>)> {
         let by_id = self.by_id.lock();
         let after = by_id.range((Bound::Excluded(last), Bound::Unbounded));
@@ -267,7 +271,8 @@ impl Links {
         end
     }
 
-    /// Sends frames to the driver, one at a time, so that a busy driver holds back the socket. A remote peer that costs too much waits.
+    /// Sends frames to the driver, one at a time, so that a busy driver holds back the socket. Reading pauses while the remote peer exceeds
+    /// its `MessageCostLimit`.
     async fn read(&self, id: LinkId, link: &Link, mut incoming: Streaming<v1::Frame>) -> (LinkEnd, String) {
         let closed = |reason: &str| (LinkEnd::Closed, reason.to_owned());
         let mut costs = MessageCostLimit::new(Instant::now());

@@ -1,4 +1,8 @@
 //! Accepts connections on the peer port, TCP, tunnelled or relayed, and does their TLS handshakes within limits.
+//!
+//! A tunnelled connection arrives in unary calls, a relayed one through a third peer. After the handshake a connection goes to the server.
+//! Each connection is charged to its source address as "useless", and refunded once it shows a peer's certificate or carries a call of an
+//! open tunnel; a source with too many useless connections is refused.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -25,7 +29,7 @@ use super::tunnel::{IncomingTunnel, POLL_TIME_MAX};
 
 /// Connections without a finished handshake. Guess: as many as the kernel's backlog holds.
 const QUEUE_MAX: usize = 1024;
-/// Those of one source, so that it cannot fill the queue.
+/// Such connections of one source address, so that one source cannot fill the queue.
 const QUEUE_PER_SOURCE_MAX: usize = 128;
 /// Handshakes at a time: 200 a second at a round trip of 300 ms. More would only make each take longer.
 const HANDSHAKES_MAX: usize = 64;
@@ -36,11 +40,11 @@ const RELAYED_HANDSHAKES_MAX: usize = 16;
 const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Connections of one peer (guess): a link, its replacement, a few REST calls.
 const CONNECTIONS_PER_PEER_MAX: usize = 8;
-/// One more connection of a peer in this time. Guess: allows a peer whose connections a middlebox cuts every second.
+/// Rate limit: a peer may open one more connection in this time. Guess: allows a peer whose connections a middlebox cuts every second.
 const CONNECTION_INTERVAL: Duration = Duration::from_millis(100);
 const CONNECTION_BURST: u32 = 64;
-/// One more useless connection of a source in this time (guess: a thousandth of a processor). The burst exceeds the connections at a
-/// time, since each counts as useless until it has proved otherwise.
+/// Rate limit: a source may open one more useless connection in this time (guess: a thousandth of a processor). The burst exceeds the
+/// connections at a time, since each counts as useless until it has proved otherwise.
 const USELESS_INTERVAL: Duration = Duration::from_millis(50);
 const USELESS_BURST: u32 = 200;
 /// Connections without a certificate: for tunnels whose TLS a proxy ends, and for members without a valid one. Guess: a hundred such
@@ -48,7 +52,8 @@ const USELESS_BURST: u32 = 200;
 const ANONYMOUS_MAX: usize = 256;
 /// Connections beside those of links: REST calls, and links that are refused.
 pub(super) const CONNECTIONS_SPARE: usize = 64;
-/// The operator's connections last longer than its longest call, and than it reuses one.
+/// How long a connection of the Kubernetes operator stays open without a link: longer than its longest call, and than it reuses a
+/// connection.
 const OPERATOR_TIMEOUT: Duration = Duration::from_secs(300);
 /// After a failed accept, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -237,8 +242,8 @@ impl Acceptor {
     }
 }
 
-/// Closes a connection without a link when no calls of tunnels came for `unused` and the length of a poll; the first ones within
-/// `first_wait`.
+/// Closes an idle connection that carries no link. The first call must come within `first_wait`; after that the connection is closed when
+/// no call came for `unused` plus the length of a tunnel's poll.
 async fn close_when_unused(connection: &ConnectionInfo, first_wait: Duration, unused: Duration) {
     let (mut last, mut wait) = (0, first_wait);
     while connection.close.run_until_cancelled(sleep(wait)).await.is_some()

@@ -1,8 +1,8 @@
 //! Limits what the messages of one remote peer may cost this peer.
 //!
-//! False content counts against its sender elsewhere. A query is short and true and still costs its receiver more than its
-//! sender, and so does a transaction that is sent again and again. Beyond the limit the rest of the link is read later; no
-//! peer is banned for it.
+//! Invalid messages count towards a ban elsewhere. But a valid query also costs its receiver more than its sender, and so does a
+//! transaction that is sent again and again. So each message has a cost in units, and each link a rate limit. Beyond the limit the link's
+//! reader sleeps before it goes on; no peer is banned for that.
 
 use std::time::{Duration, Instant};
 
@@ -75,8 +75,8 @@ fn time_of(units: usize) -> Duration {
 #[derive(Debug)]
 pub(super) struct MessageCostLimit {
     rate: RateLimit,
-    /// For the transactions that a reconciliation asks for. Their lists cost nearly as much, so one limit for both would halve the rate of a peer
-    /// that catches up.
+    /// For the transactions that a reconciliation asks for. The lists of ids in the same reconciliation cost nearly as much, so one limit
+    /// for both would halve the rate of a peer that catches up.
     wanted: RateLimit,
     arrivals: ArrivalCounters,
 }

@@ -1,6 +1,7 @@
 //! Links to other peers over TLS: listening, dialling, sending and receiving frames.
 //!
-//! Does not know what frames mean: it sends them to the driver as [`Input`]s, between a `LinkUp` and a `LinkDown`.
+//! It does not interpret frames: it sends them to the driver (the task that runs the protocol's state machine) as [`Input`]s, between a
+//! `LinkUp` and a `LinkDown`.
 //!
 //! One port serves gRPC (`PeerLink`) and REST; a peer is identified by its certificate. Each link has a connection of its own, and
 //! a queue for each class of urgency with a bound in bytes. Where long-lived streams do not pass, `tunnel` carries the connection
@@ -95,9 +96,9 @@ pub struct TransportConfig {
     pub listen: SocketAddr,
     /// `limits.linksMax`.
     pub links_max: usize,
-    /// With `links.climbAfter`.
+    /// The timeouts, among them `links.climbAfter`.
     pub timeouts: Timeouts,
-    /// `links.rungs`: best first, at least one.
+    /// `links.rungs`: the enabled transports, best first, at least one.
     pub transports: Vec<TransportKind>,
     /// `proxy`, for dials.
     pub proxy: Option<Proxy>,
@@ -107,7 +108,7 @@ pub struct TransportConfig {
     pub download_max: Option<u64>,
 }
 
-/// Cheap to clone.
+/// The handle to the peer port and all links. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Transport {
     inner: Arc<Inner>,
@@ -254,7 +255,7 @@ impl Transport {
         }
     }
 
-    /// Asks a linked peer for reports, and waits for its answer. `None` if the link is closed or that peer gives none.
+    /// Asks a linked peer for status reports, and waits for its answer. `None` if the link is closed or that peer gives none.
     pub async fn request_reports(&self, link: LinkId, request: v1::ReportRequest) -> Option<v1::Reports> {
         let link = self.inner.links.get(link)?;
         link.reports.request(&link.queue, request).await
@@ -277,7 +278,7 @@ impl Transport {
         self.inner.links.dialled()
     }
 
-    /// Zeros for a closed link.
+    /// The bytes sent and received on a link; zeros for a closed link.
     pub fn traffic(&self, link: LinkId) -> Traffic {
         self.inner.links.get(link).map_or_else(Traffic::default, |link| link.traffic())
     }
@@ -289,8 +290,8 @@ impl Transport {
         }
     }
 
-    /// Asks a peer that this one has dialled, each time the next one, to dial this peer at `port`. `None` if there is no such peer or
-    /// it does not answer.
+    /// Asks one of the peers that this one has dialled, in round-robin order, to dial this peer at `port`. `None` if there is no such peer
+    /// or it does not answer.
     pub async fn request_dial_back(&self, port: u16) -> Option<DialBackResult> {
         self.inner.dial_back.ask_next_peer(&self.inner.links, port).await
     }

@@ -1,4 +1,7 @@
 //! A TLS connection with the identity of its remote side. It can be closed from outside, and keeps the error that ended it.
+//!
+//! Dialled and accepted connections both use it, below HTTP/2. It also applies the bandwidth limits, and fails on a flood of HTTP/2 control
+//! frames. A "tunnel" carries a peer's connection in unary calls; a "relayed" connection passes through a third peer.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -42,9 +45,9 @@ pub(super) struct ConnectionInfo {
     pub(super) remote: SocketAddr,
     /// Closes the connection.
     pub(super) close: CancellationToken,
-    /// Calls of tunnels so far.
+    /// Calls of tunnels, and of members without a certificate, so far. They keep a connection without a link open.
     pub(super) calls: Arc<AtomicU64>,
-    /// Charged to the source of a connection until it proves useful.
+    /// This connection's use of the rate limit of its source address; refunded once the connection proves useful.
     pub(super) charge: Option<Arc<RateCharge<IpAddr>>>,
     /// Set by the first link on the connection.
     pub(super) has_link: Arc<AtomicBool>,
@@ -92,7 +95,7 @@ pub(super) struct PeerStream {
     tls: TlsStream<Socket>,
     remote: RemoteSide,
     closed: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// Of an accepted connection. Returned when it ends.
+    /// The listener's permits for an accepted connection, released when the connection ends.
     pub(super) permits: Option<ConnectionPermits>,
     control_frames: ControlFrameCounter,
     control_rate: RateLimit,

@@ -1,4 +1,5 @@
-//! Connects to an address without a running peer, and reports which peer answers and what time its clock has.
+//! Connects to an address without starting a peer, and reports which peer answers there and how far its clock is off. The preflight checks
+//! (`cli/preflight.rs`) use it.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! Runs the links that this side has dialled, and replaces them: by one on a better transport, or with a new certificate of either side.
+//! Runs the links that this side has dialled, and replaces a link by a new one in two cases: a better transport works again (promotion,
+//! such as from a tunnel of calls to a gRPC stream), or either peer has a new certificate.
 //!
-//! The new link opens first; the core closes the old one when the new one has exchanged hellos. The side that dialled does it,
-//! because the other one may be unable to. It learns of a new certificate of the remote peer from the core: the record of a peer
-//! carries its certificate.
+//! The new link opens first; the core (the protocol's state machine) closes the old one when the new one has exchanged hellos. The side
+//! that dialled opens the replacement, because the other side may be unable to dial. It learns of a new certificate of the remote peer from
+//! the core: the record of a peer carries its certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +22,13 @@ use super::dial::{DIAL_TIMEOUT, Dial, DialledLink, Expected, connect_to, tls_con
 use super::link::{Link, LinkEnd};
 use crate::random;
 
-/// All links of a peer are replaced within about this time for each. All peers of a network may get new certificates at once, and each
-/// has some hundred links. Guess: a handshake costs a millisecond at both ends.
+/// The replacement dials are spread over this time multiplied by the number of links. All peers of a network may get new certificates at
+/// once, and each has some hundred links. Guess: a handshake costs a millisecond at both ends.
 const TIME_PER_LINK: Duration = Duration::from_millis(50);
 /// The shortest time over which the dials are spread.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
-/// The core closes the old link two seconds after the hello on the new one. If it is still open after this time, that failed.
+/// The core closes the old link two seconds after the hello on the new one. If the old link is still open after this time, the replacement
+/// has failed.
 const REPLACED_WITHIN: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
@@ -103,7 +105,7 @@ async fn is_connection_stable(inner: &Arc<Inner>, address: &Address) -> Result<b
 /// Once the link is outdated: dials until the core closes the link, which aborts this. `at`: the address that was dialled and the one
 /// it resolved to, since a name may lead to several peers.
 async fn replace_outdated(inner: Arc<Inner>, link: Arc<Link>, at: [Address; 2], peer: PeerId) {
-    // A certificate that was loaded during the handshake came before the link could be notified.
+    // A certificate that was loaded during the handshake sent no notification to this link, so the digests are compared first.
     if link.own_certificate_sha256 == inner.tls.current().certificate_sha256 {
         link.outdated.notified().await;
     }

@@ -1,4 +1,6 @@
-//! Carries report requests and their answers (report.proto) over links. The core takes no part in them.
+//! Carries report requests and their answers (report.proto) over links. A report describes a peer's state, so that any peer can show the
+//! whole network. These frames bypass the protocol's state machine. They are optional: they are sent only if the remote peer's Hello, the
+//! first frame of a link, lists them as extensions.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +13,7 @@ use tokio::sync::{broadcast, watch};
 
 use super::send_queue::SendQueue;
 
-/// The numbers of `report_request` and `reports` in `Frame`.
+/// The Protocol Buffers field numbers of `report_request` and `reports` in `Frame`.
 const EXTENSIONS: [u32; 2] = [33, 34];
 
 /// A request for reports, and the link on which it came.
@@ -25,7 +27,7 @@ pub(super) struct LinkReports {
     latest: watch::Sender<v1::Reports>,
 }
 
-/// Names these frames in a Hello; leaves other frames as they are.
+/// Adds the report frames to the extensions of an outgoing Hello; leaves other frames as they are.
 pub(super) fn offer(frame: &mut v1::Frame) {
     if let Some(Body::Hello(hello)) = &mut frame.body {
         hello.extensions.extend(EXTENSIONS);

@@ -1,7 +1,7 @@
 //! Resolves names with the system's resolver, which blocks a thread for up to half a minute when DNS servers are down.
 //!
-//! Few threads do it, so that those which read the store stay free. Callers share the lookup of a name, the lookup continues
-//! when they give up, and a slow answer is cached: the system's resolver waits 5 s for a dead DNS server in each lookup
+//! Only a few lookups run at a time, so that blocking threads stay free for reads of the store. Callers share the lookup of a name, the
+//! lookup continues when they give up, and a slow answer is cached: the system's resolver waits 5 s for a dead DNS server in each lookup
 //! (resolv.conf(5), `timeout`).
 
 use std::collections::HashMap;
@@ -40,9 +40,9 @@ struct Inner {
 
 #[derive(Debug)]
 struct Lookup {
-    /// `None` until there is one.
+    /// `None` until the lookup has ended.
     answer: watch::Receiver<Option<Answer>>,
-    /// Of a cached answer.
+    /// When a cached answer expires; `None` while the lookup runs.
     expires: Option<Instant>,
 }
 

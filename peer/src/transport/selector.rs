@@ -1,8 +1,9 @@
 //! Chooses the transports (stream, unary calls, HTTP/1.1) to dial an address with.
 //!
-//! Each address has a circuit breaker (Nygard, "Release It!"): after a failure dials start with a worse transport, and the
-//! better one is tried again after a while. The while grows with the number of such addresses, so that retries cost the same
-//! however many there are, and doubles each time that links of the better transport break soon after they open.
+//! Each address has a circuit breaker (Nygard, "Release It!"): after a failure dials start with a worse transport, and the better one is
+//! tried again after a wait. The wait grows with the number of such addresses, so that retries cost the same however many there are, and
+//! doubles each time that links of the better transport break soon after they open. A link is "promoted" when a link on a better transport
+//! replaces it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -58,8 +59,8 @@ impl TransportSelector {
         self.transports.contains(&transport)
     }
 
-    /// The transports to try, in this order: from the fallback to the worst, then the better ones. Those are needed where the
-    /// listener has only streams, and the fallback came from an outage.
+    /// The transports to try, in this order: from the fallback to the worst, then the better ones. The better ones are needed where the
+    /// remote peer accepts only streams, and an outage caused the fallback.
     pub(super) fn candidates(&self, address: &Address) -> Vec<TransportKind> {
         let fallbacks = self.fallbacks.lock();
         let fallback = fallbacks.get(address).filter(|it| Instant::now() < it.until).map(|it| it.transport);
@@ -103,7 +104,7 @@ impl TransportSelector {
         self.shortened.notify_waiters();
     }
 
-    /// Of the candidates this transport was the first to open a link.
+    /// Records that this transport was the first of the candidates to open a link.
     pub(super) fn succeeded(&self, address: &Address, transport: TransportKind) {
         if self.transports.first() != Some(&transport) {
             return self.fall_back(address, transport, false);
@@ -116,7 +117,7 @@ impl TransportSelector {
         }
     }
 
-    /// Dials start with the next worse transport for a while; after the worst, with the best again.
+    /// Records a dial that timed out. Dials then start with the next worse transport for a while; after the worst, with the best again.
     pub(super) fn timed_out(&self, address: &Address, transport: TransportKind) {
         match self.next_worse(transport) {
             Some(worse) => self.fall_back(address, worse, false),
@@ -124,7 +125,8 @@ impl TransportSelector {
         }
     }
 
-    /// `is_broken`: neither side had closed the link.
+    /// Records the end of a link: an early break causes a fallback, and a stable link on the best transport ends it. `is_broken`: neither
+    /// side had closed the link.
     pub(super) fn link_ended(
         &self,
         address: &Address,

@@ -1,4 +1,4 @@
-//! The frames that a link has still to send: a queue for each class, the most urgent first, bounded in bytes.
+//! The frames that a link has still to send: a queue for each priority class (`SendPriority`), the most urgent first, bounded in bytes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ pub(super) const TOTAL_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes that each link may have queued whatever the others have: a few frames of the largest size.
 pub(super) const LINK_BYTES_MIN: usize = 128 * 1024;
 
-/// Shared by the queues of all links.
+/// The count of queued bytes, shared by the queues of all links.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QueuedBytes(Arc<AtomicUsize>);
 
-/// Pushing never waits.
+/// The send queue of one link. Pushing never waits.
 #[derive(Debug, Default)]
 pub(super) struct SendQueue {
     state: Mutex<State>,

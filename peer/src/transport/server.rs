@@ -1,4 +1,8 @@
 //! Serves gRPC (`PeerLink`) and REST on the accepted connections of the peer port.
+//!
+//! `PeerLink.Stream` opens a link, the stream of frames between two peers. `PeerLink.Exchange` and `POST /v1/exchange` are the calls of a
+//! tunnel, which carries a whole connection where streams are blocked. `PeerLink.DialBack` tests whether the caller can be dialled.
+//! `authorize` decides which connection may make which call.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -80,8 +84,9 @@ pub(super) async fn serve(
 /// Calls for members whose certificate has expired, and for new ones. They prove in the call who they are.
 const MEMBER_CALLS: [&str; 2] = ["/sorcha.peer.v1.Members/Update", "/sorcha.peer.v1.Members/Join"];
 
-/// Allows everything to peers on a TCP connection with an enabled transport; no calls of tunnels within a tunnel; only a link on a
-/// relayed connection; and without a certificate only calls of tunnels and of members.
+/// A peer on a TCP connection may make every call, except those of a disabled transport. A tunnel may not carry the calls of another
+/// tunnel, and a relayed connection carries only a link. Without a certificate only tunnel calls over HTTP/1.1 and `MEMBER_CALLS` are
+/// allowed.
 async fn authorize(
     State(inner): State<Arc<Inner>>,
     mut request: axum::extract::Request,
@@ -166,7 +171,7 @@ async fn exchange(
     let Ok(request) = ExchangeRequest::decode(body) else {
         return http_refusal(&Status::invalid_argument("the body is not an ExchangeRequest"));
     };
-    // A proxy may open a connection for each call: those of an open tunnel are useful.
+    // A proxy may open a connection for each call: a call of an open tunnel does not count against the rate limit of its source address.
     if let Some(charge) = connection.charge
         && tunnels.has_session(&request.session)
     {

@@ -11,12 +11,12 @@ pub(super) use sorcha_peer_core::types::bounds::FRAME_BYTES_MAX;
 pub(super) const SEGMENT_BYTES_MAX: usize = 128 * 1024;
 /// One encoded call of a tunnel: its segment and room for the other fields.
 pub(super) const CALL_BYTES_MAX: usize = SEGMENT_BYTES_MAX + 1024;
-/// Largest HTTP/2 frame that this peer reads. Each takes its sender a system call. Guess: the pushes of a usual group fit.
+/// Largest HTTP/2 frame that this peer reads. Each takes its sender a system call. Guess: a usual batch of pushed transactions fits.
 pub(super) const HTTP2_FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// HTTP/2 flow-control window of a stream and of a connection: allows 100 Mbit/s at a round trip of 160 ms. The core bounds the bulk
 /// data in front of urgent frames (docs/internals/flow-control.md).
 pub(super) const WINDOW_BYTES: u32 = 2 * 1024 * 1024;
-/// HTTP/2 pings on a silent connection. The core pings even a quiet link more often, so these find connections without a link.
+/// HTTP/2 pings on a silent connection. The protocol's own pings are more frequent on every link, so these find connections without a link.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Until an unanswered HTTP/2 ping closes the connection.
 pub(super) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +30,7 @@ pub(super) const STREAMS_MAX: u32 = 16;
 pub struct Timeouts {
     /// A TLS handshake.
     pub handshake: Duration,
-    /// Until a new connection carries a link or other calls.
+    /// How long a new connection stays open without a link or other calls.
     pub unused: Duration,
     /// `links.climbAfter`: until a link on a worse transport tries a better one.
     pub promote_after: Duration,

@@ -1,4 +1,5 @@
-//! Feeds arbitrary signature fields to their decoder.
+//! Fuzz target: feeds arbitrary bytes to the decoder of a transaction's signature field, which has either a plain signature or a signature
+//! over a batch of headers with a Merkle proof.
 
 use sorcha_peer_core::types::{BATCH_DOMAIN, Hash};
 

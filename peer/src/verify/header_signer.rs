@@ -1,7 +1,9 @@
-//! Signs the headers of this peer, one signature for all that wait: a batch costs every other peer only one verification. Each private
-//! register gets a signature of its own, because a signature reveals how many headers it covers.
+//! Signs the headers of the transactions that this peer publishes, with one signature for all headers that wait: a batch costs every other
+//! peer only one verification. Each private register (a series of transactions for its members only) gets a signature of its own, because a
+//! signature reveals how many headers it covers.
 //!
-//! The driver signs on its own thread, because a signature takes less time than waking another thread twice.
+//! The driver (the loop that runs the protocol's state machine) calls this directly, not through the `SignaturePool`, because a signature
+//! takes less time than waking another thread twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

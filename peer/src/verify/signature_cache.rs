@@ -1,4 +1,5 @@
-//! Remembers valid signatures of batches, so that each is verified once and not for every header.
+//! Caches valid batch signatures. A peer signs the headers of many transactions with one signature, which is thus verified once and not for
+//! every header. Signatures of single headers are not cached.
 
 use std::collections::HashSet;
 
@@ -9,12 +10,12 @@ use sorcha_peer_core::types::Hash;
 
 use super::signature_field::{SignatureField, decode};
 
-/// Parts with a lock each (guess: two threads seldom need the same part for different signatures).
+/// Shards ("parts") of the cache, with a lock each (guess: two threads seldom need the same part for different signatures).
 const PARTS: usize = 16;
 /// Signatures in a part, 32 bytes each; a full part is cleared (guess: the headers of a batch arrive together, except for late ones).
 const PART_MAX: usize = 1_024;
 
-/// The SHA-256 of certificate, message and signature, in the part of its first byte.
+/// Holds the SHA-256 of certificate digest, message and signature, in the part that the first byte of that hash selects.
 #[derive(Default)]
 pub(crate) struct SignatureCache([Mutex<HashSet<[u8; 32]>>; PARTS]);
 

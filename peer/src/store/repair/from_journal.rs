@@ -1,4 +1,8 @@
-//! Applies the groups of the old journal to the new database. Of a damaged group it keeps the transactions that match their signatures.
+//! The last step of a repair: replays the old journal (write-ahead log) into the new database, one group (batch of operations) at a time.
+//! Of a damaged group it keeps the transactions that match their signatures.
+//!
+//! A group records the head, the last log position assigned before it. A head above that of the new database shows which positions were
+//! lost.
 
 use redb::{Database, WriteTransaction};
 

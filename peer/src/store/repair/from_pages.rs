@@ -1,4 +1,5 @@
-//! Copies what single pages of the damaged database contain and its tables do not lead to.
+//! The fallback of a repair: copies into the new database the rows that `PageScan` has found in the raw pages of the damaged file. It runs
+//! when `from_tables`, which reads through the database's tables, has lost transactions or failed.
 
 use redb::{Database, ReadableDatabase};
 use sorcha_peer_core::delivery::CursorState;
@@ -44,7 +45,7 @@ pub(super) fn copy(
     Ok(JournalStart { store: pages.number(META_STORE), group: pages.number(META_GROUP).unwrap_or_default() })
 }
 
-/// Copies numbers, idempotency keys, cursors and declarations.
+/// Copies the counters of the `meta` table, the starts, idempotency keys, cursors and declarations.
 fn copy_other_data(repair: &mut Repair, pages: &PageScan, floor: u64, new: &Database) -> Result<(), DbError> {
     let txn = new.begin_write()?;
     {
@@ -56,7 +57,7 @@ fn copy_other_data(repair: &mut Repair, pages: &PageScan, floor: u64, new: &Data
         (state.floor, state.cleared) = (floor, 0);
         state.write(&mut meta)?;
         meta.insert(META_INCARNATION, pages.number(META_INCARNATION).unwrap_or_default())?;
-        // The pages of the outbox look like those of the order of time.
+        // The pages of the outbox cannot be told from those of the index by publication time, so the next start rebuilds the outbox.
         meta.insert(META_OUTBOX_LOST, 1)?;
         let ids = txn.open_table(IDS)?;
         // Each key is copied once, so their lifetime does not matter.
@@ -99,7 +100,8 @@ fn count_missing(repair: &mut Repair, pages: &PageScan, new: &Database) -> Resul
         Some((first, _)) => log.get(first)?.is_some(),
         None => false,
     };
-    // Private transactions leave positions without raising the floor.
+    // Empty positions prove no loss if retention has run (`floor` is above 0), or with private registers, whose transactions are removed
+    // without raising `floor`.
     if state.floor > 0 || !pages.registers.is_empty() || (pages.number(META_HEAD).is_none() && !has_first) {
         return Ok(());
     }

@@ -1,4 +1,9 @@
-//! Copies what the tables of the damaged database lead to: transactions one by one, then everything else as far as it can be read.
+//! The first step of a repair: reads the damaged database through its tables, and copies into the new database the transactions, verified
+//! one by one, then everything else as far as it can be read. Losses are noted in `Repair`; `from_pages` then searches the raw pages for
+//! them.
+//!
+//! The outbox lists the transactions submitted here that no other peer is known to hold. A private transaction is "set aside" while its
+//! register's declarations (signed lists of members and writers) do not allow it.
 
 use redb::{
     Database, Key, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
@@ -41,7 +46,7 @@ pub(super) fn copy(repair: &mut Repair, old: &Database, new: &Database) -> Resul
         Ok((start, number(META_INCARNATION)?.unwrap_or_default(), LogState::read(&meta)?))
     });
     let (start, incarnation, mut state) = numbers.unwrap_or_else(|error| {
-        // Higher than that of any earlier start, so that no sequence number is used twice.
+        // The incarnation (number of a start) must exceed that of any earlier start, so that no sequence number is used twice.
         let incarnation = wall_now().as_unix_ms();
         repair.notes.push(format!(
             "the incarnation of the last start is lost ({error}): the next one is above {incarnation}"

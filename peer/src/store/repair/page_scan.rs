@@ -1,6 +1,7 @@
-//! Finds rows in the pages of a database that cannot find them itself, because the file was cut off or a page that leads to others is damaged.
-//! It reads the leaf pages of redb's file format 4 (redb's `docs/design.md` § "Leaf page") and keeps rows that match a checksum, digest,
-//! signature or root. The file may also contain older versions of pages, so a row may be found several times.
+//! For a repair: finds rows by scanning the raw pages of a database file whose B-trees are unusable, because the file was cut off or a
+//! branch page is damaged. It reads the leaf pages of redb's file format 4 (redb's `docs/design.md` § "Leaf page") and keeps rows that
+//! match a checksum, digest, signature or root. A page does not name its table, so each page is tried with the key and value widths of each
+//! table. The file may also contain older versions of pages, so a row may be found several times.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -29,7 +30,7 @@ const PAGE_BYTES: u64 = 4096;
 const LEAF: u8 = 1;
 /// Longest leaf that is read: twice that of the longest value.
 const LEAF_BYTES_MAX: usize = 256 * 1024;
-/// Positions are lower, so that every reader of JSON has them exactly.
+/// All log positions are below this, so that JSON numbers represent them exactly.
 const POSITIONS_END: u64 = 1 << 53;
 
 /// Where a value lies in the file.
@@ -42,7 +43,7 @@ pub(super) struct PageScan {
     log: BTreeMap<u64, Vec<ValueLocation>>,
     segments: BTreeMap<(u64, u32), Vec<ValueLocation>>,
     certificates: BTreeMap<[u8; 32], Bytes>,
-    /// The highest value of each number of the store.
+    /// The highest value found for each entry of the `meta` table.
     meta: BTreeMap<&'static str, u64>,
     /// Rows of the `starts` table.
     pub(super) starts: BTreeMap<u64, u64>,
@@ -156,7 +157,7 @@ impl PageScan {
             }
         }
         for (key, value) in rows(Some(8), Some(8)) {
-            // A start begins far above the last one, by a clock of this century.
+            // A row of `starts`: the first position of a start is derived from the clock, and lies far above the last position before it.
             if let (Some(begin), Some(last)) = (number(&page[key]), number(&page[value]))
                 && last < begin
                 && (1 << 50..POSITIONS_END).contains(&begin)
@@ -179,7 +180,7 @@ impl PageScan {
         self.add_numbers(&numbers.collect::<Option<Vec<_>>>().unwrap_or_default());
     }
 
-    /// Adds a page of numbers by name: those of the store, which always include its layout, or cursors.
+    /// Adds a page that maps names to numbers: of the `meta` table, recognised by its `META_SCHEMA` entry, or of the cursors.
     fn add_numbers(&mut self, numbers: &[(&str, u64)]) {
         if numbers.iter().any(|(name, _)| *name == META_SCHEMA) {
             for known in [META_INCARNATION, META_HEAD, META_FLOOR, META_STORE, META_GROUP] {
@@ -206,7 +207,7 @@ impl PageScan {
         self.log.is_empty() && self.meta.is_empty()
     }
 
-    /// A number of the store.
+    /// An entry of the `meta` table.
     pub(super) fn number(&self, name: &'static str) -> Option<u64> {
         self.meta.get(name).copied()
     }

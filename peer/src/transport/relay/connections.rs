@@ -2,6 +2,10 @@
 //!
 //! The link takes frames from here when it has room. Until then a connection keeps its bytes in one buffer of at most a window, so
 //! neither many small frames nor a link that does not read can take more memory.
+//!
+//! A relayed connection is a byte stream between two peers that a third peer forwards over its links to both. Flow control is by credit:
+//! the receiver reports how many bytes it has read, and the sender stays within a window beyond that. Both peers must have offered the
+//! `relay` frame in their Hello, the first frame of a link.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -22,9 +26,9 @@ use crate::transport::limits::KeyedPermit;
 use crate::transport::peer_stream::PeerInfo;
 use crate::transport::tunnel::{Segment, SegmentBuffer, WINDOW_BYTES};
 
-/// The number of `relay` in `Frame`.
+/// The Protocol Buffers field number of `relay` in `Frame`.
 const EXTENSION: u32 = 38;
-/// Connections on one link that one side has opened; further ones are refused. Guess: a peer is in a few holder sets.
+/// Connections on one link that one side has opened; further ones are refused. Guess: a peer is a member of a few private registers.
 const CONNECTIONS_PER_SIDE_MAX: usize = 64;
 /// Refusals that wait to be sent. Further ones are dropped, and their dials time out.
 const REFUSALS_MAX: usize = 64;
@@ -118,9 +122,9 @@ pub(in crate::transport) struct LinkRelay {
     pub(in crate::transport) via: Address,
     /// A link that is itself relayed carries no connections.
     is_direct: bool,
-    /// The Hello of the remote peer has named the frame.
+    /// The remote peer's Hello lists the `relay` frame among its extensions.
     is_offered: AtomicBool,
-    /// The core has accepted the link, and its Hello has gone first.
+    /// This peer has accepted the link and sent its Hello, which relay frames must not overtake.
     is_hello_sent: AtomicBool,
     next_number: AtomicU64,
     state: Mutex<State>,
@@ -143,7 +147,7 @@ impl LinkRelay {
         }
     }
 
-    /// Names the frame in a Hello; leaves other frames as they are.
+    /// Adds the `relay` frame to the extensions of an outgoing Hello; leaves other frames as they are.
     pub(in crate::transport) fn offer(&self, frame: &mut v1::Frame) {
         if self.is_direct
             && let Some(Body::Hello(hello)) = &mut frame.body
@@ -173,7 +177,7 @@ impl LinkRelay {
         self.is_offered.load(Ordering::Acquire)
     }
 
-    /// Whether both sides have offered the frame.
+    /// Whether both sides have offered the `relay` frame.
     pub(in crate::transport) fn is_ready(&self) -> bool {
         self.is_offered() && self.is_hello_sent.load(Ordering::Acquire)
     }

@@ -1,4 +1,5 @@
-//! A relayed connection that ends at this peer: sends what is written to its stream, and credit for what is read from it.
+//! This peer's end of a relayed connection, a byte stream that a third peer forwards. A task sends what is written to the stream over the
+//! link to that relay. It also sends credit, the count of bytes read here, which lets the other end send more.
 
 use std::sync::Arc;
 

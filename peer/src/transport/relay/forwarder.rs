@@ -1,5 +1,9 @@
 //! Handles received relay frames: forwards connections between two links within limits, and passes those that end at this peer to
 //! the listener. It never waits, so no connection holds up a link.
+//!
+//! A relay is a peer that forwards a byte stream between two peers that it is linked to. The caller sends it `Connect`, and the relay sends
+//! `Incoming` to the target. After that `Data`, `Credit` (flow control) and `Close` pass through. A `Leg` is the connection on one of the
+//! two links.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,10 +20,11 @@ use crate::transport::connection_error::printable;
 use crate::transport::limits::KeyedSemaphore;
 use crate::transport::tunnel::{IncomingTunnel, Segment};
 
-/// Connections that this peer forwards at a time; further ones are refused. Enough for all pairs of the largest holder set that is
-/// linked fully. Each buffers at most a window in each direction.
+/// Connections that this peer forwards at a time; further ones are refused. Enough for all pairs of the largest holder set (the members of
+/// a private register) that is linked fully. Each buffers at most a window in each direction.
 const FORWARDED_MAX: usize = 256;
-/// Those from one peer to another, so that one caller cannot take all connections of a link. Guess: a link, and some that are ending.
+/// Forwarded connections from one peer to another, so that one caller cannot take all connections of a link. Guess: a link, and some that
+/// are ending.
 const FORWARDED_PER_PAIR_MAX: usize = 4;
 
 /// What a peer forwards for others.

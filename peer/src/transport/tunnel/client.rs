@@ -1,4 +1,5 @@
-//! The dialling side of a tunnel: one call at a time sends what is written, and another one polls for what arrives.
+//! The dialling side of a tunnel, which carries a byte stream in single calls where long-lived streams are blocked. One task sends the
+//! written bytes, one call at a time; a second task long-polls for the bytes of the other side.
 //!
 //! Calls are repeated with backoff until they are answered. One call in each direction moves a window in each round trip, as a
 //! stream does.
@@ -16,7 +17,7 @@ use super::{POLL_TIME_MAX, SESSION_ID_BYTES};
 use crate::random;
 use crate::transport::settings::SEGMENT_BYTES_MAX;
 
-/// A call, beside the time for which the server may hold it back.
+/// Timeout of a call, in addition to the time for which the server may hold it back.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The tunnel fails when no call was answered for this long.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(20);

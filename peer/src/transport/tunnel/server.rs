@@ -1,4 +1,6 @@
-//! The listening side of tunnels: finds the tunnel of each call by the session id that its client chose.
+//! The listening side of tunnels, which carry a byte stream in single calls where long-lived streams are blocked. It finds the tunnel of
+//! each call by the session id that the client chose, takes the call's bytes, and answers a long poll with the bytes to send back. A new
+//! tunnel goes to the listener as an incoming connection.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -30,7 +32,7 @@ type Sessions = Arc<Mutex<HashMap<SessionId, Arc<Session>>>>;
 #[derive(Debug)]
 struct Session {
     buffer: SegmentBuffer,
-    /// Counts polls. A new one ends the one before, whose client has given up.
+    /// Counts polls. A new poll ends the previous one, which the client has given up.
     polls: watch::Sender<u64>,
     last_call: Mutex<Instant>,
 }

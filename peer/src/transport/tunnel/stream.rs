@@ -2,6 +2,9 @@
 //!
 //! The bytes of both directions are numbered. Written bytes are kept until the other end acknowledges them, so a segment can
 //! be sent any number of times and is received once.
+//!
+//! An end has two handles: TLS reads and writes the `TunnelStream` like a socket, and the code that makes or answers the calls moves
+//! segments through the `SegmentBuffer`. Connections that a third peer relays use the same types.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +18,7 @@ use sorcha_peer_core::types::Address;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-/// Bytes of one direction that are unacknowledged or unread. For relayed connections it is part of the protocol (link.proto).
+/// Most bytes of one direction that may be unacknowledged or unread. For relayed connections it is part of the protocol (link.proto).
 pub(in crate::transport) const WINDOW_BYTES: usize = 256 * 1024;
 
 /// Consecutive bytes of one direction.
