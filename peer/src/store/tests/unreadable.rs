@@ -87,8 +87,9 @@ fn a_truncated_database_keeps_what_is_left_and_the_peer_starts() {
     let size = |number| if number % 40 == 0 { 150_000 } else { 1000 };
     let held: Vec<_> =
         (1..=400).map(|number| transaction(number, number, vec![number as u8; size(number)])).collect();
+    // One at a time: the entries of a large group would all lie behind its bodies, at the end of the file.
     for transaction in &held {
-        submit(&store, transaction.clone(), "");
+        persist(&store, transaction.clone()).expect("durable");
     }
     store.close();
     let content = std::fs::read(whole.path().join(DATABASE_FILE)).expect("readable");
