@@ -237,6 +237,22 @@ fn another_name_in_the_manifest_does_not_take_over_the_network() {
 }
 
 #[test]
+fn a_manifest_with_another_trust_domain_changes_no_file_of_a_peer() {
+    let place = Place::new(1);
+    let (mut supervisor, _) = place.start();
+    let file = place.network().join("trial-peers-0/peer.yaml");
+    let before = fs::read_to_string(&file).expect("read");
+    place.write(1, "  tls:\n    trustDomain: other.example\n");
+    let rejected = supervisor.wait_for("manifest-rejected", |_| true);
+    assert!(
+        rejected["message"].as_str().expect("a sentence").contains("asks for other.example"),
+        "{rejected}"
+    );
+    assert_eq!(fs::read_to_string(&file).expect("read"), before);
+    supervisor.stop();
+}
+
+#[test]
 fn a_second_supervisor_is_refused_by_name_of_the_first() {
     let place = Place::new(1);
     let (supervisor, _) = place.start();

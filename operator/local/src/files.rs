@@ -17,6 +17,8 @@ pub(super) fn write_plan(
     plan: &ProcessPlan,
     now: Timestamp,
 ) -> Result<Vec<String>, Failure> {
+    // Refuses another trust domain before any file is changed.
+    certificates::load_or_create_authority(&state.ca(), &plan.trust_domain, now)?;
     for process in plan.peers.iter().chain(&plan.leaving) {
         let folder = PeerFolder(&process.directory);
         create_directory(&folder.state())?;

@@ -230,13 +230,15 @@ impl Supervisor {
             }
         }
         self.notices.clone_from(&plan.notices);
-        self.trust_domain.clone_from(&plan.trust_domain);
+
         for peer in &plan.peers {
             PeerFolder(&peer.directory).set_leaving(false)?;
         }
         for peer in files::write_plan(&self.state, plan, Timestamp::now())? {
             self.reporter.report(&Event::Renewed { peer });
         }
+        // Last: a manifest whose files cannot be written is rejected, and renewals go on in the old trust domain.
+        self.trust_domain.clone_from(&plan.trust_domain);
         Ok(())
     }
 
