@@ -43,11 +43,12 @@ pub(crate) fn peers(network: &Validated) -> BTreeSet<String> {
     banned.chain(revoked.map(|revoked| &revoked.peer)).map(|peer| uri_of(network, peer)).collect()
 }
 
-/// The `issuedBefore` time of a peer's revocation, in milliseconds since the Unix epoch: only earlier certificates are revoked. `None` if
-/// `spec.revoked` has no entry of this name, or the entry revokes all certificates.
+/// The latest `issuedBefore` among the revocations of a peer, in milliseconds since the Unix epoch: earlier certificates are revoked.
+/// An entry may give the peer's name or its URI. `None` if no entry of the peer has such a time.
 pub(crate) fn revoked_before(network: &Validated, peer: &str) -> Option<i64> {
-    let revoked = network.spec.revoked.iter().find(|revoked| revoked.peer == peer)?;
-    parse_time(revoked.issued_before.as_deref()?).ok()
+    let uri = uri_of(network, peer);
+    let entries = network.spec.revoked.iter().filter(|revoked| uri_of(network, &revoked.peer) == uri);
+    entries.filter_map(|revoked| parse_time(revoked.issued_before.as_deref()?).ok()).max()
 }
 
 /// Reports entries of `spec.bans` and `spec.revoked` that peers could not parse. One such entry would make them refuse the whole file.

@@ -165,6 +165,19 @@ fn who_is_revoked_gets_a_new_certificate_and_all_peers_are_told() {
 }
 
 #[test]
+fn a_peer_that_is_revoked_by_its_uri_gets_a_new_certificate() {
+    let mut cluster = Cluster::at_rest(manifest(SECRET));
+    cluster.observed.now_unix_ms += 2 * 24 * 3600 * 1000;
+    let peer = cluster.observed.authority.certificates.keys().next().expect("three").clone();
+    let uri = format!("spiffe://sorcha.local/net/{peer}");
+    let revoke = |peer: &str, time: &str| RevokedPeer { peer: peer.into(), issued_before: Some(time.into()) };
+    // The first entry is older than the certificate.
+    cluster.manifest.spec.revoked =
+        vec![revoke(&peer, "1971-01-01T00:00:00Z"), revoke(&uri, "1972-09-28T00:00:00Z")];
+    assert_eq!(cluster.plan().certificates[0].issue, [peer]);
+}
+
+#[test]
 fn a_wrong_manifest_keeps_what_is_known_and_is_told_once() {
     let cluster = Cluster::at_rest(manifest(SECRET));
     let network = validate(&cluster.manifest).expect("the manifest is right");
