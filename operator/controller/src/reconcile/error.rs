@@ -1,5 +1,8 @@
 //! Errors that end a reconcile early, and when it is tried again.
 
+use std::panic::AssertUnwindSafe;
+
+use futures::FutureExt as _;
 use sorcha_operator_kube::{ApiError, ErrorClass};
 use sorcha_operator_services::peers::PeerError;
 
@@ -24,6 +27,16 @@ pub(crate) enum ReconcileError {
     /// The plan is inconsistent, which is a bug.
     #[error("the plan is inconsistent, which is a bug of sorcha-operator: {0}")]
     Inconsistent(String),
+    /// The reconcile panicked, which is a bug.
+    #[error("the reconcile panicked, which is a bug of sorcha-operator; standard error says where")]
+    Panicked,
+}
+
+/// Runs a reconcile, and returns its panic as an error, so that the network is reconciled again later.
+pub(super) async fn catch_panic<T>(
+    reconcile: impl Future<Output = Result<T, ReconcileError>>,
+) -> Result<T, ReconcileError> {
+    AssertUnwindSafe(reconcile).catch_unwind().await.unwrap_or(Err(ReconcileError::Panicked))
 }
 
 impl ReconcileError {
@@ -34,7 +47,7 @@ impl ReconcileError {
             Self::Certificates(error) => error.class(),
             Self::Report(error) => error.class(),
             Self::Peer(_) => ErrorClass::Unavailable,
-            Self::Inconsistent(_) => ErrorClass::Refused,
+            Self::Inconsistent(_) | Self::Panicked => ErrorClass::Refused,
         }
     }
 
@@ -45,7 +58,18 @@ impl ReconcileError {
             Self::Certificates(_) => "certificates",
             Self::Peer(_) => "peer",
             Self::Report(_) => "report",
-            Self::Inconsistent(_) => "check",
+            Self::Inconsistent(_) | Self::Panicked => "check",
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_ends_a_reconcile_with_an_error() {
+        let result = catch_panic::<()>(async { panic!("a bug") }).await;
+        assert!(matches!(result, Err(ReconcileError::Panicked)), "{result:?}");
     }
 }

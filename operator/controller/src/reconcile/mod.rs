@@ -139,7 +139,7 @@ impl Reconciler {
             writes: 0,
             metrics: None,
         };
-        let result = Box::pin(reconcile.run(&network)).await;
+        let result = error::catch_panic(Box::pin(reconcile.run(&network))).await;
         let (writes, metrics) = (reconcile.writes, reconcile.metrics.take());
         let (next, error) = match result {
             Ok(requeue_after) => {
