@@ -9,7 +9,7 @@ use rand::Rng as _;
 use sorcha_cli::Failure;
 use sorcha_cli::runtime::stop_signal;
 use sorcha_operator_kube::client::{self, RequestObserver};
-use sorcha_operator_services::{dashboard, enrolment, error_chain};
+use sorcha_operator_services::{dashboard, enrolment};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -29,18 +29,6 @@ const ROUND_MAX: Duration = Duration::from_secs(90);
 /// Rate limit, in API requests per second, for enrolment and the dashboard. It is separate so that they do not delay the controller. An
 /// enrolment needs six requests, so 900 peers enrol within a minute. That so many start together is a guess.
 const SERVICE_REQUESTS: u16 = 100;
-
-/// A port is taken.
-#[derive(Debug, thiserror::Error)]
-#[error("{address} cannot be listened on: {source}. Name another address with {flag}.")]
-struct ListenError {
-    /// The address to listen on.
-    address: SocketAddr,
-    /// The command-line flag that sets the address.
-    flag: &'static str,
-    /// The underlying error.
-    source: std::io::Error,
-}
 
 /// Runs until a signal.
 pub async fn run(options: Options) -> Result<(), Failure> {
@@ -82,8 +70,11 @@ pub async fn run(options: Options) -> Result<(), Failure> {
 }
 
 fn listen(address: SocketAddr, flag: &'static str) -> Result<TcpListener, Failure> {
-    sorcha_web::listen::listen(address)
-        .map_err(|source| Failure::Failed(error_chain(&ListenError { address, flag, source })))
+    sorcha_web::listen::listen(address).map_err(|error| {
+        Failure::Failed(format!(
+            "{address} cannot be listened on: {error}. Name another address with {flag}."
+        ))
+    })
 }
 
 /// Starts the enrolment server, which issues certificates to peers. It runs on every replica, not only on the leader.
