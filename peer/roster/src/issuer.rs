@@ -275,6 +275,18 @@ mod tests {
     }
 
     #[test]
+    fn a_roster_takes_no_more_issuers_than_peers_can_read() {
+        let (network_key, mut roster, office, _) = network();
+        let mut add = || roster.set_issuer(&network_key, ("more", issuer().root()), false, begin());
+        (2..64).for_each(|_| add().unwrap());
+        assert_eq!(add(), Err(RosterError::TooLarge { what: "issuers", max: 64 }));
+        roster
+            .set_issuer(&network_key, ("office", office.root()), true, begin())
+            .expect("one can be removed");
+        assert_eq!(Roster::from_bytes(&roster.to_bytes()), Ok(roster));
+    }
+
+    #[test]
     fn only_the_network_key_makes_an_issuer() {
         let (_, roster, ..) = network();
         let (stranger, other) = (issuer(), RecoveryCode::generate().unwrap().network_key());

@@ -334,6 +334,9 @@ impl Roster {
         let signature = key.sign(&[ISSUER_STATEMENT, &content].concat()).into();
         let signed = v1::SignedStatement { content: content.into(), signature };
         let (digest, entry) = IssuerEntry::verify(signed, &self.network_key)?;
+        if self.issuers.len() >= ISSUERS_MAX && !self.issuers.contains_key(&digest) {
+            return Err(RosterError::TooLarge { what: "issuers", max: ISSUERS_MAX });
+        }
         self.issuers.insert(digest, entry);
         self.drop_lists_of_removed_issuers();
         Ok(())
