@@ -306,7 +306,8 @@ impl RegisterTable {
             admitted.replaced = Some(other);
         }
         let is_own = trust_domain_of(&declaration.name) == trust_domain_of(me);
-        if self.by_id.len() >= if is_own { REGISTERS_MAX } else { FOREIGN_UP_TO } {
+        let is_full = self.by_id.len() >= if is_own { REGISTERS_MAX } else { FOREIGN_UP_TO };
+        if is_full && admitted.replaced.is_none() {
             return Err(format!(
                 "this peer holds {} private registers, as many as it takes",
                 self.by_id.len()
@@ -441,6 +442,21 @@ mod tests {
             let admitted = table.admit(next(&founded("orders", BOB), &[ME]), ME);
             assert_eq!(admitted.is_err(), has_transactions);
         }
+    }
+
+    #[test]
+    fn a_full_table_takes_a_register_that_replaces_another() {
+        const FOREIGNER: &str = "spiffe://other.org/net/me";
+        let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[FOREIGNER]));
+        table.admit(first.clone(), FOREIGNER).unwrap();
+        table.admit(next(&first.declaration, &[]), FOREIGNER).unwrap();
+        for number in 0..FOREIGN_UP_TO {
+            let own = Declaration::founded("net", &format!("other.org/r{number}"), FOREIGNER, [7; 16]);
+            table.admit(next(&own, &[]), FOREIGNER).unwrap();
+        }
+        table.admit(next(&founded("invoices", BOB), &[FOREIGNER]), FOREIGNER).unwrap_err();
+        let admitted = table.admit(next(&founded("orders", BOB), &[FOREIGNER]), FOREIGNER).unwrap();
+        assert_eq!(admitted.unwrap().replaced, Some(first.declaration.id()));
     }
 
     #[test]
