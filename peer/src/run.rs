@@ -449,14 +449,7 @@ async fn open_store(config: &Config) -> Result<(Store, RecoveredState), RunError
     };
     let opened =
         tokio::task::spawn_blocking(move || Store::open(&options)).await.map_err(std::io::Error::from)?;
-    let (store, mut recovered) =
-        opened.map_err(|error| RunError::Machine(format!("state.directory: {error}")))?;
-    if !config.durable {
-        // A directory that is lost with its machine does not know earlier runs. By the clock this one gets a higher incarnation, so that no
-        // sequence number is used twice.
-        recovered.incarnation = recovered.incarnation.max(wall_now().as_unix_ms() / 1000);
-    }
-    Ok((store, recovered))
+    opened.map_err(|error| RunError::Machine(format!("state.directory: {error}")))
 }
 
 fn transport_config(config: &Config) -> TransportConfig {
