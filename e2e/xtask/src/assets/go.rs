@@ -45,18 +45,20 @@ pub(super) fn command(work: &Path, args: &[&str]) -> Command {
     go
 }
 
-/// Writes the `go.mod` in which programs of a module are built, or of none where its name is empty.
-pub(super) fn write_module(work: &Path, module: &str, version: &str, go: Version) -> Result<()> {
+/// Writes a `go.mod` that requires these modules, each given with its version. Kubernetes, if it is among them, comes first.
+pub(super) fn write_module(work: &Path, modules: &[(&str, &str)], go: Version) -> Result<()> {
     let mut text = format!("module sorcha.org/assets\n\ngo {}.{}.0\n", go.0, go.1);
-    if module == KUBERNETES {
-        say(&format!("Kubernetes {version}: fetching its module"));
-        let download = ["mod", "download", "-json", &format!("{module}@v{version}")];
-        let found: Value = serde_json::from_str(&output(&mut command(work, &download))?)?;
-        let file = found["GoMod"].as_str().context("`go mod download` names no go.mod")?;
-        let file = std::fs::read_to_string(file).with_context(|| format!("{file} cannot be read"))?;
-        text = kubernetes_module(version, &file)?;
-    } else if !module.is_empty() {
-        writeln!(text, "\nrequire {module} v{version}")?;
+    for &(module, version) in modules {
+        if module == KUBERNETES {
+            say(&format!("Kubernetes {version}: fetching its module"));
+            let download = ["mod", "download", "-json", &format!("{module}@v{version}")];
+            let found: Value = serde_json::from_str(&output(&mut command(work, &download))?)?;
+            let file = found["GoMod"].as_str().context("`go mod download` names no go.mod")?;
+            let file = std::fs::read_to_string(file).with_context(|| format!("{file} cannot be read"))?;
+            text = kubernetes_module(version, &file)?;
+        } else if !module.is_empty() {
+            writeln!(text, "\nrequire {module} v{version}")?;
+        }
     }
     Ok(std::fs::write(work.join("go.mod"), text)?)
 }
@@ -90,7 +92,8 @@ fn kubernetes_module(version: &str, kubernetes: &str) -> Result<String> {
         let Some((name, path)) = line.split_once(" => ") else { continue };
         if path.starts_with("./staging/") {
             let name = name.trim().trim_start_matches("replace ");
-            text.extend(["replace ", name, " => ", name, " v0.", part, "\n"]);
+            // Go's cache knows a package by the required version, which would otherwise depend on the program that is built.
+            writeln!(text, "require {name} v0.{part}\nreplace {name} => {name} v0.{part}")?;
             parts += 1;
         }
     }
@@ -138,7 +141,8 @@ replace (
         assert_eq!(
             own,
             "module sorcha.org/assets\n\ngo 1.26.0\ngodebug default=go1.26\n\n\
-             require k8s.io/kubernetes v1.37.2\n\nreplace k8s.io/api => k8s.io/api v0.37.2\n"
+             require k8s.io/kubernetes v1.37.2\n\n\
+             require k8s.io/api v0.37.2\nreplace k8s.io/api => k8s.io/api v0.37.2\n"
         );
         assert!(
             kubernetes_module("1.37.2", "module k8s.io/kubernetes\n").is_err(),

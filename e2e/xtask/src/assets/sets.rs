@@ -14,6 +14,15 @@ use crate::shell::{human, run as run_command, say};
 /// Goes up whenever the same version is to be built in another way.
 const RECIPE: &str = "1";
 
+/// Flags for Go's compiler, by package. It writes no debug information, which the linker would drop anyway. It does not inline (`-l`) in
+/// the largest trees of generated code, which then compile a fifth faster (measured).
+const COMPILER_FLAGS: [&str; 4] = [
+    "-gcflags=all=-dwarf=false",
+    "-gcflags=k8s.io/api/...=-dwarf=false -l",
+    "-gcflags=k8s.io/client-go/...=-dwarf=false -l",
+    "-gcflags=k8s.io/kubernetes/...=-dwarf=false -l",
+];
+
 /// Programs of one version of a Go module, built together.
 pub(super) struct Set {
     /// For people.
@@ -132,6 +141,20 @@ pub(super) const NATS_SERVER: Set = Set {
     ..COMMON
 };
 
+/// The name server of a node.
+const COREDNS: Set = Set {
+    what: "CoreDNS",
+    version: "1.15.0",
+    directory: "coredns",
+    module: "github.com/coredns/coredns",
+    main: Some(include_str!("coredns.go")),
+    programs: &[(".", "coredns")],
+    ..COMMON
+};
+
+/// These are built with the same versions of the packages that they have in common, so that Go compiles each package once.
+const SHARING_PACKAGES: [&Set; 3] = [&NEWEST, &COREDNS, &CERT_MANAGER];
+
 /// What a node of the newest release needs beside its API server.
 pub(super) const NODE_EXTRAS: [Set; 3] = [
     Set {
@@ -144,15 +167,7 @@ pub(super) const NODE_EXTRAS: [Set; 3] = [
         ],
         ..NEWEST
     },
-    Set {
-        what: "CoreDNS",
-        version: "1.15.0",
-        directory: "coredns",
-        module: "github.com/coredns/coredns",
-        main: Some(include_str!("coredns.go")),
-        programs: &[(".", "coredns")],
-        ..COMMON
-    },
+    COREDNS,
     Set {
         what: "pause",
         version: "1",
@@ -181,6 +196,13 @@ impl Set {
         stamp.is_ok_and(|found| found == self.stamp_text()) && self.paths(assets).all(|path| path.is_file())
     }
 
+    /// The Go modules that its `go.mod` requires, each with its version.
+    fn required_modules(&self) -> Vec<(&'static str, &'static str)> {
+        let (own, sharing) =
+            ((self.module, self.version), SHARING_PACKAGES.map(|set| (set.module, set.version)));
+        if sharing.contains(&own) { sharing.to_vec() } else { vec![own] }
+    }
+
     /// Installs or builds all programs, or waits for another call that does.
     pub(super) fn build(&self, assets: &Path) -> Result<()> {
         let (what, version) = (self.what, self.version);
@@ -200,7 +222,7 @@ impl Set {
         let to_build: Vec<_> =
             self.programs.iter().filter(|(_, program)| !installed.contains(program)).collect();
         if !to_build.is_empty() {
-            go::write_module(&work, self.module, version, self.go)?;
+            go::write_module(&work, &self.required_modules(), self.go)?;
         }
         if let Some(main) = self.main {
             std::fs::write(work.join("main.go"), main)?;
@@ -213,8 +235,7 @@ impl Set {
             // Built aside and moved, so that no incomplete program is ever run, and none that runs is written over.
             let aside = work.join(program);
             let mut go = go::command(&work, &["build", "-mod=mod", "-trimpath", "-ldflags", &flags, "-o"]);
-            // The linker would drop debug information anyway.
-            run_command(go.arg(&aside).arg("-gcflags=all=-dwarf=false").arg(package))?;
+            run_command(go.arg(&aside).args(COMPILER_FLAGS).arg(package))?;
             std::fs::rename(&aside, directory.join(program))?;
             say(&format!("{what} {version}: {program} took {}", human(started.elapsed())));
         }
