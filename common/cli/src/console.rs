@@ -110,9 +110,11 @@ impl<'a> Console<'a> {
     pub fn standard(program: &'static str, out: &'a mut dyn Write, err: &'a mut dyn Write) -> Self {
         // https://no-color.org: any value that is not empty.
         let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        let moves = !is_dumb_terminal();
-        let (colour, progress) =
-            (moves && !plain && io::stdout().is_terminal(), moves && io::stderr().is_terminal());
+        let can_move_cursor = !is_dumb_terminal();
+        let (colour, progress) = (
+            can_move_cursor && !plain && io::stdout().is_terminal(),
+            can_move_cursor && io::stderr().is_terminal(),
+        );
         Self { program, out, err, colour, progress }
     }
 

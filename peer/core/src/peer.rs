@@ -323,7 +323,7 @@ impl Peer {
                 sync.agreement.compare(transactions, &ctx.store);
                 membership.compare(members, ctx);
                 links.take_pong(link, nonce, clock, ctx);
-                membership.duplicates.answered(link, Time::from_micros(nonce));
+                membership.duplicates.note_pong(link, Time::from_micros(nonce));
                 dissemination.send_bulk(link, &mut membership.network(links, ctx));
             }
             Message::RecordsRequest { limit, digest, known } => {

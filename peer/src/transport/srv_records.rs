@@ -26,7 +26,7 @@ pub(super) async fn resolve_service(name: &str) -> Result<Vec<Address>, String> 
     // Read for each lookup: the file may have changed, and few dials need it.
     let text = match std::fs::read(RESOLV_CONF) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(failed(&format!("cannot read {RESOLV_CONF}:  {}", io_error_text(&error))));
+            return Err(failed(&format!("cannot read {RESOLV_CONF}: {}", io_error_text(&error))));
         }
         text => text.unwrap_or_default(),
     };

@@ -42,7 +42,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Start the node, or say that it runs; build and import the images of both programs.
+    /// Start the node, or say that it runs; build and import the images of the programs.
     Up(up::Args),
     /// Stop the node and remove its files.
     Down,

@@ -18,7 +18,7 @@ use super::{components, credentials, down, node, packages};
 use crate::shell::{Workspace, human, retry, run as run_command, say};
 use crate::{assets, image, processes};
 
-/// Start the node, or say that it runs; build and import the images of both programs.
+/// Start the node, or say that it runs; build and import the images of the programs.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Args {
     /// Import the images of this directory and build none.

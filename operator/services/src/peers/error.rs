@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Maximum length of a peer's text that the operator passes on, in characters.
 pub const TEXT_CHARACTERS_MAX: usize = 512;
 
-/// Why a peer did not answer. After [`PeerError::TimedOut`] and [`PeerError::Broken`] it may have executed the call, which can
+/// Why a call failed. After [`PeerError::TimedOut`] and [`PeerError::Broken`] the peer may have executed the call, which can
 /// safely be repeated.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants")]
@@ -27,7 +27,7 @@ pub enum PeerError {
     NoIdentity(String),
 }
 
-/// A peer's text on one line and truncated, for use in conditions.
+/// A peer's text on one line and truncated, for use in the conditions of a network's status.
 pub fn printable(text: &str) -> String {
     text.chars()
         .take(TEXT_CHARACTERS_MAX)

@@ -46,6 +46,7 @@ impl Dissemination {
         let mut items: Vec<Item> = wanted.into_iter().map(by_id).collect();
         if announce::is_salt(&net.ctx.config.network, net.ctx.now.wall, salt) {
             let ids = short.iter().filter_map(|short| self.seen.by_short(salt, *short));
+            // A missing `Announced` item gets no `Unavailable`, which would reveal the full id of a private transaction.
             items.extend(ids.map(if net.ctx.registers.is_empty() { by_id } else { Item::Announced }));
         }
         if let Some(session) = net.links.get_mut(link).filter(|_| whole) {
@@ -115,7 +116,8 @@ impl Dissemination {
         net.ctx.output(Output::Load { op, id, what });
     }
 
-    /// Handles the result of a store read: sends it to the links that requested it, or relays it to this peer's row of the grid.
+    /// Handles the result of a store read: sends it to the links that requested it, or relays it to this peer's row of the grid
+    /// (the peers to which it forwards transactions).
     pub(crate) fn loaded(&mut self, op: OpId, found: Option<Loaded>, net: &mut Network<'_>) {
         let (link, item) = match self.operations.end(op) {
             Some(Operation::Load { link, item }) => (link, item),
@@ -151,11 +153,13 @@ impl Dissemination {
             | Item::Whole(id)
             | Item::Chunk(id, _) => id,
         };
+        // `Whole`: the remote peer could not resolve the short reference that usually replaces a certificate.
         let is_whole = matches!(item, Item::Whole(_));
+        // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that it has.
         let offers_follow = session.reads_offers && self.bodies.has_swarm(&id);
-        let is_passed_on =
+        let may_be_undurable =
             is_whole || session.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
-        let found = found.or_else(|| self.passed_on(&id).filter(|_| is_passed_on));
+        let found = found.or_else(|| self.passed_on(&id).filter(|_| may_be_undurable));
         // A peer that is no member gets the same answer as for a transaction that does not exist.
         let found = found.filter(|found| match found {
             Loaded::Envelope { envelope, .. } => {
@@ -228,7 +232,8 @@ impl Dissemination {
         if pending > 0 && pending == ids.len() {
             return;
         }
-        // A read of the store costs a commit, and under load most questions are about what was just written.
+        // Memory answers for recent transactions of open registers, which any peer may know of. Under load most questions are about these,
+        // and a read would force the store to commit.
         let is_stored = |id: &TxId| self.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.store.floor);
         let stored: Vec<TxId> = ids.iter().copied().filter(is_stored).collect();
         if pending + stored.len() == ids.len() {

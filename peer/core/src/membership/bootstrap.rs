@@ -48,10 +48,10 @@ struct BootstrapAddress {
     owner: AddressOwner,
     dialling: bool,
     retry: Retry,
-    /// Peers that answered here. Only a service name can have more than one.
+    /// How often a peer answered here. It is counted beyond 1 only for a service name.
     met: usize,
     /// How often the local peer reached itself here. A name may resolve to other peers as well.
-    mirrored: usize,
+    reached_self: usize,
     /// Error of the last dial; empty if it succeeded.
     last_error: String,
 }
@@ -59,35 +59,36 @@ struct BootstrapAddress {
 /// All bootstrap addresses and the results of dialling them.
 #[derive(Debug, Default)]
 pub(crate) struct Bootstrap {
-    seeds: Vec<BootstrapAddress>,
+    entries: Vec<BootstrapAddress>,
 }
 
 impl Bootstrap {
     /// Replaces the list and shuffles it, so that peers do not all dial the same address first. Addresses that remain keep their state.
     pub(crate) fn replace(&mut self, mut addresses: Vec<Address>, rng: &mut ChaCha8Rng) {
-        let mut old = std::mem::take(&mut self.seeds);
+        let mut old = std::mem::take(&mut self.entries);
         addresses.truncate(ADDRESSES_MAX);
         addresses.shuffle(rng);
         for address in addresses {
-            if self.seeds.iter().any(|seed| seed.address == address) {
+            if self.entries.iter().any(|entry| entry.address == address) {
                 continue;
             }
-            let known = old.iter().position(|seed| seed.address == address).map(|at| old.swap_remove(at));
+            let known = old.iter().position(|entry| entry.address == address).map(|at| old.swap_remove(at));
             let new = || BootstrapAddress { address, ..BootstrapAddress::default() };
-            self.seeds.push(known.unwrap_or_else(new));
+            self.entries.push(known.unwrap_or_else(new));
         }
     }
 
     /// Records that `peer` claims these addresses. The claim is assumed true for a while at addresses where no peer is known yet.
     pub(crate) fn claimed(&mut self, addresses: &[Address], peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
-        for seed in &mut self.seeds {
-            if seed.owner == AddressOwner::Unknown && addresses.contains(&seed.address) {
-                seed.owner = AddressOwner::Claimed(*peer, next_visit(now, rng));
+        for entry in &mut self.entries {
+            if entry.owner == AddressOwner::Unknown && addresses.contains(&entry.address) {
+                entry.owner = AddressOwner::Claimed(*peer, next_visit(now, rng));
             }
         }
     }
 
-    /// Returns the addresses to dial now and marks them as being dialled. `settled`: whether a peer needs no bootstrap dial.
+    /// Returns the addresses to dial now and marks them as being dialled. `settled`: whether a peer needs no dial here, because
+    /// it is linked, reachable at an address of its record, or banned.
     pub(crate) fn due(
         &mut self,
         now: Time,
@@ -96,10 +97,10 @@ impl Bootstrap {
         settled: impl Fn(&PeerId) -> bool,
     ) -> Vec<Address> {
         let (mut due, met) = (Vec::new(), self.met());
-        for seed in &mut self.seeds {
-            if due.len() < slots && seed.next(own, met, &settled).is_some_and(|next| next <= now) {
-                seed.dialling = true;
-                due.push(seed.address.clone());
+        for entry in &mut self.entries {
+            if due.len() < slots && entry.next(own, met, &settled).is_some_and(|next| next <= now) {
+                entry.dialling = true;
+                due.push(entry.address.clone());
             }
         }
         due
@@ -108,12 +109,12 @@ impl Bootstrap {
     /// When the next address is to be dialled.
     pub(crate) fn next(&self, own: &[Address], settled: impl Fn(&PeerId) -> bool) -> Option<Time> {
         let met = self.met();
-        self.seeds.iter().filter_map(|seed| seed.next(own, met, &settled)).min()
+        self.entries.iter().filter_map(|entry| entry.next(own, met, &settled)).min()
     }
 
-    /// Number of peers that answered, over all addresses.
+    /// Number of answers, over all addresses.
     fn met(&self) -> usize {
-        self.seeds.iter().map(|seed| seed.met).sum()
+        self.entries.iter().map(|entry| entry.met).sum()
     }
 
     /// Records that `peer` answered at the address.
@@ -125,23 +126,23 @@ impl Bootstrap {
         now: Time,
         rng: &mut ChaCha8Rng,
     ) {
-        let Some(seed) = self.seed(address) else { return };
-        seed.dialling = false;
-        seed.last_error.clear();
+        let Some(entry) = self.entry(address) else { return };
+        entry.dialling = false;
+        entry.last_error.clear();
         if peer == *me {
-            seed.mirrored += 1;
-            if address.is_name() && seed.mirrored < MET_ENOUGH {
+            entry.reached_self += 1;
+            if address.is_name() && entry.reached_self < MET_ENOUGH {
                 // The name may resolve to other peers too.
-                seed.retry.failed_at_first(now, rng);
+                entry.retry.failed_at_first(now, rng);
             } else {
-                seed.owner = AddressOwner::Own;
+                entry.owner = AddressOwner::Own;
             }
             return;
         }
-        seed.retry.reset();
+        entry.retry.reset();
         let is_service = address.is_service();
-        seed.met = if is_service { seed.met + 1 } else { 1 };
-        seed.owner = if is_service && seed.met < MET_ENOUGH {
+        entry.met = if is_service { entry.met + 1 } else { 1 };
+        entry.owner = if is_service && entry.met < MET_ENOUGH {
             AddressOwner::Claimed(peer, next_visit(now, rng))
         } else {
             AddressOwner::Peer(peer)
@@ -156,11 +157,11 @@ impl Bootstrap {
         now: Time,
         rng: &mut ChaCha8Rng,
     ) -> u32 {
-        self.seed(address).map_or(1, |seed| {
-            seed.dialling = false;
-            seed.last_error = error;
-            seed.retry.failed_at_first(now, rng);
-            seed.retry.failures
+        self.entry(address).map_or(1, |entry| {
+            entry.dialling = false;
+            entry.last_error = error;
+            entry.retry.failed_at_first(now, rng);
+            entry.retry.failures
         })
     }
 
@@ -173,50 +174,50 @@ impl Bootstrap {
         (now, next): (Time, Time),
         rng: &mut ChaCha8Rng,
     ) -> Option<u32> {
-        self.seed(address)?.owner = AddressOwner::Unknown;
+        self.entry(address)?.owner = AddressOwner::Unknown;
         let failures = self.failed(address, error, now, rng);
-        self.seed(address)?.retry.hold_until(next);
+        self.entry(address)?.retry.hold_until(next);
         Some(failures)
     }
 
     /// The link to `peer` was lost: blocks dials to its bootstrap addresses until `next`.
     pub(crate) fn lost(&mut self, peer: &PeerId, next: Time) {
-        for seed in &mut self.seeds {
-            if matches!(&seed.owner, AddressOwner::Claimed(there, _) | AddressOwner::Peer(there) if there == peer)
+        for entry in &mut self.entries {
+            if matches!(&entry.owner, AddressOwner::Claimed(there, _) | AddressOwner::Peer(there) if there == peer)
             {
-                seed.retry.hold_until(next);
+                entry.retry.hold_until(next);
             }
         }
     }
 
     /// Whether the address is being dialled.
     pub(crate) fn is_dialling(&self, address: &Address) -> bool {
-        self.seeds.iter().any(|seed| seed.dialling && seed.address == *address)
+        self.entries.iter().any(|entry| entry.dialling && entry.address == *address)
     }
 
     /// Whether every bootstrap address is this peer's own, so that no other peer is expected.
     pub(crate) fn is_alone(&self, own: &[Address]) -> bool {
-        self.seeds.iter().all(|seed| seed.is_mirror() || own.contains(&seed.address))
+        self.entries.iter().all(|entry| entry.leads_to_self() || own.contains(&entry.address))
     }
 
     /// The status of every address.
     pub(crate) fn views(&self, me: &PeerId) -> Vec<BootstrapView> {
-        let view = |seed: &BootstrapAddress| BootstrapView {
-            address: seed.address.clone(),
-            peer: match seed.owner {
-                AddressOwner::Unknown if seed.is_mirror() => Some(*me),
+        let view = |entry: &BootstrapAddress| BootstrapView {
+            address: entry.address.clone(),
+            peer: match entry.owner {
+                AddressOwner::Unknown if entry.leads_to_self() => Some(*me),
                 AddressOwner::Unknown => None,
                 AddressOwner::Claimed(peer, _) | AddressOwner::Peer(peer) => Some(peer),
                 AddressOwner::Own => Some(*me),
             },
-            failures: seed.retry.failures,
-            last_error: seed.last_error.clone(),
+            failures: entry.retry.failures,
+            last_error: entry.last_error.clone(),
         };
-        self.seeds.iter().map(view).collect()
+        self.entries.iter().map(view).collect()
     }
 
-    fn seed(&mut self, address: &Address) -> Option<&mut BootstrapAddress> {
-        self.seeds.iter_mut().find(|seed| seed.address == *address)
+    fn entry(&mut self, address: &Address) -> Option<&mut BootstrapAddress> {
+        self.entries.iter_mut().find(|entry| entry.address == *address)
     }
 }
 
@@ -227,8 +228,8 @@ fn next_visit(now: Time, rng: &mut ChaCha8Rng) -> Time {
 
 impl BootstrapAddress {
     /// Whether the address has led only to the local peer.
-    fn is_mirror(&self) -> bool {
-        self.owner == AddressOwner::Own || self.owner == AddressOwner::Unknown && self.mirrored > 0
+    fn leads_to_self(&self) -> bool {
+        self.owner == AddressOwner::Own || self.owner == AddressOwner::Unknown && self.reached_self > 0
     }
 
     /// When to dial the address next, if at all. `met`: peers that have answered at bootstrap addresses.
@@ -283,9 +284,9 @@ mod tests {
     #[test]
     fn peers_begin_with_different_addresses() {
         let addresses = ["a:1", "b:1", "c:1"].map(Address::new);
-        let first = |seed| {
+        let first = |entry| {
             let mut bootstrap = Bootstrap::default();
-            bootstrap.replace(addresses.to_vec(), &mut ChaCha8Rng::seed_from_u64(seed));
+            bootstrap.replace(addresses.to_vec(), &mut ChaCha8Rng::seed_from_u64(entry));
             bootstrap.due(Time::ZERO, 1, &[], |_| false)
         };
         let firsts: std::collections::BTreeSet<_> = (0..30).flat_map(first).collect();

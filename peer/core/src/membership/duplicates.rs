@@ -19,11 +19,11 @@ use crate::types::{Address, LinkId, PeerId, Time, WallTime};
 use crate::view::Size;
 
 /// Assumed maximum clock skew between two machines. Guess: without time servers, clocks drift by seconds a week.
-const CLOCKS_APART_MS: u64 = 10_000;
+const CLOCK_SKEW_MAX_MS: u64 = 10_000;
 /// The same identity is reported again after this time, while both processes run. Guess: seldom enough for a log.
-const TELL_AGAIN: Duration = Duration::from_secs(15 * 60);
+const REPORT_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of identities remembered as reported. Further ones are not reported until entries expire.
-const TOLD_MAX: usize = 64;
+const REPORTED_MAX: usize = 64;
 /// Maximum number of superseded links tracked. Further ones are not reported.
 const GIVEN_UP_MAX: usize = 64;
 
@@ -58,13 +58,13 @@ impl SupersededLink {
 /// State of duplicate detection.
 #[derive(Debug, Default)]
 pub(crate) struct Duplicates {
-    told: BTreeMap<PeerId, Time>,
+    reported: BTreeMap<PeerId, Time>,
     pub(super) given_up: BTreeMap<LinkId, SupersededLink>,
     rival: Option<Rival>,
     /// When this process began, ms since the Unix epoch.
     began: u64,
     /// The incarnation in this peer's record, if it was raised above that of this start.
-    shown: u64,
+    raised_incarnation: u64,
 }
 
 /// Another process under this peer's identity, or a record that one left behind.
@@ -82,22 +82,23 @@ impl Duplicates {
     }
 
     /// The incarnation to put in this peer's record. `mine` is the incarnation of this start.
-    pub(crate) fn shown(&self, mine: u64) -> u64 {
-        mine.max(self.shown)
+    pub(crate) fn advertised_incarnation(&self, mine: u64) -> u64 {
+        mine.max(self.raised_incarnation)
     }
 
     /// When a known start with a higher incarnation can be considered ended. Other peers keep its record until they get one with a still
     /// higher incarnation. Such a start exists if the store has lost its incarnation and the clock was set back since.
-    pub(crate) fn outlives(&self, mine: u64) -> Option<Time> {
-        let shown = self.shown(mine);
-        let later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > shown;
+    pub(crate) fn rival_ends_at(&self, mine: u64) -> Option<Time> {
+        let advertised = self.advertised_incarnation(mine);
+        let later = |rival: &&Rival| !rival.runs && rival.record.record.incarnation > advertised;
         self.rival.as_ref().filter(later).map(|rival| rival.at + ENDED_AFTER)
     }
 
     /// The start with the higher incarnation has ended: raises the incarnation in this peer's record above it.
-    pub(crate) fn outlived(&mut self) {
+    pub(crate) fn overtake_rival(&mut self) {
         let Some(rival) = self.rival.take() else { return };
-        self.shown = self.shown.max(rival.record.record.incarnation.saturating_add(1));
+        self.raised_incarnation =
+            self.raised_incarnation.max(rival.record.record.incarnation.saturating_add(1));
     }
 
     /// Whether the record of an earlier start was signed after this start, with incarnation `mine`, had begun.
@@ -107,27 +108,28 @@ impl Duplicates {
         let began = if in_step { self.began } else { mine };
         earlier.incarnation < mine
             && !earlier.leaving
-            && earlier.sequence > began.saturating_add(CLOCKS_APART_MS)
+            && earlier.sequence > began.saturating_add(CLOCK_SKEW_MAX_MS)
     }
 
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self) -> [Size; 2] {
         [
-            Size { name: "identities told of as used twice", len: self.told.len(), max: TOLD_MAX },
+            Size { name: "identities told of as used twice", len: self.reported.len(), max: REPORTED_MAX },
             Size { name: "links given up for later processes", len: self.given_up.len(), max: GIVEN_UP_MAX },
         ]
     }
 
     /// Whether a record with this peer's identity comes from another process and should be verified. `mine`: this start's incarnation.
-    pub(crate) fn wants(&self, record: &SignedRecord, mine: u64, news: bool) -> bool {
-        let is_later = record.record.incarnation > self.shown(mine);
-        let is_other = is_later || news && self.both_run(&record.record, mine);
+    /// `is_news`: the record is being spread now, and is no stored copy that this peer has asked for.
+    pub(crate) fn should_verify(&self, record: &SignedRecord, mine: u64, is_news: bool) -> bool {
+        let is_later = record.record.incarnation > self.advertised_incarnation(mine);
+        let is_other = is_later || is_news && self.both_run(&record.record, mine);
         is_other && self.rival.as_ref().is_none_or(|rival| record.record.is_newer_than(&rival.record.record))
     }
 
     /// Stores a verified record that another process signed under this peer's identity. Returns whether that process is certain to be
     /// running.
-    pub(crate) fn met(&mut self, record: Arc<SignedRecord>, mine: u64, now: Time) -> bool {
+    pub(crate) fn note_rival(&mut self, record: Arc<SignedRecord>, mine: u64, now: Time) -> bool {
         let knew = self.rival.as_ref().is_some_and(|rival| rival.runs);
         let runs = knew || record.record.incarnation < mine;
         self.rival = Some(Rival { record, at: now, runs });
@@ -135,40 +137,41 @@ impl Duplicates {
     }
 
     /// Records that other peers keep closing links to this process. Returns whether the process that they prefer is known.
-    pub(crate) fn is_superseded(&mut self) -> bool {
+    pub(crate) fn note_superseded(&mut self) -> bool {
         self.rival.as_mut().map(|rival| rival.runs = true).is_some()
     }
 
-    /// Whether this peer's record, signed at `signed`, proves to a later process that both run, or a new one could not prove it yet.
-    pub(crate) fn is_shown(&self, signed: u64, wall: WallTime) -> bool {
-        let Some(rival) = &self.rival else { return true };
+    /// Whether this peer should sign a new record to prove to a later process that both run. Only a record signed well after the start
+    /// of that process proves it. `signed`: when the current record was signed.
+    pub(crate) fn needs_new_record(&self, signed: u64, wall: WallTime) -> bool {
+        let Some(rival) = &self.rival else { return false };
         // A process signs its first record when it begins.
         let Record { incarnation, sequence, .. } = rival.record.record;
-        let from = incarnation.min(sequence).saturating_add(CLOCKS_APART_MS);
-        signed > from || wall.as_unix_ms() <= from
+        let from = incarnation.min(sequence).saturating_add(CLOCK_SKEW_MAX_MS);
+        signed <= from && from < wall.as_unix_ms()
     }
 
     /// Tracks a link that is being closed in favour of one to a later process.
-    pub(crate) fn gives_up(&mut self, link: LinkId, given_up: SupersededLink) {
+    pub(crate) fn track_superseded(&mut self, link: LinkId, given_up: SupersededLink) {
         if self.given_up.len() < GIVEN_UP_MAX {
             self.given_up.insert(link, given_up);
         }
     }
 
     /// Records a pong on `link` for the ping sent at `sent`.
-    pub(crate) fn answered(&mut self, link: LinkId, sent: Time) {
+    pub(crate) fn note_pong(&mut self, link: LinkId, sent: Time) {
         for (earlier, given_up) in self.given_up.iter_mut().filter(|(_, given_up)| sent >= given_up.at) {
             given_up.earlier_answered |= *earlier == link;
             given_up.later_answered |= given_up.later == link;
         }
     }
 
-    /// Whether to report this identity now. Rate-limited by `TELL_AGAIN`.
-    pub(crate) fn tell(&mut self, peer: &PeerId, now: Time) -> bool {
-        self.told.retain(|_, at| now.since(*at) < TELL_AGAIN);
-        let is_new = !self.told.contains_key(peer) && self.told.len() < TOLD_MAX;
+    /// Whether to report this identity now. Rate-limited by `REPORT_INTERVAL`.
+    pub(crate) fn should_report(&mut self, peer: &PeerId, now: Time) -> bool {
+        self.reported.retain(|_, at| now.since(*at) < REPORT_INTERVAL);
+        let is_new = !self.reported.contains_key(peer) && self.reported.len() < REPORTED_MAX;
         if is_new {
-            self.told.insert(*peer, now);
+            self.reported.insert(*peer, now);
         }
         is_new
     }
@@ -177,13 +180,13 @@ impl Duplicates {
     /// process until it restarts.
     pub(crate) fn expire(&mut self, mine: u64, now: Time) {
         let has_ended = |rival: &mut Rival| {
-            rival.record.record.incarnation < mine && now.since(rival.at) >= 2 * TELL_AGAIN
+            rival.record.record.incarnation < mine && now.since(rival.at) >= 2 * REPORT_INTERVAL
         };
         self.rival.take_if(has_ended);
     }
 
     /// The warning for users if another process runs under this peer's identity.
-    pub(crate) fn own(&self, incarnation: u64, addresses: &[Address]) -> Option<String> {
+    pub(crate) fn own_warning(&self, incarnation: u64, addresses: &[Address]) -> Option<String> {
         let Record { uri, incarnation: theirs, addresses: there, .. } =
             &self.rival.as_ref().filter(|rival| rival.runs)?.record.record;
         let (mine, there) = (places(addresses), places(there));
@@ -227,24 +230,26 @@ mod tests {
     #[test]
     fn what_a_restart_leaves_behind_is_no_second_process() {
         let mut duplicates = Duplicates::default();
-        let mut runs = |incarnation, sequence, news| {
+        let mut runs = |incarnation, sequence, is_news| {
             let record = record("me", incarnation, sequence);
-            duplicates.wants(&record, BEGAN, news) && duplicates.met(record, BEGAN, Time::ZERO)
+            duplicates.should_verify(&record, BEGAN, is_news)
+                && duplicates.note_rival(record, BEGAN, Time::ZERO)
         };
         assert!(!runs(BEGAN - 9, BEGAN - 1, true), "signed before this start");
-        assert!(!runs(BEGAN - 9, BEGAN + CLOCKS_APART_MS, true), "clocks differ");
-        assert!(!runs(BEGAN - 9, BEGAN + 60_000, false), "somebody still has it");
+        assert!(!runs(BEGAN - 9, BEGAN + CLOCK_SKEW_MAX_MS, true), "clocks differ");
+        assert!(!runs(BEGAN - 9, BEGAN + 60_000, false), "a stored copy");
         assert!(!runs(BEGAN + 9, BEGAN + 60_000, true), "the clock was set back since");
-        assert!(duplicates.own(BEGAN, &[]).is_none());
-        assert!(duplicates.is_superseded() && duplicates.own(BEGAN, &[]).is_some());
+        assert!(duplicates.own_warning(BEGAN, &[]).is_none());
+        assert!(duplicates.note_superseded() && duplicates.own_warning(BEGAN, &[]).is_some());
         let mut duplicates = Duplicates::default();
-        let earlier = record("me", BEGAN - 9, BEGAN + CLOCKS_APART_MS + 1);
+        let earlier = record("me", BEGAN - 9, BEGAN + CLOCK_SKEW_MAX_MS + 1);
         assert!(
-            duplicates.wants(&earlier, BEGAN, true) && duplicates.met(earlier.clone(), BEGAN, Time::ZERO)
+            duplicates.should_verify(&earlier, BEGAN, true)
+                && duplicates.note_rival(earlier.clone(), BEGAN, Time::ZERO)
         );
-        assert!(!duplicates.wants(&earlier, BEGAN, true), "it is known");
-        duplicates.expire(BEGAN, Time::ZERO + 2 * TELL_AGAIN);
-        assert!(duplicates.own(BEGAN, &[]).is_none(), "it has not been heard of for long");
+        assert!(!duplicates.should_verify(&earlier, BEGAN, true), "it is known");
+        duplicates.expire(BEGAN, Time::ZERO + 2 * REPORT_INTERVAL);
+        assert!(duplicates.own_warning(BEGAN, &[]).is_none(), "it has not been heard of for long");
     }
 
     #[test]
@@ -252,19 +257,19 @@ mod tests {
         let mut duplicates = Duplicates::default();
         let at = |minute: u64| Time::from_micros(minute * 60_000_000);
         let peer = PeerId::of_uri("a");
-        let told = [0, 1, 14, 15, 16].map(|minute| duplicates.tell(&peer, at(minute)));
+        let told = [0, 1, 14, 15, 16].map(|minute| duplicates.should_report(&peer, at(minute)));
         assert_eq!(told, [true, false, false, true, false]);
-        let others = (0..2 * TOLD_MAX).map(|number| PeerId::of_uri(&number.to_string()));
-        assert_eq!(others.filter(|other| duplicates.tell(other, at(16))).count(), TOLD_MAX - 1);
+        let others = (0..2 * REPORTED_MAX).map(|number| PeerId::of_uri(&number.to_string()));
+        assert_eq!(others.filter(|other| duplicates.should_report(other, at(16))).count(), REPORTED_MAX - 1);
     }
 
     #[test]
     fn the_sentence_names_both_places_and_the_way_out() {
         let mut duplicates = Duplicates::default();
-        duplicates.met(record("me", BEGAN + 1, BEGAN), BEGAN, Time::ZERO);
-        duplicates.is_superseded();
+        duplicates.note_rival(record("me", BEGAN + 1, BEGAN), BEGAN, Time::ZERO);
+        duplicates.note_superseded();
         assert_eq!(
-            duplicates.own(BEGAN, &[]).as_deref(),
+            duplicates.own_warning(BEGAN, &[]).as_deref(),
             Some(
                 "two processes run as spiffe://test/test/me: this one, at an unknown address, and one at me:7450 that started later. \
                  Others keep to the later one. Stop one of them or give it a certificate of its own, then start this one again"

@@ -116,7 +116,7 @@ impl Membership {
     fn refute_missing(&mut self, missing: &Missing, ctx: &mut Context) {
         let is_answered = |own: &Arc<SignedRecord>| own.record.sequence > missing.sequence;
         if ctx.config.advertise.is_empty()
-            && missing.incarnation == self.duplicates.shown(ctx.incarnation)
+            && missing.incarnation == self.duplicates.advertised_incarnation(ctx.incarnation)
             && missing.sequence <= newest_sequence(ctx.now)
             && !self.directory.own().is_some_and(is_answered)
             && self.exchange.outnumber(missing.sequence)

@@ -411,7 +411,7 @@ impl Membership {
 
     /// The warning for users if another process runs under this peer's identity.
     pub(crate) fn duplicate(&self, ctx: &Context) -> Option<String> {
-        self.duplicates.own(ctx.incarnation, &ctx.config.advertise)
+        self.duplicates.own_warning(ctx.incarnation, &ctx.config.advertise)
     }
 
     pub(crate) fn views(&self, links: &Links, ctx: &Context, now: Time) -> Vec<PeerView> {

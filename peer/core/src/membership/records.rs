@@ -148,7 +148,7 @@ impl Membership {
         ctx: &mut Context,
     ) {
         let wanted = if record.peer == ctx.me {
-            self.duplicates.wants(&record, ctx.incarnation, source != RecordSource::Response)
+            self.duplicates.should_verify(&record, ctx.incarnation, source != RecordSource::Response)
         } else {
             self.directory.roster.wants(&record, &from)
         };

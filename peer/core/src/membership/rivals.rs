@@ -29,37 +29,37 @@ const NOT_SUPERSEDED_FOR: Duration = Duration::from_secs(60);
 impl Membership {
     /// Handles a verified record with this peer's identity that another process signed.
     pub(super) fn meet_rival(&mut self, record: Arc<SignedRecord>, ctx: &mut Context) {
-        if self.duplicates.met(record, ctx.incarnation, ctx.now.time) {
+        if self.duplicates.note_rival(record, ctx.incarnation, ctx.now.time) {
             self.report_rival(ctx);
         }
-        ctx.wake_at(Timer::Exchange, self.duplicates.outlives(ctx.incarnation));
+        ctx.wake_at(Timer::Exchange, self.duplicates.rival_ends_at(ctx.incarnation));
     }
 
     /// Chooses the incarnation for this peer's record. Other peers reject records older than the one they know, so it must exceed
     /// that of a later start that has ended. A leaving peer assumes that no other process runs.
     pub(super) fn choose_incarnation(&mut self, leaving: bool, ctx: &Context) -> u64 {
         let now = ctx.now.time;
-        let until = self.duplicates.outlives(ctx.incarnation);
+        let until = self.duplicates.rival_ends_at(ctx.incarnation);
         let last = self.dialer.contacts.last_superseded;
         let is_superseded = last.is_some_and(|at| now.since(at) < NOT_SUPERSEDED_FOR);
         if until.is_some_and(|until| leaving || until <= now && !is_superseded) {
-            self.duplicates.outlived();
+            self.duplicates.overtake_rival();
         }
-        self.duplicates.shown(ctx.incarnation)
+        self.duplicates.advertised_incarnation(ctx.incarnation)
     }
 
     /// Signs this peer's record again once a later start with its identity is known to have ended.
     pub(super) fn outlive_later_start(&mut self, ctx: &mut Context) {
-        let shown = self.duplicates.shown(ctx.incarnation);
-        if self.choose_incarnation(false, ctx) != shown {
+        let advertised = self.duplicates.advertised_incarnation(ctx.incarnation);
+        if self.choose_incarnation(false, ctx) != advertised {
             self.sign_record(false, ctx);
         }
-        let again = self.duplicates.outlives(ctx.incarnation);
+        let again = self.duplicates.rival_ends_at(ctx.incarnation);
         ctx.wake_at(Timer::Exchange, again.map(|until| until.max(ctx.now.time + LOOKED_AT)));
     }
 
     fn report_rival(&mut self, ctx: &mut Context) {
-        if self.duplicates.tell(&ctx.me, ctx.now.time)
+        if self.duplicates.should_report(&ctx.me, ctx.now.time)
             && let Some(detail) = self.duplicate(ctx)
         {
             ctx.event(Event::DuplicateIdentity { peer: ctx.me, uri: ctx.uri.clone(), detail });
@@ -68,12 +68,12 @@ impl Membership {
 
     /// A member has closed a link to this process in favour of another process, `times` in a row.
     pub(super) fn superseded(&mut self, times: u8, ctx: &mut Context) {
-        if times >= SUPERSEDED_FOR_CERTAIN && self.duplicates.is_superseded() {
+        if times >= SUPERSEDED_FOR_CERTAIN && self.duplicates.note_superseded() {
             self.report_rival(ctx);
         }
         // One record signed after the other process started is enough for it to detect the duplicate.
         let signed = self.directory.own().map_or(u64::MAX, |own| own.record.sequence);
-        if !self.duplicates.is_shown(signed, ctx.now.wall) {
+        if self.duplicates.needs_new_record(signed, ctx.now.wall) {
             self.sign_record(false, ctx);
         }
     }
@@ -100,7 +100,7 @@ impl Membership {
             }
         }
         let record = record.filter(|record| record.peer == peer);
-        self.duplicates.gives_up(link, SupersededLink::new(later, record, ctx.now.time));
+        self.duplicates.track_superseded(link, SupersededLink::new(later, record, ctx.now.time));
     }
 
     /// Handles the end of a link. If it was superseded and both processes answered the ping, reports a duplicate identity.
@@ -116,7 +116,7 @@ impl Membership {
             let record = Message::Records { records: vec![record], news: true, routed: false };
             links.send(link, SendPriority::Control, record, ctx);
         }
-        if self.duplicates.tell(&peer, ctx.now.time) {
+        if self.duplicates.should_report(&peer, ctx.now.time) {
             let earlier = record
                 .map_or_else(|| vec![session.address.clone()], |record| record.record.addresses.clone());
             let known = self.directory.roster.get(&peer);

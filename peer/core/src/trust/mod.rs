@@ -17,7 +17,7 @@ use crate::timers::Timer;
 use crate::types::{Address, PeerId, WallTime};
 
 /// Ban expiry is checked at least this often, because the wall clock may have been changed.
-const BANS_LOOKED_AT: Duration = Duration::from_secs(3600);
+const EXPIRY_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 
 /// The trust subsystem.
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl Trust {
     pub(crate) fn plan_end_of_bans(&self, ctx: &mut Context) {
         if let Some(end) = self.bans.next_end() {
             let left = Duration::from_millis(end.as_unix_ms().saturating_sub(ctx.now.wall.as_unix_ms()));
-            ctx.wake_in(Timer::Bans, left.min(BANS_LOOKED_AT));
+            ctx.wake_in(Timer::Bans, left.min(EXPIRY_CHECK_INTERVAL_MAX));
         }
     }
 

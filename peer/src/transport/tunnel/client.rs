@@ -1,8 +1,8 @@
 //! The dialling side of a tunnel, which carries a byte stream in single calls where long-lived streams are blocked. One task sends the
 //! written bytes, one call at a time; a second task long-polls for the bytes of the other side.
 //!
-//! Calls are repeated with backoff until they are answered. One call in each direction moves a window in each round trip, as a
-//! stream does.
+//! Calls are repeated with backoff until they are answered. Each call carries up to a full window of bytes, so the throughput is that of a
+//! stream: one window in each round trip.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,18 +53,18 @@ struct TunnelClient<C> {
 
 impl<C: Calls> TunnelClient<C> {
     async fn send(self: Arc<Self>) {
-        let (mut received, mut backoff) = (0, BACKOFF_MIN);
+        let (mut acknowledged, mut backoff) = (0, BACKOFF_MIN);
         loop {
-            self.buffer.wait_for_data(received).await;
+            self.buffer.wait_for_data(acknowledged).await;
             if self.buffer.has_failed() {
                 return;
             }
-            let segment = self.buffer.segment(received, SEGMENT_BYTES_MAX);
+            let segment = self.buffer.segment(acknowledged, SEGMENT_BYTES_MAX);
             let (end, ends) = (segment.offset + segment.data.len() as u64, segment.ends);
             let Some(answer) = self.call_until_answered(segment, Duration::ZERO).await else { return };
-            let has_progress = answer.received > received;
-            received = received.max(answer.received);
-            if ends && received >= end {
+            let has_progress = answer.received > acknowledged;
+            acknowledged = acknowledged.max(answer.received);
+            if ends && acknowledged >= end {
                 return;
             }
             if has_progress {

@@ -167,6 +167,7 @@ impl Plan {
             plan.act(at, Some(fault), move |world, _| world.crash(peer, silent));
             plan.start_again(back, peer);
         });
+        // Crashes a peer at a chosen point of its work.
         self.each("soak moment", mix.moment_every_seconds, |plan, rng, at, peer| {
             let moment = *Moment::value_variants().choose(rng).expect("there are some");
             plan.act(at, None, move |world, _| world.set_trap(peer, moment));
@@ -197,6 +198,7 @@ impl Plan {
             plan.act(at, Some("peers cut off for minutes"), move |world, _| world.cut_off(peer));
             plan.act(at + rng.random_range(60_000_000..240_000_000), None, heal);
         });
+        // Whole frames are dropped. "soak loss" loses packets, which TCP sends again.
         self.each("soak drop", mix.drop_every_seconds, |plan, rng, at, _| {
             let share = rng.random_range(0.05..0.5);
             let end = at + rng.random_range(1_000_000..10_000_000);
