@@ -52,6 +52,8 @@ struct State {
     /// Damaged transactions since the start.
     found: u64,
     generation: u64,
+    /// Missing transactions that have returned since the start.
+    returned: u64,
     waiting_readers: usize,
     listener: Option<DamageListener>,
 }
@@ -71,6 +73,11 @@ impl DamageTracker {
     /// Changes with every removed transaction: damage that was found in an earlier generation may be gone.
     pub(super) fn generation(&self) -> u64 {
         self.state.lock().generation
+    }
+
+    /// How many missing transactions have returned. A snapshot from before a return lacks the transaction, though it is no longer missing.
+    pub(super) fn returned(&self) -> u64 {
+        self.state.lock().returned
     }
 
     /// Damaged transactions since the start, and how many of them are still missing.
@@ -108,8 +115,10 @@ impl DamageTracker {
 
     /// Notes that a transaction was stored durably. Returns whether it was missing.
     pub(super) fn note_restored(&self, id: &TxId) -> bool {
-        let was_missing = self.state.lock().missing.remove(id).is_some();
+        let mut state = self.state.lock();
+        let was_missing = state.missing.remove(id).is_some();
         if was_missing {
+            state.returned += 1;
             self.restored.notify_all();
         }
         was_missing

@@ -125,7 +125,9 @@ impl Shared {
         let deadline = Instant::now() + REOPEN_WAIT_MAX;
         loop {
             let (generation, damage_generation) = (self.database.generation(), self.damage.generation());
+            let returned = self.damage.returned();
             let error = match catch_panic(|| self.read_once(&ask_buffer, &work)) {
+                Ok(_) if self.damage.returned() != returned => continue,
                 Ok(found) => return Ok(found),
                 Err(DbError::DamagedTransaction(damaged)) => {
                     self.remove_damaged(&damaged, damage_generation)?;

@@ -118,13 +118,14 @@ fn every_reader_gets_a_damaged_transaction_as_it_was() {
             let store = open_with_peers(directory.path(), &held);
             assert!(read(&store, &held[number - 1]), "{how} after damage to the {what} of {number}");
             assert_whole(&store, &held);
+            // The writer updates the statistics after a transaction has become readable.
+            store.close();
             let stats = store.stats();
             assert_eq!(
                 (stats.damaged, stats.damaged_missing, stats.transactions),
                 (1, 0, 8),
                 "{how}, {what}"
             );
-            store.close();
             assert_eq!(
                 check(directory.path()).expect("checked").faults,
                 [],
@@ -158,8 +159,8 @@ fn a_damaged_chunk_tree_or_a_missing_row_is_restored() {
         let part = store.body_part(&held[3].0.id(), 10, 7).expect("readable").expect("held");
         assert!(part == held[3].1.bytes()[10..17]);
         assert_whole(&store, &held);
-        assert_eq!((store.stats().damaged, store.stats().damaged_missing), (1, 0));
         store.close();
+        assert_eq!((store.stats().damaged, store.stats().damaged_missing), (1, 0));
         let faults = check(directory.path()).expect("checked").faults;
         // The size of a missing row is not known.
         assert!(faults.iter().all(|fault| fault.message.contains("the store says")), "{faults:?}");
@@ -183,6 +184,21 @@ fn a_transaction_that_no_peer_sends_is_reported_and_returns_under_a_new_position
     assert_eq!(store.stats().damaged_missing, 0);
     store.close();
     assert_eq!(check(directory.path()).expect("checked").faults, []);
+}
+
+#[test]
+fn a_read_is_repeated_if_a_missing_transaction_returns_after_its_snapshot() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let held = filled(directory.path());
+    damage_row(directory.path(), 2, b"pay 2");
+    let (store, _) = open(directory.path());
+    assert!(store.transactions(&[held[1].0.id()], 4096).expect("readable")[0].is_none());
+    let is_found = store.shared.read(|snapshot| {
+        assert_eq!(persist(&store, held[1].clone()), Ok(2));
+        Ok(snapshot.open_table(LOG)?.get(2)?.is_some())
+    });
+    assert_eq!(is_found, Ok(true), "a subscriber would skip the transaction");
+    store.close();
 }
 
 #[test]
