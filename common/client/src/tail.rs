@@ -290,7 +290,9 @@ struct Subscription {
     events: Streaming<SubscribeEvent>,
     end: Option<Instant>,
     named: bool,
+    /// Position of the last acknowledgement that was sent, and of the last one that is durable. Positions need not ascend.
     acknowledged: u64,
+    durable: u64,
     /// The connection has ended, and a new subscription may continue.
     is_broken: bool,
 }
@@ -308,14 +310,19 @@ impl Subscription {
         requests.try_send(first).expect("the queue is new");
         let events = client.answer(client.node().subscribe(ReceiverStream::new(queued))).await?;
         let named = !args.cursor.is_empty();
-        Ok(Self { client, requests, events, end, named, acknowledged: 0, is_broken: false })
+        Ok(Self { client, requests, events, end, named, acknowledged: 0, durable: 0, is_broken: false })
     }
 
     async fn next(&mut self) -> Result<Event, Failure> {
         loop {
             let message = wait_until(self.end, self.events.message()).await;
             match message.ok_or_else(|| Failure::TimedOut("no more came in time".to_owned()))? {
-                Ok(Some(SubscribeEvent { event: Some(event) })) => return Ok(event),
+                Ok(Some(SubscribeEvent { event: Some(event) })) => {
+                    if let Event::AckDurable(ack) = &event {
+                        self.durable = ack.position;
+                    }
+                    return Ok(event);
+                }
                 // An unknown event of a later version.
                 Ok(Some(SubscribeEvent { event: None })) => {}
                 Ok(None) => {
@@ -387,18 +394,15 @@ impl Subscription {
 
     /// Waits until all acknowledgements are durable, so that the next command continues after them.
     async fn settle(&mut self) -> Result<(), Failure> {
-        if !self.named || self.acknowledged == 0 {
-            return Ok(());
-        }
         self.end = Some(Instant::now() + self.client.timeout());
-        loop {
+        while self.durable != self.acknowledged {
             match self.next().await {
-                Ok(Event::AckDurable(ack)) if ack.position >= self.acknowledged => return Ok(()),
                 Ok(_) => {}
                 Err(Failure::TimedOut(_)) => return Err(self.client.late()),
                 Err(failure) => return Err(failure),
             }
         }
+        Ok(())
     }
 }
 

@@ -52,8 +52,11 @@ async fn exit_codes_are_as_documented() {
     check(&["submit", "--text", "failed"], 4, "the store failed: input/output error").await;
     check(&["submit", "--text", "a", "--register", &"x".repeat(129)], 4, "is not a label").await;
     check(&["tail", "--cursor", "Not A Name"], 4, "cursor 'Not A Name' is not a name").await;
-    check(&["tail", "--timeout", "200ms"], 5, "0 transactions came before --timeout").await;
-    check(&["tail", "--count", "2", "--timeout", "200ms"], 5, "0 of 2 transactions").await;
+    // The timeout also bounds the connection, whose failure has another message.
+    tokio::join!(
+        check(&["tail", "--timeout", "2s"], 5, "0 transactions came before --timeout"),
+        check(&["tail", "--count", "2", "--timeout", "2s"], 5, "0 of 2 transactions"),
+    );
     check(&["submit", "/nowhere/file"], 2, "/nowhere/file cannot be read").await;
     check(&["submit", "/tmp"], 2, "/tmp is a directory").await;
     check(&["submit"], 2, "Usage: sorcha-peer submit [OPTIONS] <FILE | - | --text TEXT>").await;
@@ -186,6 +189,17 @@ async fn a_named_cursor_goes_on_where_the_last_command_ended() {
     assert_eq!(tail("2").await, "twothree");
     let rest = at(&peer, &["tail", "--raw", "--cursor", "app", "--timeout", "200ms"]).await;
     assert_eq!((rest.code, rest.text().as_str()), (5, ""));
+}
+
+#[tokio::test]
+async fn tail_ends_although_its_last_acknowledgement_was_durable_before_it_had_caught_up() {
+    let peer = TestPeer::start().await;
+    peer.submit("wanted", "one").await;
+    // The peer skips these while it stores the acknowledgement.
+    futures::future::join_all((1..=5_000).map(|sequence| peer.arrive("other", sequence))).await;
+    let result =
+        at(&peer, &["tail", "--raw", "--cursor", "app", "--register", "wanted", "--no-follow"]).await;
+    assert_eq!((result.code, result.text().as_str()), (0, "one"), "{}", result.err);
 }
 
 #[tokio::test]
