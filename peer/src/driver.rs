@@ -226,6 +226,8 @@ impl Driver {
             Command::Bans(sender) => reply(sender, self.core.bans()),
             Command::Drain { leaving, leave, reply: sender } => {
                 self.handle(Input::Drain { leaving, leave });
+                // The drain takes its first step in a timer, and only then knows what it waits for.
+                self.handle(Input::Tick);
                 if let Some(view) = self.core.status().drain {
                     reply(sender, view);
                 }

@@ -349,8 +349,14 @@ async fn a_stop_ends_two_hundred_links_in_time() {
         let (transport, mut network) = world.mute(&format!("mute-{number}")).await;
         for op in 0..8 {
             transport.dial(OpId(op), Address::new(alice.at.to_string()), None);
-            let input = timeout(SOON, network.recv()).await.expect("a link");
-            assert!(matches!(input, Some(Input::LinkUp(_) | Input::Frame { .. })), "{input:?}");
+            loop {
+                match timeout(SOON, network.recv()).await.expect("a link") {
+                    Some(Input::LinkUp(_)) => break,
+                    // Of earlier links, which end when their hello does not come.
+                    Some(Input::Frame { .. } | Input::LinkDown { .. }) => {}
+                    other => panic!("{other:?}"),
+                }
+            }
         }
         mute.push((transport, network));
     }
@@ -425,6 +431,9 @@ async fn the_operator_alone_is_told_and_obeyed_and_is_no_peer() {
     let bob = world.peer("bob", &[alice.at], SOON).await;
     bob.until("a link and all that the other had", |status| status.peers_linked == 1 && status.caught_up)
         .await;
+    for peer in [&alice, &bob] {
+        peer.until("the other's record", |status| status.peers_known == 1).await;
+    }
     let mut stranger = operate(&world, "bob", alice.at).await;
     let refused =
         stranger.get_report(v1::GetReportRequest::default()).await.expect_err("a peer is not the operator");
@@ -491,9 +500,11 @@ async fn a_peer_that_is_drained_leaves_nothing_behind_and_can_be_taken_back() {
     let request =
         |leaving: &[String], leave| v1::DrainRequest { wait_ms: 20_000, leaving: leaving.to_vec(), leave };
     let nobody_stays = [&leaving[..], &["spiffe://example.org/net/alice".to_owned()]].concat();
-    let short = v1::DrainRequest { wait_ms: 300, ..request(&nobody_stays, false) };
-    let answer = operator.drain(short).await.expect("an answer").into_inner();
-    assert_eq!((answer.drained, answer.reason.as_str()), (false, "no staying peer is linked"));
+    for wait_ms in [0, 300] {
+        let short = v1::DrainRequest { wait_ms, ..request(&nobody_stays, false) };
+        let answer = operator.drain(short).await.expect("an answer").into_inner();
+        assert_eq!((answer.drained, answer.reason.as_str()), (false, "no staying peer is linked"));
+    }
 
     let answer = operator.drain(request(&leaving, true)).await.expect("an answer").into_inner();
     assert_eq!((answer.drained, answer.remaining, answer.reason.as_str()), (true, 0, ""));
