@@ -15,14 +15,17 @@ fn database(peer: &Endpoint) -> PathBuf {
     peer.directory.join("state/store.redb")
 }
 
-/// Flips one bit of `text` in a file, in place, as disk corruption does.
+/// Flips one bit of `text` in a file, in place, as disk corruption does. All copies are changed, because some may lie in free pages.
 fn change(file: &Path, text: &[u8]) -> anyhow::Result<()> {
     let mut file = std::fs::File::options().read(true).write(true).open(file)?;
     let mut content = Vec::new();
     file.read_to_end(&mut content)?;
-    let at = content.windows(text.len()).position(|window| window == text).context("it is on the disk")?;
-    file.seek(SeekFrom::Start((at + text.len() - 1) as u64))?;
-    file.write_all(&[text[text.len() - 1] ^ 4])?;
+    let places: Vec<_> = (0..content.len()).filter(|at| content[*at..].starts_with(text)).collect();
+    anyhow::ensure!(!places.is_empty(), "it is on the disk");
+    for at in places {
+        file.seek(SeekFrom::Start((at + text.len() - 1) as u64))?;
+        file.write_all(&[text[text.len() - 1] ^ 4])?;
+    }
     Ok(())
 }
 

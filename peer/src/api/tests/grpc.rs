@@ -106,7 +106,7 @@ async fn stream_with_window(
     window: Option<&str>,
     parts: Vec<Part>,
 ) -> (Vec<Bytes>, Option<tonic::Status>) {
-    let parts = tokio_stream::iter(parts.into_iter().map(|part| SubmitPart { part: Some(part) }));
+    let parts = futures::stream::iter(parts.into_iter().map(|part| SubmitPart { part: Some(part) }));
     let mut request = tonic::Request::new(parts);
     if let Some(window) = window {
         request.metadata_mut().insert("sorcha-window", window.parse().expect("ASCII"));
@@ -145,6 +145,20 @@ async fn a_stream_of_submissions_is_answered_in_order() {
     let first = of(&ids[0]);
     assert_eq!(first.envelope.header().body_bytes, 3 << 20);
     assert!(peer.store.body(&first.envelope.id()).expect("readable").expect("held") == large);
+}
+
+#[tokio::test]
+async fn a_wide_window_keeps_the_order_of_the_stream() {
+    let peer = TestPeer::start().await;
+    let parts = (0..1500).flat_map(|number| [start(0), body(format!("{number}")), Part::End(SubmitEnd {})]);
+    let (ids, ended) = stream_with_window(&peer, Some("1024"), parts.collect()).await;
+    assert!(ended.is_none(), "{ended:?}");
+    let sequence = |id: &Bytes| {
+        let id = sorcha_peer_core::types::TxId::from_slice(id).expect("an id");
+        peer.store.transaction(&id).expect("readable").expect("held").envelope.header().sequence
+    };
+    let misplaced = ids.iter().map(sequence).zip(1..).find(|(sequence, expected)| sequence != expected);
+    assert_eq!((ids.len(), misplaced), (1500, None));
 }
 
 #[tokio::test]

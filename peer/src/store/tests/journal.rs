@@ -142,6 +142,8 @@ fn half_a_block_of_the_journal_is_reused_after_the_database_has_synced() {
     let begin = std::time::Instant::now();
     durability::eventually(|| held([disk.durable()[0].clone(), Vec::new()]) == 4);
     assert!(begin.elapsed() < Duration::from_secs(14), "an emptier journal waits at least 15 s");
+    // The writer reads the size again when it has seen the end of the checkpoint.
+    durability::eventually(|| store.stats().bytes == disk.taken());
     assert_eq!(persist(&store, small(5)), Ok(5));
     let [database, mut journal] = disk.durable();
     journal.truncate(4096);
