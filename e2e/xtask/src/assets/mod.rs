@@ -20,7 +20,7 @@ use sets::{CERT_MANAGER, GRPCURL, HELM_3, HELM_4, NATS_SERVER, NEWEST, NODE_EXTR
 #[command(after_help = "\
 Builds etcd, kube-apiserver and kubectl of the oldest and the newest Kubernetes that is supported, Helm 3 and 4, grpcurl and
 cert-manager, and keeps them: a second call has nothing to do. Needs Go, about 25 minutes of one processor and 6 GB in Go's
-caches the first time; with --node 10 minutes more. With micromamba in PATH, the programs that conda-forge has are taken
+caches the first time; with --node 2 minutes more. With micromamba in PATH, the programs that conda-forge has are taken
 from there instead.
 
 Tests find them in the default directory. KUBEBUILDER_ASSETS=<a directory with etcd, kube-apiserver and kubectl> takes
