@@ -53,8 +53,8 @@ pub(crate) struct StoreStatus {
     /// Transactions of open registers that were written since the start, and losses by damage. Private ones do not count, because
     /// every linked peer can see when this number changes.
     pub(crate) open_changes: u64,
-    /// Transactions published before this are not accepted. They are kept only if they are in the outbox, that is, if no other peer is
-    /// known to hold them.
+    /// Transactions published before this are not accepted. They are kept only if they are in the outbox, that is, if they were submitted
+    /// at this peer and no other peer is known to hold them.
     pub(crate) floor: WallTime,
     /// Why nothing can be written.
     pub(crate) fault: Option<StoreFault>,

@@ -1,8 +1,8 @@
 //! Accepts connections on the peer port, TCP, tunnelled or relayed, and does their TLS handshakes within limits.
 //!
 //! A tunnelled connection arrives in unary calls, a relayed one through a third peer. After the handshake a connection goes to the server.
-//! Each connection is charged to its source address as "useless", and refunded once it shows a peer's certificate or carries a call of an
-//! open tunnel; a source with too many useless connections is refused.
+//! Unless it is relayed or comes from loopback, a connection is charged to its source address as "useless", and refunded once it shows a
+//! peer's certificate or carries a call of an open tunnel; a source with too many useless connections is refused.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -242,8 +242,8 @@ impl Acceptor {
     }
 }
 
-/// Closes an idle connection that carries no link. The first call must come within `first_wait`; after that the connection is closed when
-/// no call came for `unused` plus the length of a tunnel's poll.
+/// Closes an idle connection that carries no link. Only calls of tunnels, and of members without a certificate, count as use. The first
+/// must come within `first_wait`; after that the connection is closed when none came for `unused` plus the length of a tunnel's poll.
 async fn close_when_unused(connection: &ConnectionInfo, first_wait: Duration, unused: Duration) {
     let (mut last, mut wait) = (0, first_wait);
     while connection.close.run_until_cancelled(sleep(wait)).await.is_some()
