@@ -2,7 +2,7 @@
 //! the whole network, and only while all other peers report that they are healthy. Peers that have stopped are replaced at once.
 //!
 //! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first: it accepts no new transactions and passes
-//! those it has to other peers.
+//! those it has to other peers. The only peer of a network is not drained.
 
 use std::time::Duration;
 
@@ -134,7 +134,8 @@ fn stop(rollout: &mut Decision, member: &Member<'_>, problem: &str, done: usize,
     rollout.report(FindingKind::Degraded, "RolloutStopped", message);
 }
 
-/// Called when all other peers are healthy. Replaces the candidate if they hold all its transactions, and drains it otherwise.
+/// Called when all other peers are healthy. Replaces the candidate if they hold all its transactions, and drains it otherwise. A
+/// candidate that does not answer stops the rollout, and the only peer of a network is replaced without a drain.
 fn drain_or_replace(
     rollout: &mut Decision,
     candidate: &Member<'_>,

@@ -25,8 +25,8 @@ pub(super) fn build(
     }
     let retention = |keep| if keep { "Retain" } else { "Delete" };
     let retain = &pool.storage.retain;
-    // Volumes are always retained while the network is scaled to 0 or stopped peers have not returned: they may hold the only copy of a
-    // transaction.
+    // Scaling down always retains volumes while the network is scaled to 0 or stopped peers have not returned: they may hold the only
+    // copy of a transaction.
     let keep_scaled = retain.on_scale_down || stopped.is_some() || network.peers() == 0;
     let mut spec = immutable(network, pool);
     spec["replicas"] = sizes.replicas.get(&pool.name).copied().unwrap_or(pool.peers()).into();

@@ -1,7 +1,8 @@
 //! Joins the manifest and the observed pods and volume claims into one list of peers, for the planner's decisions and the status.
 //!
-//! A peer is "wanted" if the manifest asks for it, and "leaving" otherwise. Before a leaving peer is removed, it is drained: it accepts no
-//! more transactions and hands over those it holds to other peers. A pool is a group of peers with one StatefulSet.
+//! A peer is "wanted" if the manifest asks for it, and "leaving" otherwise. A leaving peer that may hold the only copy of a transaction is
+//! drained before it is removed, unless no peer stays: it accepts no more transactions and hands over those it holds to other peers. A pool
+//! is a group of peers with one StatefulSet.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,8 @@
 //! Decides whether a peer that asks the enrolment server for a certificate gets one, and issues it.
 //!
 //! The peer proves its identity with its pod's service-account token, a single-use join token, or the certificate that it renews. The
-//! request is refused if the manifest revokes that identity or no longer has the peer.
+//! request is refused if the manifest revokes that identity, or has scaled the peer away and its StatefulSet no longer keeps its pod. A
+//! peer that is scaled away must use its pod's token.
 
 use std::net::IpAddr;
 use std::time::Duration;
