@@ -1,9 +1,9 @@
 //! The gRPC service `Members`, by which the peers of a network without an operator exchange the roster, the signed list of members and
 //! their certificates.
 //!
-//! `Share` is a stream on each link, for changes of the roster, join requests and the names of linked members. `Update` serves a member
-//! that has no link, perhaps because its certificate has expired. `Join` serves a new member, and forwards its request to the linked peers
-//! if another peer created its invitation.
+//! `Share` is a stream on each link that is not relayed, for changes of the roster, join requests and the names of linked members. `Update`
+//! serves a member that has no link, perhaps because its certificate has expired. `Join` serves a new member, and forwards its request to
+//! the linked peers if another peer created its invitation.
 
 use std::sync::Arc;
 use std::time::Duration;

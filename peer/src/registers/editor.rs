@@ -1,8 +1,8 @@
 //! Changes a private register: locks it, signs its next declaration (the history of its members, writers and owners), and hands that to the
 //! core, which stores and spreads it. The local API calls `change_register`; `upkeep` uses `Editor` directly.
 //!
-//! Removing a writer makes its transactions after the last one stored here invalid. Unless forced, such a change therefore waits until this
-//! peer has caught up with another member.
+//! Removing a writer makes its transactions after the last one stored here invalid. Unless it is forced or no other member remains, such a
+//! change therefore needs this peer to have caught up with another member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

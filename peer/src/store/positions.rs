@@ -2,8 +2,8 @@
 //! the last assigned one (the head), so that no position is assigned twice, even by a store that was restored from a copy.
 //!
 //! This module tells a reader why positions are empty: they were never assigned (skipped at a start), their transactions were set aside
-//! (private ones that are not valid; "vacated"), or their transactions were removed. Only in the last case has the reader missed anything.
-//! A `Run` is an inclusive range of positions.
+//! (private ones that are not valid; "vacated"), or their transactions were removed. Only in the last case has the reader missed anything,
+//! unless it got its position from another store. A `Run` is an inclusive range of positions.
 
 use redb::{
     ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, StorageError, Table,

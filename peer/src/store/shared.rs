@@ -1,7 +1,7 @@
 //! The state that the `Store` handles share with the writer thread, and the retry loop that reads run in.
 //!
-//! A read that fails waits for the database to be reopened, or has a damaged transaction removed and fetched again, and then retries. The
-//! writer calls in here after each group (batch of operations), to publish the last log position and the statistics.
+//! A read retries after it has had an unusable database reopened, or a damaged transaction removed and fetched again; other errors end it.
+//! The writer calls in here after each group (batch of operations), to publish the last log position and the statistics.
 
 use std::fmt;
 use std::fs::File;

@@ -1,8 +1,8 @@
 //! Checks the certificates of remote peers against the trusted roots, and caches the results: a peer shows the same certificate on each
 //! link, in its record and with its signatures. Each load of the credentials creates a new cache.
 //!
-//! Handshakes accept only the current roots. Signatures are also checked against retired roots, those of a replaced certificate authority.
-//! The roster is the signed list of members of a network without an operator.
+//! Handshakes accept only the current roots. Signatures of transactions may also have retired roots, those of a replaced certificate
+//! authority. The roster is the signed list of members of a network without an operator.
 
 use std::collections::HashMap;
 use std::sync::Arc;
