@@ -1,7 +1,7 @@
 //! What peers and the operator share for enrolment: renewal times, the server's name, the file `enrolment`, and join tokens.
 //!
-//! Enrolment is how a peer gets its certificate: it makes a key, and asks a server of the operator to certify it. A pod proves its identity
-//! with its service-account token, a peer outside the cluster with a join token.
+//! Enrolment is one way for a peer to get its certificate: it makes a key, and asks a server of the operator to certify it. A pod proves
+//! its identity with its service-account token, a peer outside the cluster with a join token.
 
 use std::fmt;
 use std::str::FromStr;

@@ -50,7 +50,7 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// One sentence, with the values, for each comparison that Sorcha loses.
+/// One sentence, with the values, for each of `COMPARED` in which Sorcha is not ahead, and each excess over `CPU_RATIO_MAX`.
 fn find_behind(report: &Value) -> Result<Vec<String>> {
     let contenders = report["contenders"].as_array().context("the report lacks contenders")?;
     let payloads_of = |name: &str| {
