@@ -1,5 +1,5 @@
 //! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to it as inputs. The driver calls
-//! `Effects::start` for each output of the core, and `Effects::flush` before it waits again.
+//! `Effects::start` for each such request, and `Effects::flush` before it waits again.
 //!
 //! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool. The core bounds
 //! how many of each are in progress.

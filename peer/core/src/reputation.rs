@@ -1,5 +1,5 @@
-//! Penalty points for misbehaving peers. Each piece of evidence (a bad signature, body or frame) adds points, which decay over time. A peer
-//! with many points is first graylisted, then banned temporarily.
+//! Penalty points for misbehaving peers. A bad signature, body or frame adds points, which decay over time; other evidence adds none. A
+//! peer with many points is first graylisted, then banned temporarily.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -10,7 +10,8 @@ use crate::types::{Address, LinkId, PeerId, TransportKind, TxId, WallTime};
 /// How well the peer is linked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum State {
-    /// All links that the grid (the rows of peers through which transactions spread) needs are up, or the peer is alone by configuration.
+    /// All links that the grid (the rows of peers through which transactions spread) needs and that can be dialled are up, or the peer is
+    /// alone by configuration.
     Online,
     /// Fewer links than the grid wants.
     Degraded,

@@ -1,5 +1,5 @@
 //! Finds a transaction by id for the local API, also if it was returned: put back into the outbox, the list of transactions that no other
-//! peer holds, because this peer was removed as a writer of its private register.
+//! peer is known to hold, because this peer was removed as a writer of its private register.
 //!
 //! Ordinary reads of the store skip returned transactions. A client can still fetch their bodies here, and submit them at another peer.
 

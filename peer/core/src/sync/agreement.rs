@@ -1,6 +1,6 @@
 //! Decides whether a periodic reconciliation round (a comparison of stored transactions with another peer) can be skipped.
 //!
-//! Each pong (the answer to a ping) carries a digest of the sender's transactions in open registers. If all pongs since the last periodic
+//! A pong (the answer to a ping) may carry a digest of the sender's transactions in open registers. If all pongs since the last periodic
 //! round had this peer's own digest, the linked peers hold the same and a round would find nothing.
 
 use crate::context::StoreStatus;

@@ -1,5 +1,5 @@
-//! The simulated application of the `soak` scenario: submits transactions. When its peer restarts, it repeats submissions with the same
-//! idempotency key: those that were not accepted, and some that were.
+//! The simulated application of the `soak` scenario: submits transactions. When its peer restarts, it repeats submissions that have an
+//! idempotency key, with the same key: those that were not accepted, and some that were.
 
 use rand::RngCore;
 use sorcha_peer_core::KnownRecords;
