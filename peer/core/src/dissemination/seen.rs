@@ -121,7 +121,7 @@ impl RecentTransactions {
     }
 
     /// Whether the store surely has a transaction, and any peer may be told so: it is of an open register, was received from another peer,
-    /// and is too young for retention to remove. `floor`: the publication time before which the store keeps nothing.
+    /// and is too young for retention to remove. `floor`: the publication time before which the store keeps only its outbox.
     pub(crate) fn is_surely_stored(&self, id: &TxId, now: WallTime, floor: WallTime) -> bool {
         self.states.get(id).is_some_and(|entry| {
             let is_young = now.as_unix_ms().abs_diff(entry.published.as_unix_ms()) < SURELY_KEPT_MS;

@@ -53,7 +53,7 @@ impl Dissemination {
         self.push_to(&targets, push, net);
     }
 
-    /// Sends a push to each target. A large body is left out; if it has few chunks, they follow the push.
+    /// Sends a push to each target. A large body is left out; if it has few chunks, they follow the push, except under high loss.
     pub(super) fn push_to(&mut self, targets: &[Target], push: Push, net: &mut Network<'_>) {
         let reference = self.reference_to(&push.envelope, net);
         let body = push.body.filter(|body| body.len() <= PUSH_BODY_BYTES_MAX);

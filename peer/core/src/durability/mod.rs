@@ -39,8 +39,8 @@ use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 /// Longest delay before removals from the outbox are written to the store. A removal lost in a crash only costs another query. Guess: long
 /// enough to batch many.
 const TELL_AFTER: Duration = Duration::from_secs(1);
-/// If at least this many small transactions are accepted together, each link is asked only about the last one pushed to it. Guess: with
-/// fewer, nothing is saved.
+/// If at least this many small transactions are accepted together, and at least as many as there are linked peers, each link is asked
+/// only about the last one pushed to it. Guess: with fewer, nothing is saved.
 const LARGE_GROUP_MIN: usize = 8;
 
 /// Why a pending request to the driver (a store access or a signature) was made.

@@ -57,7 +57,7 @@ pub enum Input {
     },
     /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
     CertificateChanged,
-    /// Send these transactions to other peers now. Those not in the outbox (no other peer is known to hold them) are skipped.
+    /// Send these transactions to other peers now. Those not in the outbox (the list of those without a known holder) are skipped.
     RetryOutbox {
         /// The transactions.
         ids: Vec<TxId>,

@@ -379,8 +379,8 @@ pub struct RetentionLimits {
     pub bytes_max: u64,
     /// Transactions published at or after this are kept, regardless of the other limits.
     pub keep_from: WallTime,
-    /// Upper bound of the floor, the publication time before which nothing is kept or accepted. A later floor was caused by a clock that
-    /// was ahead, and is moved back to this.
+    /// Upper bound of the floor, the publication time before which nothing is accepted and only the outbox is kept. A later floor was
+    /// caused by a clock that was ahead, and is moved back to this.
     pub floor_max: WallTime,
 }
 

@@ -158,7 +158,7 @@ pub(crate) enum Liveness {
 pub(crate) enum RemovalNotice {
     /// By the declaration that removed it.
     Usual,
-    /// By declarations that correct an outdated one that the peer has sent (`Declarations::correction`).
+    /// By declarations that correct one with a void change, which the peer has sent (`Declarations::correction`).
     Correction,
 }
 
