@@ -290,8 +290,9 @@ struct Subscription {
     events: Streaming<SubscribeEvent>,
     end: Option<Instant>,
     named: bool,
-    /// Position of the last acknowledgement that was sent, and of the last one that is durable. Positions need not ascend.
+    /// Position of the last acknowledgement that was sent. Positions need not ascend.
     acknowledged: u64,
+    /// Position of the last acknowledgement that the peer has confirmed as durable.
     durable: u64,
     /// The connection has ended, and a new subscription may continue.
     is_broken: bool,

@@ -237,7 +237,7 @@ impl Supervisor {
         for peer in files::write_plan(&self.state, plan, Timestamp::now())? {
             self.reporter.report(&Event::Renewed { peer });
         }
-        // Last: a manifest whose files cannot be written is rejected, and renewals go on in the old trust domain.
+        // Only now, because after a rejected manifest renewals must go on in the old trust domain.
         self.trust_domain.clone_from(&plan.trust_domain);
         Ok(())
     }

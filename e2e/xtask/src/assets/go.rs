@@ -45,7 +45,8 @@ pub(super) fn command(work: &Path, args: &[&str]) -> Command {
     go
 }
 
-/// Writes a `go.mod` that requires these modules, each given with its version. Kubernetes, if it is among them, comes first.
+/// Writes a `go.mod` that requires these modules, each given with its version. An empty name is skipped. Kubernetes must be
+/// the first, because its text replaces what was written before.
 pub(super) fn write_module(work: &Path, modules: &[(&str, &str)], go: Version) -> Result<()> {
     let mut text = format!("module sorcha.org/assets\n\ngo {}.{}.0\n", go.0, go.1);
     for &(module, version) in modules {

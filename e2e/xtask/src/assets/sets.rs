@@ -15,7 +15,7 @@ use crate::shell::{human, run as run_command, say};
 const RECIPE: &str = "1";
 
 /// Flags for Go's compiler, by package. It writes no debug information, which the linker would drop anyway. It does not inline (`-l`) in
-/// the largest trees of generated code, which then compile a fifth faster (measured).
+/// the largest trees of packages (measured on samples of `k8s.io/api` and `client-go`: they compile a fifth faster).
 const COMPILER_FLAGS: [&str; 4] = [
     "-gcflags=all=-dwarf=false",
     "-gcflags=k8s.io/api/...=-dwarf=false -l",
@@ -153,6 +153,7 @@ const COREDNS: Set = Set {
 };
 
 /// These are built with the same versions of the packages that they have in common, so that Go compiles each package once.
+/// Kubernetes may thus get a newer version of a dependency than its release has.
 const SHARING_PACKAGES: [&Set; 3] = [&NEWEST, &COREDNS, &CERT_MANAGER];
 
 /// What a node of the newest release needs beside its API server.
@@ -198,8 +199,8 @@ impl Set {
 
     /// The Go modules that its `go.mod` requires, each with its version.
     fn required_modules(&self) -> Vec<(&'static str, &'static str)> {
-        let (own, sharing) =
-            ((self.module, self.version), SHARING_PACKAGES.map(|set| (set.module, set.version)));
+        let own = (self.module, self.version);
+        let sharing = SHARING_PACKAGES.map(|set| (set.module, set.version));
         if sharing.contains(&own) { sharing.to_vec() } else { vec![own] }
     }
 

@@ -157,9 +157,9 @@ impl Dissemination {
         let is_whole = matches!(item, Item::Whole(_));
         // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that it has.
         let offers_follow = session.reads_offers && self.bodies.has_swarm(&id);
-        let may_be_undurable =
+        let may_send_unsynced =
             is_whole || session.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
-        let found = found.or_else(|| self.passed_on(&id).filter(|_| may_be_undurable));
+        let found = found.or_else(|| self.passed_on(&id).filter(|_| may_send_unsynced));
         // A peer that is no member gets the same answer as for a transaction that does not exist.
         let found = found.filter(|found| match found {
             Loaded::Envelope { envelope, .. } => {
