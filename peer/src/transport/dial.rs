@@ -30,7 +30,7 @@ use super::connect::{connect, connect_directly};
 use super::connection_error::{ConnectionError, printable};
 use super::link::{Link, outgoing_frames};
 use super::peer_stream::{PeerInfo, PeerStream, RemoteSide};
-use super::socket::Socket;
+use super::socket::{self, Socket};
 use super::srv_records::resolve_service;
 use super::tunnel::{self, GrpcCalls, HttpCalls, open_tunnel};
 use super::{Inner, settings};
@@ -166,7 +166,7 @@ impl Dial<'_> {
         let own = inner.tls.current();
         let connector = |tcp, config| tls_connector(inner, address, (tcp, remote), Arc::clone(config));
         let socket = match transport {
-            TransportKind::Stream => Ok(Either::Left(tcp)),
+            TransportKind::Stream => Ok(socket::from_tcp(tcp)),
             TransportKind::Exchange => {
                 open_tunnel(GrpcCalls::new(&endpoint(), connector(tcp, &own.client))).await.map(Either::Right)
             }
@@ -309,7 +309,7 @@ pub(super) async fn check_peer_at(inner: &Inner, at: SocketAddr, peer: PeerId) -
     let address = Address::new(at.to_string());
     let connected = connect_directly(address.as_str()).await;
     let (tcp, remote) = connected.map_err(DialError::Unreachable)?;
-    identify(inner, &address, Expected::Peer(peer), (Either::Left(tcp), remote)).await.map(|_| ())
+    identify(inner, &address, Expected::Peer(peer), (socket::from_tcp(tcp), remote)).await.map(|_| ())
 }
 
 /// A connector for a gRPC channel: yields this connection once, and fails every reconnect.

@@ -88,7 +88,7 @@ pub(super) async fn accept(
                 // Fails only on a broken connection, whose handshake fails too.
                 let _ = tcp.set_nodelay(true);
                 // An IPv6 socket shows IPv4 addresses as mapped ones.
-                (Either::Left(tcp), SocketAddr::new(remote.ip().to_canonical(), remote.port()))
+                (socket::from_tcp(tcp), SocketAddr::new(remote.ip().to_canonical(), remote.port()))
             }),
             Some((tunnel, remote)) = tunnels.recv() => Ok((Either::Right(tunnel), remote)),
             Some((tunnel, relay)) = relayed.recv() => {

@@ -25,6 +25,7 @@ mod listener;
 mod message_cost;
 mod peer_stream;
 mod probe;
+mod read_ahead;
 mod relay;
 mod replace;
 mod reports;

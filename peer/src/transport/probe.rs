@@ -16,12 +16,12 @@ use rustls::ClientConfig;
 use sorcha_config::proxy::Proxy;
 use sorcha_peer_core::types::Address;
 use tokio::time::timeout;
-use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
 use super::connect::connect;
 use super::dial::handshake;
 use super::peer_stream::PeerStream;
+use super::socket;
 use super::srv_records::resolve_service;
 
 /// TLS, and one request. Guess: for a busy peer across the world.
@@ -61,7 +61,7 @@ async fn probe_address(
     let proxy = proxy.filter(|proxy| proxy.is_for(address.as_str()));
     let (tcp, remote) = connect(proxy, address.as_str()).await?;
     let answering = async {
-        let connection = (Either::Left(tcp), remote);
+        let connection = (socket::from_tcp(tcp), remote);
         let connected = handshake(client, address, connection, CancellationToken::new()).await;
         let (stream, info) = connected.map_err(|error| error.to_string())?;
         // In TLS 1.3 the remote peer refuses this certificate only after the handshake, so a request has to follow.

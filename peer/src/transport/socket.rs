@@ -10,9 +10,15 @@ use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio_util::either::Either;
 
+use super::read_ahead::ReadAhead;
 use super::tunnel::TunnelStream;
 
-pub(super) type Socket = Either<TcpStream, TunnelStream>;
+pub(super) type Socket = Either<ReadAhead, TunnelStream>;
+
+/// The socket of a TCP connection.
+pub(super) const fn from_tcp(tcp: TcpStream) -> Socket {
+    Either::Left(ReadAhead::new(tcp))
+}
 
 /// The transport of a link on this socket.
 pub(super) fn transport(socket: &Socket) -> TransportKind {
@@ -30,21 +36,21 @@ pub(super) fn via(socket: &Socket) -> Option<Address> {
 
 /// The local address that a TCP connection is bound to. A tunnel outlives its connections and has none.
 pub(super) fn local_address(socket: &Socket) -> Option<IpAddr> {
-    let Either::Left(tcp) = socket else { return None };
+    let Either::Left(ReadAhead { tcp, .. }) = socket else { return None };
     tcp.local_addr().ok().map(|address| address.ip().to_canonical())
 }
 
 /// Waits until the remote side has sent something or closed. A tunnel is opened by the first data.
 pub(super) async fn readable(socket: &Socket) -> io::Result<()> {
     match socket {
-        Either::Left(tcp) => tcp.readable().await,
+        Either::Left(ReadAhead { tcp, .. }) => tcp.readable().await,
         Either::Right(_) => Ok(()),
     }
 }
 
 /// Whether the remote side has closed a TCP connection.
 pub(super) fn is_closed(socket: &Socket) -> bool {
-    let Either::Left(tcp) = socket else { return false };
+    let Either::Left(ReadAhead { tcp, .. }) = socket else { return false };
     let ready = tcp.ready(Interest::READABLE).now_or_never();
     ready.is_some_and(|ready| ready.is_ok_and(Ready::is_read_closed))
 }
