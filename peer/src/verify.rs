@@ -7,16 +7,14 @@
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod header_signer;
+mod job_queue;
 mod signature_cache;
 mod signature_field;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use parking_lot::Mutex;
 use sorcha_peer_core::envelope::{Envelope, Record, SignedRecord, certificate_digest};
 use sorcha_peer_core::event::{Verdict, Verifiable};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
@@ -25,6 +23,7 @@ use sorcha_pki::{PublicKey, VerifiedChain};
 use sorcha_registers::{DECLARATION_DOMAIN, Declaration, SignedDeclaration};
 
 pub use self::header_signer::HeaderSigner;
+use self::job_queue::JobSender;
 pub(crate) use self::signature_cache::SignatureCache;
 use crate::clock::wall_now;
 use crate::tls::{Credentials, TlsState};
@@ -44,30 +43,20 @@ type SignResult<T> = Result<Arc<T>, String>;
 
 /// A pool of threads. Clones share it, and it ends with the last one.
 #[derive(Clone)]
-pub struct SignaturePool {
-    jobs: Sender<Job>,
-    waiting: Arc<AtomicUsize>,
-}
+pub struct SignaturePool(Arc<JobSender<Job>>);
 
 impl SignaturePool {
     /// Starts the pool with at least one thread.
     pub fn start(tls: Arc<TlsState>, threads: usize) -> std::io::Result<Self> {
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "bounded by `waiting`: a bounded channel allocates its whole capacity at the start"
-        )]
-        let (jobs, queue) = channel::<Job>();
-        let (waiting, queue) = (Arc::<AtomicUsize>::default(), Arc::new(Mutex::new(queue)));
-
+        let sender = JobSender::<Job>::new(QUEUE_MAX);
         let verifier = Arc::new(Verifier { tls, signatures: SignatureCache::default() });
         for number in 0..threads.max(1) {
-            let (queue, waiting, verifier) =
-                (Arc::clone(&queue), Arc::clone(&waiting), Arc::clone(&verifier));
+            let (jobs, verifier) = (sender.receiver(), Arc::clone(&verifier));
             std::thread::Builder::new()
                 .name(format!("signatures-{number}"))
-                .spawn(move || run_jobs(&queue, &waiting, &verifier))?;
+                .spawn(move || jobs.for_each(|job| job(Some(&verifier))))?;
         }
-        Ok(Self { jobs, waiting })
+        Ok(Self(Arc::new(sender)))
     }
 
     /// Encodes and signs a record of this peer.
@@ -101,23 +90,9 @@ impl SignaturePool {
     }
 
     fn push(&self, job: Job) {
-        if self.waiting.fetch_add(1, Ordering::Relaxed) >= QUEUE_MAX {
-            self.waiting.fetch_sub(1, Ordering::Relaxed);
-            return job(None);
-        }
-        // Without threads the process is ending.
-        if let Err(SendError(job)) = self.jobs.send(job) {
+        if let Err(job) = self.0.send(job) {
             job(None);
         }
-    }
-}
-
-fn run_jobs(queue: &Mutex<Receiver<Job>>, waiting: &AtomicUsize, verifier: &Verifier) {
-    loop {
-        let job = queue.lock().recv();
-        let Ok(job) = job else { return };
-        waiting.fetch_sub(1, Ordering::Relaxed);
-        job(Some(verifier));
     }
 }
 
