@@ -38,19 +38,28 @@ async fn discard(mut body: Body, bytes_max: u64) {
     let _ended = tokio::time::timeout(DISCARD_TIME_MAX, reading).await;
 }
 
-/// The outermost middleware. Discards at most `bytes_max` of one body.
+/// [`discard_after`] as the outermost middleware.
 pub(crate) async fn discard_unread_body(
     State(bytes_max): State<u64>,
     request: Request,
     next: Next,
 ) -> Response {
+    discard_after(bytes_max, request, |request| next.run(request)).await
+}
+
+/// Runs `answer`, and discards at most `bytes_max` of the body that it has not read.
+pub(crate) async fn discard_after<F: Future<Output = Response>>(
+    bytes_max: u64,
+    request: Request,
+    answer: impl FnOnce(Request) -> F,
+) -> Response {
     if request.version() > Version::HTTP_11 || request.body().is_end_stream() {
-        return next.run(request).await;
+        return answer(request).await;
     }
     let (rest, unread) = oneshot::channel();
     let request = request.map(|body| Body::new(WatchedBody { body, side: Side::Request(Some(rest)) }));
     let side = Side::Answer { unread, bytes_max };
-    next.run(request).await.map(|body| Body::new(WatchedBody { body, side }))
+    answer(request).await.map(|body| Body::new(WatchedBody { body, side }))
 }
 
 /// The body of a request or of its answer.

@@ -6,8 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Request, State};
-use axum::middleware::Next;
+use axum::extract::{ConnectInfo, Request};
 use axum::response::Response;
 use base64::Engine as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -85,42 +84,34 @@ fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
     scheme.eq_ignore_ascii_case(b"basic").then(|| pair[password..].to_vec())
 }
 
-/// Middleware: checks the token, and sets the [`Caller`] and its rights.
-pub async fn authenticate(State(auth): State<ApiAuth>, mut request: Request, next: Next) -> Response {
-    let caller = request.extensions().get::<ConnectInfo<Caller>>().map(|info| info.0);
+/// Checks the token, and sets the [`Caller`] and its rights in the request.
+pub(super) async fn authenticate(auth: &ApiAuth, request: &mut Request) {
+    let caller = Caller::of(request.extensions());
     if let Some(file) = &auth.applications {
         let access = auth.find_access(file, request.headers()).await;
         let caller = match access {
-            Access::Anonymous if caller == Some(Caller::Local) => Caller::Local,
+            Access::Anonymous if caller == Caller::Local => Caller::Local,
             Access::Anonymous => Caller::Unauthenticated,
             Access::Full | Access::Application(..) => Caller::Authenticated,
         };
         request.extensions_mut().insert(ConnectInfo(caller));
         request.extensions_mut().insert(access);
-    } else if caller == Some(Caller::Remote) && auth.token_file.is_some() {
+    } else if caller == Caller::Remote && auth.token_file.is_some() {
         let is_valid = auth.has_token(request.headers()).await;
         let caller = if is_valid { Caller::Authenticated } else { Caller::Unauthenticated };
         request.extensions_mut().insert(ConnectInfo(caller));
     }
-    next.run(request).await
 }
 
-/// Middleware: allows this machine and callers with a token, and checks their right to a method of `Node`. REST checks its operations
-/// itself.
-pub async fn require_auth(
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if matches!(caller, Caller::Unauthenticated | Caller::Remote) {
-        return challenge(request.headers());
+/// The refusal for a caller that is neither on this machine nor has a token, or has no right to a method of `Node`. REST checks its
+/// operations itself.
+pub(super) fn refuse_unauthorized(request: &Request) -> Option<Response> {
+    if matches!(Caller::of(request.extensions()), Caller::Unauthenticated | Caller::Remote) {
+        return Some(challenge(request.headers()));
     }
-    let method = request.uri().path().trim_start_matches('/').strip_prefix(SERVICE_NAME);
-    let access = Access::of(request.extensions());
-    if let Some(Err(error)) = method.map(|method| access.check_operation(method.trim_start_matches('/'))) {
-        return refusal(error, request.headers());
-    }
-    next.run(request).await
+    let method = request.uri().path().trim_start_matches('/').strip_prefix(SERVICE_NAME)?;
+    let error = Access::of(request.extensions()).check_operation(method.trim_start_matches('/')).err()?;
+    Some(refusal(error, request.headers()))
 }
 
 /// Refuses a request without a valid token. A browser then asks for a user name, which is ignored, and a password.
@@ -174,20 +165,15 @@ mod tests {
     #[tokio::test]
     async fn only_other_machines_need_the_token() {
         use axum::body::Body;
-        use axum::middleware::{from_fn, from_fn_with_state};
-        use tower::ServiceExt as _;
 
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         std::fs::write(file.path(), "open sesame").expect("written");
         let answer = async |auth: ApiAuth, caller: Caller, shows: &str| {
-            let app = axum::Router::new()
-                .route("/", axum::routing::get(async || "in"))
-                .layer(from_fn(require_auth))
-                .layer(from_fn_with_state(auth, authenticate));
             let request = Request::builder().header(header::AUTHORIZATION, shows).body(Body::empty());
             let mut request = request.expect("a request");
             request.extensions_mut().insert(ConnectInfo(caller));
-            let answer = app.oneshot(request).await.expect("answered");
+            authenticate(&auth, &mut request).await;
+            let answer = refuse_unauthorized(&request).unwrap_or_default();
             (answer.status().as_u16(), answer.headers().contains_key(header::WWW_AUTHENTICATE))
         };
         let auth = || ApiAuth::new(Some(file.path().to_owned()));

@@ -2,9 +2,8 @@
 //! (DNS rebinding).
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{ConnectInfo, Request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, Uri, header};
@@ -150,15 +149,6 @@ pub fn check_subscription_request(headers: &HeaderMap, has_cursor: bool) -> Resu
 
 fn forbidden(field: &'static str, message: String) -> ApiError {
     ApiError { field: Some(field), ..ApiError::new(ErrorKind::Forbidden, message) }
-}
-
-/// Middleware: runs the checks of a [`BrowserGuard`].
-pub async fn check_browser(State(guard): State<Arc<BrowserGuard>>, request: Request, next: Next) -> Response {
-    let caller = request.extensions().get::<ConnectInfo<Caller>>().map_or(Caller::Remote, |info| info.0);
-    match guard.check(caller, request.uri(), request.headers()) {
-        Ok(()) => next.run(request).await,
-        Err(error) => error.into_response_for(request.headers()),
-    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::extract::connect_info::Connected;
+use axum::extract::connect_info::{ConnectInfo, Connected};
 use axum::serve::IncomingStream;
+use http::Extensions;
 use sorcha_config::ApiAddress;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -129,6 +130,13 @@ pub enum Caller {
     Unauthenticated,
     /// Another machine, not authenticated: no token is configured.
     Remote,
+}
+
+impl Caller {
+    /// The caller of a request; one that is not known counts as remote.
+    pub(super) fn of(extensions: &Extensions) -> Self {
+        extensions.get::<ConnectInfo<Self>>().map_or(Self::Remote, |info| info.0)
+    }
 }
 
 impl Connected<IncomingStream<'_, Listener>> for Caller {

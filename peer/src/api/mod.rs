@@ -16,6 +16,7 @@ mod event_json;
 mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod gate;
 pub mod guard;
 pub mod listen;
 mod local_grpc;
@@ -49,24 +50,20 @@ pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::{from_fn, from_fn_with_state};
 use tokio_util::sync::CancellationToken;
 use tonic_health::server::HealthReporter;
 
 use crate::api::admin::AdminState;
 use crate::api::auth::ApiAuth;
+use crate::api::gate::Gate;
 use crate::api::guard::BrowserGuard;
 use crate::api::listen::{BindError, Caller, Listener};
-use crate::unread_body::discard_unread_body;
 
 pub use self::state::LocalApi;
 
-/// Bytes of a refused body that are read and discarded. Guess: 16 times the largest default body.
-const DISCARDED_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Open connections are dropped this long after the shutdown signal.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -77,7 +74,6 @@ pub async fn serve_local(listener: Listener, auth: ApiAuth, local: LocalApi) -> 
     let (readiness, shutdown) = (local.readiness.clone(), local.shutdown.clone());
     let health = HealthReporter::default();
     let app = local_grpc::routes(&local, &health).merge(local_rest::routes(local));
-    let app = app.layer(from_fn(auth::require_auth));
     readiness.set_serving(true);
     local_grpc::report_serving(&health).await;
     let stopping = async {
@@ -85,7 +81,7 @@ pub async fn serve_local(listener: Listener, auth: ApiAuth, local: LocalApi) -> 
         readiness.set_serving(false);
         local_grpc::report_stop(health).await;
     };
-    let served = serve(listener, protected(app, guard, auth), &shutdown);
+    let served = serve(listener, Gate { guard, auth, needs_authorization: true }.protect(app), &shutdown);
     let (served, ()) = tokio::join!(served, stopping);
     served
 }
@@ -100,18 +96,11 @@ pub async fn serve_admin(
 ) -> Result<(), BindError> {
     let guard = BrowserGuard::admin(listener.bound().map_err(socket_error)?);
     let app = admin::routes(state).merge(dashboard);
-    serve(listener, protected(app, guard, auth), &shutdown).await
+    serve(listener, Gate { guard, auth, needs_authorization: false }.protect(app), &shutdown).await
 }
 
 fn socket_error(source: std::io::Error) -> BindError {
     BindError::Io { address: "the API's socket".to_owned(), source }
-}
-
-/// Adds the middleware of both ports. The layer that is added last runs first.
-fn protected(app: Router, guard: BrowserGuard, auth: ApiAuth) -> Router {
-    app.layer(from_fn_with_state(Arc::new(guard), guard::check_browser))
-        .layer(from_fn_with_state(auth, auth::authenticate))
-        .layer(from_fn_with_state(DISCARDED_BYTES_MAX, discard_unread_body))
 }
 
 async fn serve(listener: Listener, app: Router, shutdown: &CancellationToken) -> Result<(), BindError> {
