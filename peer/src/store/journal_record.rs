@@ -3,14 +3,14 @@
 //! The journal is the store's write-ahead log; it writes one frame for each group (batch) of operations. `record_operations` converts a
 //! group for writing, and `read_operations` converts it back for the replay after a crash and for a repair.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, SyncKey};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_core::types::{Hash, PeerId, TxId, WallTime};
 
 use super::cursors::CursorFilter;
 use super::declarations::RegisterRecord;
@@ -144,21 +144,41 @@ struct AcknowledgeRecord {
 
 /// The records of a group's operations. Only the first [`CERTIFICATE_COPIES`] transactions of a signer have its certificate.
 pub(super) fn record_operations(operations: &[Operation]) -> Vec<OperationRecord> {
-    let mut records: Vec<_> = operations.iter().filter_map(OperationRecord::new).collect();
-    let mut written: BTreeMap<u64, (Bytes, usize)> = BTreeMap::new();
-    for record in &mut records {
-        let Some(OperationKind::Persist(record)) = &mut record.kind else { continue };
-        let checksum = checksum::compute(&record.certificate, 0);
-        let (first, uses) = written.entry(checksum).or_insert_with(|| (record.certificate.clone(), 0));
-        // Another certificate may have the same checksum.
-        if *first == record.certificate {
-            *uses += 1;
-            if *uses > CERTIFICATE_COPIES {
-                (record.certificate, record.certificate_checksum) = (Bytes::new(), Some(checksum));
-            }
+    let mut certificates = WrittenCertificates::default();
+    let record = |operation: &Operation| {
+        let mut record = OperationRecord::new(operation)?;
+        if let (Operation::Persist { envelope, .. }, Some(OperationKind::Persist(persist))) =
+            (operation, &mut record.kind)
+            && let Some(checksum) = certificates.refer_to(envelope)
+        {
+            (persist.certificate, persist.certificate_checksum) = (Bytes::new(), Some(checksum));
         }
-    }
+        Some(record)
+    };
+    let mut records = Vec::with_capacity(operations.len());
+    records.extend(operations.iter().filter_map(record));
     records
+}
+
+/// The certificates in the records of one group.
+#[derive(Default)]
+struct WrittenCertificates {
+    /// By digest: the checksum that refers to the certificate, and the number of its transactions. No checksum refers to a certificate
+    /// if an earlier one has the same.
+    by_digest: BTreeMap<Hash, (Option<u64>, usize)>,
+    checksums: BTreeSet<u64>,
+}
+
+impl WrittenCertificates {
+    /// Counts a transaction. Returns the checksum that replaces its certificate, once that has enough copies.
+    fn refer_to(&mut self, envelope: &Envelope) -> Option<u64> {
+        let (checksum, uses) = self.by_digest.entry(*envelope.certificate_digest()).or_insert_with(|| {
+            let checksum = checksum::compute(envelope.certificate(), 0);
+            (self.checksums.insert(checksum).then_some(checksum), 0)
+        });
+        *uses += 1;
+        checksum.filter(|_| *uses > CERTIFICATE_COPIES)
+    }
 }
 
 /// The reverse of [`record_operations`]. A certificate that is not found stays empty, so that its signature does not verify.

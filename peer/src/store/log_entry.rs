@@ -44,7 +44,11 @@ impl LogEntry {
         received_unix_ms: u64,
         body: Option<Bytes>,
     ) -> Vec<u8> {
-        let entry = Self {
+        Self::new(envelope, received_unix_ms, body).into_row(position)
+    }
+
+    pub(super) fn new(envelope: &Envelope, received_unix_ms: u64, body: Option<Bytes>) -> Self {
+        Self {
             signed: envelope.signed().clone(),
             signature: envelope.signature().clone(),
             certificate: Bytes::copy_from_slice(envelope.certificate_digest().as_bytes()),
@@ -52,17 +56,26 @@ impl LogEntry {
             body,
             again_unix_ms: envelope.again().map_or(0, WallTime::as_unix_ms),
             checksum: None,
-        };
-        entry.into_row(position)
+        }
     }
 
     /// The row for this entry at `position`.
     pub(super) fn into_row(self, position: u64) -> Vec<u8> {
-        let entry = Self { checksum: None, ..self };
-        let mut row = Vec::with_capacity(entry.encoded_len() + checksum::FIELD_BYTES);
-        entry.encode(&mut row).expect("a vector has room");
-        checksum::append(&mut row, position);
+        let mut row = Vec::with_capacity(self.row_bytes());
+        self.write_row(position, &mut row);
         row
+    }
+
+    /// Replaces the content of `row` by the row for this entry at `position`.
+    pub(super) fn write_row(self, position: u64, row: &mut Vec<u8>) {
+        row.clear();
+        Self { checksum: None, ..self }.encode(row).expect("a vector has room");
+        checksum::append(row, position);
+    }
+
+    /// The length of the row of a new entry.
+    pub(super) fn row_bytes(&self) -> usize {
+        self.encoded_len() + checksum::FIELD_BYTES
     }
 
     /// The header and key in the row at `position`; `None`: the row is damaged.

@@ -40,8 +40,8 @@ pub(super) struct TransactionTables<'txn> {
     pub(super) outbox: Table<'txn, &'static [u8; 40], ()>,
     ids: IdIndex<'txn>,
     log: Table<'txn, u64, &'static [u8]>,
-    /// Rows that [`Self::write_appended`] adds to the end of `log`, together because that is cheaper.
-    appended: Vec<(u64, Vec<u8>)>,
+    /// Entries that [`Self::write_appended`] adds to the end of `log`, together because that is cheaper.
+    appended: Vec<(u64, LogEntry)>,
     segments: Table<'txn, (u64, u32), &'static [u8]>,
     trees: Table<'txn, (u64, u8, u32), &'static [u8]>,
     removed_labels: RemovedLabels<'txn>,
@@ -165,8 +165,8 @@ impl<'txn> TransactionTables<'txn> {
         body: &Body,
         received: WallTime,
     ) -> Result<(), DbError> {
-        let row = self.insert_beside_log(position, envelope, body, received)?;
-        self.log.insert(position, row.as_slice())?;
+        let entry = self.insert_beside_log(position, envelope, body, received)?;
+        self.log.insert(position, entry.into_row(position).as_slice())?;
         Ok(())
     }
 
@@ -179,8 +179,8 @@ impl<'txn> TransactionTables<'txn> {
         received: WallTime,
     ) -> Result<u64, DbError> {
         self.state.head += 1;
-        let row = self.insert_beside_log(self.state.head, envelope, body, received)?;
-        self.appended.push((self.state.head, row));
+        let entry = self.insert_beside_log(self.state.head, envelope, body, received)?;
+        self.appended.push((self.state.head, entry));
         Ok(self.state.head)
     }
 
@@ -188,13 +188,14 @@ impl<'txn> TransactionTables<'txn> {
     pub(super) fn write_appended(&mut self) -> Result<(), DbError> {
         // A redb cursor is worth its cost only for several rows.
         if self.appended.len() <= 1 {
-            if let Some((position, row)) = self.appended.pop() {
-                self.log.insert(position, row.as_slice())?;
+            if let Some((position, entry)) = self.appended.pop() {
+                self.log.insert(position, entry.into_row(position).as_slice())?;
             }
             return Ok(());
         }
-        let mut end = self.log.upper_bound_mut(Bound::<u64>::Unbounded)?;
-        for (position, row) in self.appended.drain(..) {
+        let (mut end, mut row) = (self.log.upper_bound_mut(Bound::<u64>::Unbounded)?, Vec::new());
+        for (position, entry) in self.appended.drain(..) {
+            entry.write_row(position, &mut row);
             end.insert_before(position, row.as_slice())?;
         }
         Ok(end.close()?)
@@ -207,7 +208,7 @@ impl<'txn> TransactionTables<'txn> {
         envelope: &Envelope,
         body: &Body,
         received: WallTime,
-    ) -> Result<Vec<u8>, DbError> {
+    ) -> Result<LogEntry, DbError> {
         self.certificates.insert(envelope)?;
         let mut bytes = INDEX_BYTES;
         let is_inline = body.bytes().len() <= INLINE_BYTES_MAX;
@@ -222,11 +223,11 @@ impl<'txn> TransactionTables<'txn> {
             bytes += nodes.len() as u64;
         }
         let body = is_inline.then(|| body.bytes().clone());
-        let row = LogEntry::encode_row(position, envelope, received.as_unix_ms(), body);
+        let entry = LogEntry::new(envelope, received.as_unix_ms(), body);
         self.ids.insert(envelope.id(), position, position > self.head_before)?;
-        self.state.count_bytes(bytes + row.len() as u64, 0, envelope.header().private.is_some());
+        self.state.count_bytes(bytes + entry.row_bytes() as u64, 0, envelope.header().private.is_some());
         self.add_to_orders(envelope)?;
-        Ok(row)
+        Ok(entry)
     }
 
     fn add_to_orders(&mut self, envelope: &Envelope) -> Result<(), DbError> {
