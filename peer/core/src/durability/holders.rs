@@ -35,6 +35,12 @@ const OVERLOAD_WAITS_MIN: usize = 256;
 const SLOW_FROM: Duration = Duration::from_millis(400);
 /// How long a slow confirmation counts. If none follows, the other peers are absent and not overloaded, and waits time out as usual.
 const SLOW_COUNTS_FOR: Duration = Duration::from_millis(500);
+/// Confirmations are slow for this long before submissions are refused: the backlog after a pause of a disk is no overload. CoDel
+/// (RFC 8289) tells a burst from a standing queue in the same way. Guess: the backlog of a pause of half a second takes as long.
+const OVERLOAD_AFTER: Duration = Duration::from_secs(1);
+/// Slow confirmations that return within this time belong to the same overload, so they are refused at once. Guess: the time in which
+/// a queue drains and fills again.
+const OVERLOAD_ENDS_AFTER: Duration = Duration::from_secs(2);
 /// Longest wait of a caller; to wait longer, the caller must ask again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
@@ -105,6 +111,8 @@ pub(crate) struct Holders {
     expected: Vec<ExpectedWait>,
     /// When the last wait ended with enough holders, and how long it took.
     last_confirmed: (Time, Duration),
+    /// When a submission first and last met slow confirmations, in the latest run of them.
+    slow: Option<(Time, Time)>,
 }
 
 /// An answer to a caller: its token, and the number of holders.
@@ -222,11 +230,17 @@ impl Holders {
         done.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
-    /// The number of waits, if there are many and other peers confirm them slowly: more would only wait longer.
-    pub(crate) fn overload(&self, round_trip: Duration, now: Time) -> Option<usize> {
+    /// The number of waits, if there are many and other peers keep confirming them slowly: more would only wait longer.
+    pub(crate) fn overload(&mut self, round_trip: Duration, now: Time) -> Option<usize> {
         let (at, took) = self.last_confirmed;
         let is_slow = took > SLOW_FROM + 2 * round_trip && now < at + SLOW_COUNTS_FOR;
-        (is_slow && self.waits.len() >= OVERLOAD_WAITS_MIN).then_some(self.waits.len())
+        if !is_slow || self.waits.len() < OVERLOAD_WAITS_MIN {
+            return None;
+        }
+        let since =
+            self.slow.filter(|(_, last)| now < *last + OVERLOAD_ENDS_AFTER).map_or(now, |(first, _)| first);
+        self.slow = Some((since, now));
+        (now >= since + OVERLOAD_AFTER).then_some(self.waits.len())
     }
 
     /// Ends a wait and returns its answer.
@@ -415,7 +429,7 @@ mod tests {
     #[test]
     fn many_waits_that_are_confirmed_slowly_are_overload() {
         let mut holders = Holders::default();
-        let many = OVERLOAD_WAITS_MIN as u64 + 3;
+        let many = OVERLOAD_WAITS_MIN as u64 + 6;
         for token in 0..many {
             assert_eq!(holders.wait(token, id(token), 1, 60 * SECOND, at(0)), None);
         }
@@ -424,11 +438,21 @@ mod tests {
         holders.confirmed(&peer(1), &id(0), at(100));
         assert_eq!(holders.overload(near, at(100)), None, "it was quick");
         holders.confirmed(&peer(1), &id(1), at(600));
-        assert_eq!(holders.overload(near, at(600)), Some(OVERLOAD_WAITS_MIN + 1));
-        assert_eq!(holders.overload(Duration::from_millis(300), at(600)), None, "the line is long");
-        assert_eq!(holders.overload(near, at(2_000)), None, "they have gone");
-        (2..4).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(2_000))));
-        assert_eq!(holders.overload(near, at(2_000)), None, "few are left");
+        assert_eq!(holders.overload(near, at(600)), None, "a disk may have paused");
+        holders.confirmed(&peer(1), &id(2), at(1_600));
+        assert_eq!(holders.overload(near, at(1_600)), Some(OVERLOAD_WAITS_MIN + 3));
+        assert_eq!(holders.overload(Duration::from_millis(700), at(1_600)), None, "the line is long");
+        assert_eq!(holders.overload(near, at(3_000)), None, "they have gone");
+        holders.confirmed(&peer(1), &id(3), at(3_000));
+        assert_eq!(
+            holders.overload(near, at(3_000)),
+            Some(OVERLOAD_WAITS_MIN + 2),
+            "it is the same overload"
+        );
+        holders.confirmed(&peer(1), &id(4), at(6_000));
+        assert_eq!(holders.overload(near, at(6_000)), None, "it may be another pause");
+        (5..7).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(7_000))));
+        assert_eq!(holders.overload(near, at(7_000)), None, "few are left");
     }
 
     #[test]

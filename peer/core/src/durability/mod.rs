@@ -160,7 +160,7 @@ impl Durability {
 
     /// Returns the number of callers that wait for holders, if `submit` would wait too and other peers confirm too slowly; otherwise
     /// `None`.
-    pub(crate) fn overload(&self, submit: &Submit, links: &Links, ctx: &Context) -> Option<usize> {
+    pub(crate) fn overload(&mut self, submit: &Submit, links: &Links, ctx: &Context) -> Option<usize> {
         self.holders.overload(links.mean_delay() * 2, ctx.now.time).filter(|_| submit.holders_wanted > 0)
     }
 
