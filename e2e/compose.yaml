@@ -16,7 +16,7 @@ x-settings: &settings
 
 x-peer: &peer
   image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.1.0}
-  # All of its configuration stands in its environment.
+  # Configured only through environment variables.
   command: [run, --config, /dev/null]
   healthcheck:
     test: [CMD, /sorcha-peer, status]
@@ -33,8 +33,8 @@ x-peer: &peer
       condition: service_completed_successfully
 
 services:
-  # Issues what is missing and ends; what is there and good is kept. The image's own directory makes the new volume
-  # that of its user.
+  # Issues missing certificates, keeps valid ones and exits. The image's own directory makes the new volume
+  # owned by its user.
   certificates:
     image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.1.0}
     command: [cert, network, --trust-domain, compose.example, --network-id, compose, --out, /var/lib/sorcha,

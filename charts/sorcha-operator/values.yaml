@@ -3,22 +3,22 @@
 
 # Image of the operator.
 image:
-  # Name of the image, with the registry where it does not come from the nodes themselves. Default: sorcha-operator.
+  # Name of the image, with the registry unless it is preloaded on the nodes. Default: sorcha-operator.
   repository: sorcha-operator
-  # Tag. Default: empty, the version of the chart's program.
+  # Tag. Default: empty, the chart's appVersion.
   tag: ""
-  # Digest (sha256:...), which comes before the tag. Default: empty, none.
+  # Digest (sha256:...), which overrides the tag. Default: empty, none.
   digest: ""
   # When nodes pull it: Always, IfNotPresent or Never. Default: IfNotPresent.
   pullPolicy: IfNotPresent
 
 # Image of the peers whose manifest names none. A network keeps the one that it was deployed with.
 peerImage:
-  # Name of the image, with the registry where it does not come from the nodes themselves. Default: sorcha-peer.
+  # Name of the image, with the registry unless it is preloaded on the nodes. Default: sorcha-peer.
   repository: sorcha-peer
-  # Tag. Default: empty, the version of the chart's program.
+  # Tag. Default: empty, the chart's appVersion.
   tag: ""
-  # Digest (sha256:...), which comes before the tag. Default: empty, none.
+  # Digest (sha256:...), which overrides the tag. Default: empty, none.
   digest: ""
   # Processor architectures that the image supports, such as [amd64, arm64], or [any]. Peers are scheduled only on such nodes.
   # Default: amd64, for which the images are built.
@@ -167,7 +167,7 @@ enrolment:
   serviceType: ClusterIP
   # Annotations of the Service. Default: none.
   annotations: {}
-  # Who may connect, as peers of a NetworkPolicy. Default: empty, all pods of the cluster, or every address if the
+  # Allowed clients, as peers of a NetworkPolicy. Default: empty, all pods of the cluster, or every address if the
   # Service is not of the type ClusterIP.
   from: []
 
@@ -182,7 +182,7 @@ podDisruptionBudget:
 networkPolicy:
   # Whether there is one. Default: true.
   enabled: true
-  # Who may read port 7461, as peers of a NetworkPolicy. Default: empty, all pods of the cluster.
+  # Clients of port 7461, as peers of a NetworkPolicy. Default: empty, all pods of the cluster.
   metricsFrom: []
   # Addresses of the API server, as networks in CIDR notation. Default: empty, any address.
   apiServerCidrs: []

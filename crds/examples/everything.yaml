@@ -1,4 +1,4 @@
-# Every field, each set to something else than its default where that leaves the others their effect. `kubectl explain spn.spec` describes them.
+# Every field, each set to a non-default value unless that disables another field. `kubectl explain spn.spec` describes them.
 apiVersion: sorcha.org/v1alpha1
 kind: SorchaPeerNetwork
 metadata:

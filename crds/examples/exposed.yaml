@@ -1,6 +1,6 @@
-# Peers that are reached from outside the cluster: each has a load balancer and a name of its own, and tells the others
-# that name beside the one in the cluster. Other networks and laptops begin with any of them (bootstrap.addresses).
-# Whoever connects must bring a certificate that the network trusts.
+# Peers that are reached from outside the cluster: each has a load balancer and a name of its own, and advertises
+# that name beside the one in the cluster. Other networks and laptops join via any of them (bootstrap.addresses).
+# A remote peer must present a certificate that the network trusts.
 #
 #   kubectl apply -f exposed.yaml
 apiVersion: sorcha.org/v1alpha1

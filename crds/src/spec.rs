@@ -543,7 +543,7 @@ impl Default for NetworkPolicyRules {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", default = "PodChoice::default")]
 #[x_kube(validation = Rule::new("has(self.namespaceLabels) || has(self.podLabels)")
-    .message("namespaceLabels or podLabels must be given, or nobody is chosen."))]
+    .message("namespaceLabels or podLabels must be given, or no pod matches."))]
 pub struct PodChoice {
     /// Labels that their namespaces must have. Default: the network's own namespace.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -137,7 +137,7 @@ impl Audit {
 
     /// All requests that match `condition`, in log order.
     pub fn select(&self, condition: impl Fn(&Request) -> bool) -> Vec<Request> {
-        let mut progress = self.read.lock().expect("nobody panics while holding it");
+        let mut progress = self.read.lock().expect("the mutex is never poisoned");
         self.read_on(&mut progress);
         progress.requests.iter().filter(|request| condition(request)).cloned().collect()
     }

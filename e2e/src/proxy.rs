@@ -186,7 +186,7 @@ impl Drop for Proxy {
 
 impl Shared {
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics while holding it")
+        self.state.lock().expect("the mutex is never poisoned")
     }
 
     fn count(&self) {

@@ -77,7 +77,7 @@ fn every_verb_says_what_it_always_says() -> anyhow::Result<()> {
     session.at("0", &["ban", "2", "--all"])?.ok()?;
     session.at("0", &["bans", "--all"])?.ok()?;
     session.at("0", &["unban", "2", "--all"])?.ok()?;
-    // Whom it names is asked to keep out nobody.
+    // The target is not asked to ban itself.
     let itself = "spiffe://sorcha.local/demo/demo-peers-2";
     session.at("0", &["ban", itself, "--all"])?.ok()?;
     session.at("0", &["unban", itself, "--all"])?.ok()?;

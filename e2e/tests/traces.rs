@@ -46,7 +46,7 @@ fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, told: &Told) -> an
     }
     let document: Value = serde_json::from_slice(&body)?;
     let spans = document["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().map_or(0, Vec::len);
-    told.lock().expect("nobody panics while holding it").push(document);
+    told.lock().expect("the mutex is never poisoned").push(document);
     let rejected = serde_json::json!({"partialSuccess": {"rejectedSpans": spans.to_string(), "errorMessage": "no tenant"}});
     let answer = if rejects { rejected.to_string() } else { "{}".to_owned() };
     Ok(write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{answer}", answer.len())?)
@@ -55,7 +55,7 @@ fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, told: &Told) -> an
 /// The spans of a trace, keyed by the peer that exported them.
 fn spans(told: &Told, trace: &str) -> BTreeMap<String, Value> {
     let mut found = BTreeMap::new();
-    for document in &*told.lock().expect("nobody panics while holding it") {
+    for document in &*told.lock().expect("the mutex is never poisoned") {
         for resource in document["resourceSpans"].as_array().into_iter().flatten() {
             let attributes = resource["resource"]["attributes"].as_array();
             let peer = attributes.into_iter().flatten().find(|it| it["key"] == "service.instance.id");

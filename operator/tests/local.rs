@@ -160,7 +160,7 @@ fn a_network_that_is_scaled_to_nothing_stops_and_its_peers_hand_over_when_some_r
     place.mark(1, "keeps");
     place.write(0, "");
     supervisor.wait_for("settled", |it| it["peers"] == 0);
-    assert_eq!(running(&place.network()), Vec::<u32>::new(), "nobody is left to hand over to");
+    assert_eq!(running(&place.network()), Vec::<u32>::new(), "no peer remains for a handover");
     place.write(1, "");
     supervisor.wait_for("handing-over", |it| it["peer"] == "trial-peers-1");
     fs::remove_file(place.folder(1).join("keeps")).expect("there");
@@ -179,7 +179,7 @@ fn a_changed_configuration_restarts_the_peers_one_at_a_time() {
     for ordinal in 0..3 {
         let started = supervisor.wait_for("started", |_| true);
         assert_eq!(started["peer"], format!("trial-peers-{ordinal}"));
-        assert!(running(&place.network()).len() >= 2, "nobody else is down while one restarts");
+        assert!(running(&place.network()).len() >= 2, "only the restarting peer is down");
     }
     supervisor.wait_for("settled", |_| true);
     for (old, new) in before.iter().zip(pids(&place.endpoints())) {

@@ -22,7 +22,7 @@ groups:
     for: 2m
     labels: {severity: critical}
     annotations:
-      summary: A peer runs and does nothing.
+      summary: A peer's main loop is stuck.
       description: >-
         The main loop of peer {{ $labels.name }} of network {{ $labels.network }} has not answered for 2 minutes, though its
         process runs.
@@ -31,7 +31,7 @@ groups:
     expr: (changes(sorcha_peer_incarnation[30m]) >= 3) * on (job, instance) group_left (network, name) sorcha_peer_info
     labels: {severity: warning}
     annotations:
-      summary: A peer keeps starting anew.
+      summary: A peer keeps restarting.
       description: >-
         Peer {{ $labels.name }} of network {{ $labels.network }} has started {{ $value }} times within 30 minutes.
       runbook_url: docs/runbooks.md#sorchapeerrestarts
@@ -42,8 +42,8 @@ groups:
     annotations:
       summary: A peer has no link to any other.
       description: >-
-        Peer {{ $labels.name }} of network {{ $labels.network }} has had no link for 2 minutes: what is submitted there reaches
-        nobody, and nothing reaches it.
+        Peer {{ $labels.name }} of network {{ $labels.network }} has had no link for 2 minutes: it can neither send nor receive
+        transactions.
       runbook_url: docs/runbooks.md#sorchapeernolinks
   - alert: SorchaPeerFewLinks
     expr: |
@@ -52,7 +52,7 @@ groups:
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: A peer misses links that it should have.
+      summary: A peer has too few links.
       description: >-
         Peer {{ $labels.name }} of network {{ $labels.network }} has had fewer links than it wants for 30 minutes; now it has
         {{ $value }}.
@@ -85,10 +85,10 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: A peer accepts more than it passes on.
+      summary: A peer's outbox keeps growing.
       description: >-
         Peer {{ $labels.name }} of network {{ $labels.network }} has {{ $value }} transactions that no other peer is known to hold,
-        and they become more.
+        and the count rises.
       runbook_url: docs/runbooks.md#sorchapeeroutboxgrows
   - alert: SorchaPeerRefusesSubmissions
     expr: |
@@ -97,27 +97,27 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: A peer turns submissions away.
+      summary: A peer refuses submissions.
       description: >-
-        Peer {{ $labels.name }} of network {{ $labels.network }} refuses {{ printf "%.1f" $value }} submissions a minute that were
-        right.
+        Peer {{ $labels.name }} of network {{ $labels.network }} refuses {{ printf "%.1f" $value }} valid submissions a
+        minute.
       runbook_url: docs/runbooks.md#sorchapeerrefusessubmissions
   - alert: SorchaPeerQuarantine
     expr: (sorcha_peer_quarantine_transactions > 0) * on (job, instance) group_left (network, name) sorcha_peer_info
     for: 30m
     labels: {severity: warning}
     annotations:
-      summary: Transactions are kept aside because their signer is not trusted.
+      summary: Transactions are quarantined because their signer is untrusted.
       description: >-
-        Transactions that peer {{ $labels.name }} of network {{ $labels.network }} keeps aside because it does not trust who signed
-        them: {{ $value }}.
+        Transactions that peer {{ $labels.name }} of network {{ $labels.network }} has quarantined because their signer is
+        untrusted: {{ $value }}.
       runbook_url: docs/runbooks.md#sorchapeerquarantine
   - alert: SorchaPeerStoreRefuses
     expr: (sorcha_peer_store_writable == 0) * on (job, instance) group_left (network, name) sorcha_peer_info
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: A peer's store takes nothing.
+      summary: A peer's store is unwritable.
       description: >-
         The store of peer {{ $labels.name }} of network {{ $labels.network }} has refused all transactions for a minute.
       runbook_url: docs/runbooks.md#sorchapeerstorerefuses
@@ -142,7 +142,7 @@ groups:
     annotations:
       summary: The disk of a peer's store will be full within a day.
       description: >-
-        At the pace of the last hours the disk with the store of peer {{ $labels.name }} of network {{ $labels.network }} is full
+        At the recent rate, the disk with the store of peer {{ $labels.name }} of network {{ $labels.network }} is full
         in {{ $value | humanizeDuration }}.
       runbook_url: docs/runbooks.md#sorchapeerdiskfillsup
   - alert: SorchaPeerStoreSlow
@@ -154,7 +154,7 @@ groups:
     annotations:
       summary: A peer's disk is slow.
       description: >-
-        Making transactions durable takes peer {{ $labels.name }} of network {{ $labels.network }}
+        Committing transactions takes peer {{ $labels.name }} of network {{ $labels.network }}
         {{ $value | humanizeDuration }} each time.
       runbook_url: docs/runbooks.md#sorchapeerstoreslow
   - alert: SorchaPeerCertificateNotRenewed
@@ -167,8 +167,8 @@ groups:
     annotations:
       summary: A peer's certificate should have been renewed.
       description: >-
-        The certificate of peer {{ $labels.name }} of network {{ $labels.network }} ends in {{ $value | humanizeDuration }}, and
-        no new one has come.
+        The certificate of peer {{ $labels.name }} of network {{ $labels.network }} expires in {{ $value | humanizeDuration }}, and
+        was not renewed.
       runbook_url: docs/runbooks.md#sorchapeercertificatenotrenewed
   - alert: SorchaPeerCertificateEnds
     expr: |
@@ -177,10 +177,10 @@ groups:
         * on (job, instance) group_left (network, name) sorcha_peer_info
     labels: {severity: critical}
     annotations:
-      summary: A peer is about to lose its certificate, and all its links with it.
+      summary: A peer will soon lose all its links as its certificate expires.
       description: >-
         The certificate of peer {{ $labels.name }} of network {{ $labels.network }}
-        {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}.
+        {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
       runbook_url: docs/runbooks.md#sorchapeercertificateends
   - alert: SorchaMemberAway
     expr: |
@@ -233,10 +233,10 @@ groups:
         * on (job, instance) group_left (network, name) sorcha_peer_info
     labels: {severity: warning}
     annotations:
-      summary: A peer has banned others for what they sent.
+      summary: A peer has banned peers for invalid data.
       description: >-
-        Peers that {{ $labels.name }} of network {{ $labels.network }} has banned within 15 minutes, for sending what no honest peer
-        does: {{ printf "%.0f" $value }}.
+        Peers that {{ $labels.name }} of network {{ $labels.network }} has banned within 15 minutes, for protocol
+        violations: {{ printf "%.0f" $value }}.
       runbook_url: docs/runbooks.md#sorchapeerbansothers
   - alert: SorchaPeerFilesNearlyOut
     expr: |
@@ -244,7 +244,7 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: A peer can soon open no more connections.
+      summary: A peer is near its open file limit.
       description: >-
         Peer {{ $labels.name }} of network {{ $labels.network }} uses {{ $value | humanizePercentage }} of the files and
         connections that it may have open.
@@ -298,7 +298,7 @@ groups:
     for: 3m
     labels: {severity: critical}
     annotations:
-      summary: A network seems to have fallen apart.
+      summary: A network seems to be partitioned.
       description: >-
         Peers of network {{ $labels.network }}{{ with $labels.namespace }} in namespace {{ . }}{{ end }} run without knowing one
         another. Peers that Prometheus reaches, and that some other does not know: {{ $value }}.
@@ -311,9 +311,9 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: No operator looks after the networks.
+      summary: The operator has no leader.
       description: >-
-        No replica of the operator {{ $labels.job }} has acted for 5 minutes: running peers go on, but nothing is repaired, changed
+        No replica of the operator {{ $labels.job }} has been leader for 5 minutes: peers still run, but nothing is repaired, changed
         or renewed.
       runbook_url: docs/runbooks.md#sorchaoperatorgone
   - alert: SorchaNetworkPeersMissing
@@ -333,7 +333,7 @@ groups:
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: A network needs somebody to act.
+      summary: A network needs intervention.
       description: >-
         The operator cannot bring network {{ $labels.network }} in namespace {{ $labels.namespace }} to what its manifest asks for;
         its condition Degraded says why.
@@ -343,9 +343,9 @@ groups:
     for: 15m
     labels: {severity: warning}
     annotations:
-      summary: The operator fails at a network.
+      summary: A network fails to reconcile.
       description: >-
-        The operator's last {{ $value }} attempts at network {{ $labels.network }} in namespace {{ $labels.namespace }} have
+        The operator's last {{ $value }} reconciles of network {{ $labels.network }} in namespace {{ $labels.namespace }} have
         failed.
       runbook_url: docs/runbooks.md#sorchanetworkreconcilefails
   - alert: SorchaNetworkAuthorityChangeStuck
@@ -353,19 +353,19 @@ groups:
     for: 1h
     labels: {severity: warning}
     annotations:
-      summary: The change of a network's certificate authority does not get on.
+      summary: The rotation of a network's certificate authority is stuck.
       description: >-
         The certificate authority of network {{ $labels.network }} in namespace {{ $labels.namespace }} has been changing for an
-        hour, which takes minutes.
+        hour instead of minutes.
       runbook_url: docs/runbooks.md#sorchanetworkauthoritychangestuck
   - alert: SorchaNetworkAuthorityEnds
     expr: max by (namespace, network) (sorcha_operator_network_authority_expiry_timestamp_seconds) - time() < 60 * 86400
     labels: {severity: warning}
     annotations:
-      summary: A network's certificate authority ends soon.
+      summary: A network's certificate authority expires soon.
       description: >-
         The root that signs the certificates of network {{ $labels.network }} in namespace {{ $labels.namespace }}
-        {{ if gt $value 0.0 }}ends in {{ $value | humanizeDuration }}{{ else }}has ended{{ end }}.
+        {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
       runbook_url: docs/runbooks.md#sorchanetworkauthorityends
 - name: sorcha-bridges
   rules:

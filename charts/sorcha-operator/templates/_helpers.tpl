@@ -1,7 +1,7 @@
-{{/* Names, labels and what depends on the cluster. Nothing else in the chart invents one. */}}
+{{/* Names, labels and cluster-dependent values. The chart defines them only here. */}}
 
 {{/*
-Not empty where a cluster answers, as it does for `helm install`. `helm template` alone knows groups without their kinds, and takes a
+Not empty if a cluster is reachable, as in `helm install`. `helm template` alone knows groups without their kinds, and assumes a
 version of Kubernetes that is as old as Helm.
 */}}
 {{- define "sorcha-operator.hasCluster" -}}
@@ -9,7 +9,7 @@ version of Kubernetes that is as old as Helm.
 {{- end -}}
 
 {{/*
-Refuses a Kubernetes older than the oldest with which definition and objects are tested. In place of kubeVersion in Chart.yaml, by
+Rejects Kubernetes older than the oldest version tested with the CRD and objects. Replaces kubeVersion in Chart.yaml, with
 which `helm template` of an older Helm would fail too.
 */}}
 {{- define "sorcha-operator.requireKubernetes" -}}
@@ -35,7 +35,7 @@ which `helm template` of an older Helm would fail too.
 {{- default .Chart.Name .Values.nameOverride | trunc 63 | trimSuffix "-" -}}
 {{- end -}}
 
-{{/* 52 characters, so that "-metrics" and "-smoke-test" fit behind it into the 63 of a DNS label. */}}
+{{/* 52 characters, so that "-metrics" and "-smoke-test" fit after it in the 63 of a DNS label. */}}
 {{- define "sorcha-operator.fullname" -}}
 {{- if .Values.fullnameOverride -}}
 {{- .Values.fullnameOverride | trunc 52 | trimSuffix "-" -}}
@@ -46,12 +46,12 @@ which `helm template` of an older Helm would fail too.
 {{- end -}}
 {{- end -}}
 
-{{/* Name of objects that belong to no namespace: two releases of one name in two namespaces do not meet. */}}
+{{/* Name of cluster-scoped objects: releases of the same name in two namespaces do not collide. */}}
 {{- define "sorcha-operator.clusterName" -}}
 {{- printf "%s-%s" .Release.Namespace (include "sorcha-operator.fullname" .) -}}
 {{- end -}}
 
-{{/* Labels by which the operator's pods are found. Never changed: a Deployment's selector cannot be. */}}
+{{/* Selector labels of the operator's pods. Do not change: a Deployment's selector is immutable. */}}
 {{- define "sorcha-operator.selector" -}}
 app.kubernetes.io/name: {{ include "sorcha-operator.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}

@@ -1,5 +1,5 @@
 {{/*
-What the operator may do, all of it: exactly the calls that its code makes. The same rules stand in the ClusterRole of
+All permissions of the operator: exactly the calls that its code makes. The same rules are in the ClusterRole of
 an installation for all namespaces and in the Role of each watched one.
 
 Kubernetes cannot restrict `list` and `watch` to an object's metadata, nor to objects with a label: the operator watches
@@ -63,7 +63,7 @@ Secrets by metadata and label alone, and reads (`get`) only those of its own net
 {{- end -}}
 
 {{/*
-Whose a pod's token is that asks for a certificate. An operator of some namespaces does without: it checks tokens by the
+Authenticates a pod that requests a certificate. A namespaced operator does not need this: it verifies tokens with the
 keys that the API server publishes to every account.
 */}}
 {{- define "sorcha-operator.tokenRules" -}}
@@ -72,7 +72,7 @@ keys that the API server publishes to every account.
   verbs: [create]
 {{- end -}}
 
-{{/* StorageClasses belong to no namespace. */}}
+{{/* StorageClasses are cluster-scoped. */}}
 {{- define "sorcha-operator.storageClassRules" -}}
 - apiGroups: [storage.k8s.io]
   resources: [storageclasses]

@@ -429,7 +429,7 @@ spec:
                           type: object
                       type: object
                       x-kubernetes-validations:
-                      - message: namespaceLabels or podLabels must be given, or nobody is chosen.
+                      - message: namespaceLabels or podLabels must be given, or no pod matches.
                         rule: has(self.namespaceLabels) || has(self.podLabels)
                     maxItems: 16
                     type: array

@@ -1,4 +1,4 @@
-{{- /* What people may do with networks, added to the roles that namespaces know already. */}}
+{{- /* User permissions for networks, aggregated into the built-in namespace roles. */}}
 {{- if .Values.rbac.aggregate }}
 {{- $clusterName := include "sorcha-operator.clusterName" . }}
 apiVersion: rbac.authorization.k8s.io/v1

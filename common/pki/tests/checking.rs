@@ -323,7 +323,7 @@ fn a_root_may_be_signed_by_somebody_whom_nobody_here_knows() {
     let others = intermediate("theirs", &Ca { der: Vec::new(), issuer: company }, |_| {});
     assert!(
         bundle(&[&root]).check_leaf(&leaf(&others, |_| {}), NONE, now()).is_err(),
-        "it vouches for nobody else"
+        "a sibling CA is not trusted"
     );
 }
 

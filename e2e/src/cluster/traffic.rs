@@ -170,7 +170,7 @@ mod tests {
             seconds_without(&waits(began, peers, ended), &waits(began, control, ended))
         };
         assert_eq!(seconds(&steady, &steady), 0);
-        assert_eq!(seconds(&stalled, &steady), 3, "nobody accepted while the control was served");
+        assert_eq!(seconds(&stalled, &steady), 3, "peers stalled while the control was served");
         assert_eq!(seconds(&stalled, &stalled), 0, "the whole machine stood still");
         assert_eq!(seconds(&[], &steady), 9);
     }

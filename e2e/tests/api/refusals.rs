@@ -174,7 +174,7 @@ const WRONG: &[(&str, &[&str])] = &[
         &["spec.networkPolicy.openPorts[0]", "less than or equal to 65535"],
     ),
     ("networkPolicy: {openPorts: [80, 80]}", &["spec.networkPolicy.openPorts[1]", "Duplicate"]),
-    ("networkPolicy: {metricsFrom: [{}]}", &["spec.networkPolicy.metricsFrom[0]", "nobody is chosen"]),
+    ("networkPolicy: {metricsFrom: [{}]}", &["spec.networkPolicy.metricsFrom[0]", "no pod matches"]),
     ("shutdown: {drainDeadline: 9s}", &["spec.shutdown.drainDeadline must be between 10s and 24h."]),
     ("tls: {delivery: post}", &["spec.tls.delivery", "secret"]),
     ("podTemplate: [a]", &["spec.podTemplate", "object"]),

@@ -67,7 +67,7 @@ fn without_a_cluster_it_renders_what_can_be_applied() -> anyhow::Result<()> {
             printed.iter().filter(|it| it["metadata"]["annotations"]["helm.sh/hook"].is_string()).collect();
         ensure!(hooks.is_empty(), "these would run at once: {hooks:?}");
         let said = helm.run(&["template", "sorcha-operator", &chart, "--kube-version", "1.32.9"])?;
-        ensure!(said.code != Some(0), "a version that somebody has named is meant");
+        ensure!(said.code != Some(0), "an explicit version must be checked");
         Ok(())
     })
 }

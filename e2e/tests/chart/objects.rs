@@ -154,7 +154,7 @@ fn openshift_gives_the_pods_their_ids() -> anyhow::Result<()> {
                 "{given}"
             );
             let own = [&openshift[..], &["--set", "podSecurityContext.runAsUser=1000730000"]].concat();
-            ensure!(context(kind, &own)?["runAsUser"] == 1_000_730_000, "what somebody has chosen stays");
+            ensure!(context(kind, &own)?["runAsUser"] == 1_000_730_000, "an explicit user id is kept");
         }
         Ok(())
     })
@@ -185,7 +185,7 @@ fn every_variable_is_one_that_the_operator_reads() -> anyhow::Result<()> {
             let names = variables.as_array().context("it has variables")?.iter();
             for variable in names.filter_map(|variable| variable["name"].as_str()) {
                 let read = help.contains(&format!("[env: {variable}="));
-                ensure!(read || !variable.starts_with("SORCHA_"), "{name}: nobody reads {variable}");
+                ensure!(read || !variable.starts_with("SORCHA_"), "{name}: {variable} is unused");
             }
         }
         Ok(())

@@ -28,7 +28,7 @@ const HEAP_BYTES: f64 = 100e6;
 const APART_MAX: u32 = 300;
 /// Of more peers the table shows these, and says so (`SHOWN_MAX` in `common/web/files/table.js`).
 const ROWS_MAX: u32 = 500;
-/// What somebody does to the page is done within this.
+/// Time limit for the page to handle a user action.
 const DONE: Duration = Duration::from_secs(1);
 
 /// How many peers, and until when they are to be there. A measurement:
@@ -64,7 +64,7 @@ impl Shown {
         command.arg(programs::directory().join("sorcha-peer")).arg("--directory").arg(std::env::temp_dir());
         let mut crowd = Piped::start(command.process_group(0))?;
         let whereabouts = crowd.line()?;
-        // So many peers take all of a small machine, which in a network they do not share with whoever looks at them.
+        // So many peers saturate a small machine; in production they do not share one with the browser.
         let group = crowd.0.id().to_string();
         let gives_way =
             Command::new("renice").args(["-n", "19", "-g", &group]).stdout(Stdio::null()).status()?;

@@ -45,7 +45,7 @@ fn map_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     let line = line.with_context(|| router.log())??;
     ensure!(line.ends_with(&format!("at {external}, by {protocol}")), "{line}\n{}", router.log());
     figure("nat::mapping", &format!("{protocol}: mapped after {:.1} s", began.elapsed().as_secs_f32()))?;
-    ensure!(connects(&stranger, external)?, "nobody gets in at {external}: {}", router.log());
+    ensure!(connects(&stranger, external)?, "cannot connect to {external}: {}", router.log());
     listener.accept()?;
 
     network::kill(mapping.id().cast_signed(), Signal::TERM);

@@ -263,7 +263,7 @@ fn a_router_that_maps_ports_lets_others_in_as_long_as_the_peer_runs() -> anyhow:
     ensure!(again["reach"]["mappingFault"].as_str().unwrap_or_default().is_empty(), "{again:#}");
     ensure!(!router.log().contains("NOT_AUTHORIZED"), "{}", router.log());
     alice.stop()?;
-    ensure!(!mapped(&let_in()?), "the router lets others in though nobody is there");
+    ensure!(!mapped(&let_in()?), "the port is still mapped after the peer stopped");
     figure("nat::mapped", &format!("told: {told}"))
 }
 

@@ -55,11 +55,11 @@ impl Load {
         let held_by_two = "/v1/transactions?ack=2&wait=9000";
         match plain::request(&at, "POST", held_by_two, None, text.as_bytes(), ANSWERED_WITHIN) {
             Ok(answer) if answer.code == 201 => {
-                self.took.lock().expect("nobody panics").push((began.elapsed(), jiff::Timestamp::now()));
+                self.took.lock().expect("not poisoned").push((began.elapsed(), jiff::Timestamp::now()));
                 let id = answer.json()["id"].as_str().unwrap_or_default().to_owned();
-                self.ids.lock().expect("nobody panics").push(id);
+                self.ids.lock().expect("not poisoned").push(id);
             }
-            answer => self.failed.lock().expect("nobody panics").push(format!("{answer:?}")),
+            answer => self.failed.lock().expect("not poisoned").push(format!("{answer:?}")),
         }
     }
 
@@ -68,14 +68,14 @@ impl Load {
             let Some(links) = status(space, pod).and_then(|status| status["peersLinked"].as_u64()) else {
                 continue;
             };
-            let mut least = self.links_least.lock().expect("nobody panics");
+            let mut least = self.links_least.lock().expect("not poisoned");
             *least = Some(least.map_or(links, |least| least.min(links)));
         }
     }
 
     /// Median and p99.9 latency, and the five slowest submissions with their completion times.
     fn figures(&self) -> (Duration, Duration, Vec<String>) {
-        let mut took = self.took.lock().expect("nobody panics").clone();
+        let mut took = self.took.lock().expect("not poisoned").clone();
         took.sort_unstable();
         let of = |at: usize| took.get(at).map(|it| it.0).unwrap_or_default();
         let slowest =
@@ -85,9 +85,9 @@ impl Load {
 
     /// Checks that every submission was accepted and that every peer always had both links.
     fn lost_nothing(&self) -> anyhow::Result<()> {
-        let failed = self.failed.lock().expect("nobody panics");
+        let failed = self.failed.lock().expect("not poisoned");
         ensure!(failed.is_empty(), "{} submissions failed, such as {}", failed.len(), failed[0]);
-        let least = *self.links_least.lock().expect("nobody panics");
+        let least = *self.links_least.lock().expect("not poisoned");
         ensure!(least == Some(2), "a link was missing: a peer had {least:?} of 2");
         Ok(())
     }
@@ -251,7 +251,7 @@ fn peers_stay_linked_while_their_root_changes() -> anyhow::Result<()> {
         // A peer that joins now has never trusted the root under which most transactions were signed.
         space.change("a", &json!({ "replicas": 4 }))?;
         space.await_ready("a").with_context(|| operator.last_words())?;
-        let ids = [&before, &load].map(|load| load.ids.lock().expect("nobody panics").clone()).concat();
+        let ids = [&before, &load].map(|load| load.ids.lock().expect("not poisoned").clone()).concat();
         await_all_held(space, "a-peers-3", &ids)?;
         let quarantined: Value = cli(space, "a-peers-3", &["quarantine", "-o", "json"])?.ok()?.json()?;
         say(&format!(

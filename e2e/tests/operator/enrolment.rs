@@ -252,7 +252,7 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
 
     // Requests are rate-limited per source address.
     let many = with("a.b")?;
-    let told = wait::until("somebody is told to wait", SOON, || {
+    let told = wait::until("a request is throttled", SOON, || {
         let answer = send_from("127.254.0.1", court.port, &many).ok()?;
         (answer.code == EXHAUSTED).then_some(answer.message)
     })?;
@@ -321,7 +321,7 @@ fn a_join_token_lets_one_peer_in_once() -> anyhow::Result<()> {
         let port = operator.enrolment();
         let granted = std::thread::scope(|scope| {
             let threads: Vec<_> = asks.iter().map(|ask| scope.spawn(move || send(port, ask))).collect();
-            let answers = threads.into_iter().map(|it| it.join().expect("nobody panics"));
+            let answers = threads.into_iter().map(|it| it.join().expect("no panic"));
             answers.filter(|answer| answer.as_ref().is_ok_and(|answer| answer.code == 0)).count()
         });
         ensure!(granted == 1, "{granted} got in with one token");
@@ -450,7 +450,7 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
             .await_held("sorchapeernetworks", "a", |_| {
                 space.get("secrets", "a-peers-tls").is_ok_and(|it| it.is_none())
             })
-            .context("nobody needs the Secret with the old keys any more")?;
+            .context("the unused Secret with the old keys is deleted")?;
         for pod in &pods {
             let key = files(space, pod).join("state/tls/tls.key");
             let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(&key)?.permissions());

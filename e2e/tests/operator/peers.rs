@@ -136,7 +136,7 @@ impl Use {
         let samples = self.samples.lock().expect("no user panics");
         let fits = |it: &&Sample| it.when <= when && when.duration_since(it.when) < SAMPLE_AGE_MAX;
         let found: Vec<_> = samples.iter().filter(fits).map(|it| it.of.clone()).collect();
-        anyhow::ensure!(!found.is_empty(), "nobody was asked before {when}");
+        anyhow::ensure!(!found.is_empty(), "no recent sample before {when}");
         Ok(found)
     }
 }

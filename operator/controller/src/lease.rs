@@ -300,9 +300,9 @@ mod tests {
         assert!(!free(&record("a", 15), 14));
         assert!(free(&record("a", 15), 15));
         assert!(!free(&record("a", 60), 59), "a holder that promised to be slower");
-        assert!(!free(&record("a", 1), 14), "nobody is taken over sooner than our own holder stops");
+        assert!(!free(&record("a", 1), 14), "no takeover before our own lease duration ends");
         assert!(free(&record("", 1), 0), "released");
-        assert!(free(&record("us", 15), 0), "nobody else has our name");
+        assert!(free(&record("us", 15), 0), "the lease is our own");
         assert!(may_take(None, Duration::ZERO, &settings(15)));
     }
 

@@ -262,7 +262,7 @@ mod tests {
         assert_eq!((code, count), (200, 2));
         assert!(took >= Duration::from_secs(1), "{took:?}");
         let (code, took, count) = sent(&[429; 100], 0, SECRET).await;
-        assert_eq!(code, 429, "at last whoever asks is told");
+        assert_eq!(code, 429, "the caller gets the last 429");
         assert!(count <= 31, "no hot loop: {count} times in {took:?}");
         let (code, _, count) = sent(&[429], 60, SECRET).await;
         assert_eq!((code, count), (429, 1), "a long wait is the caller's");

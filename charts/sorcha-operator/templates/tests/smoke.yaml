@@ -1,5 +1,5 @@
-{{- /* `helm test`: the operator's own program makes a network, passes a transaction through it and deletes it. `helm template` does not print
-it: whoever applies what that prints would run the test at once. */}}
+{{- /* `helm test`: the operator's binary creates a network, passes a transaction through it and deletes it. `helm template` does not print
+it: applying that output would run the test at once. */}}
 {{- if include "sorcha-operator.hasCluster" . }}
 {{- $name := printf "%s-smoke-test" (include "sorcha-operator.fullname" .) }}
 {{- $namespace := include "sorcha-operator.smokeNamespace" . }}
@@ -65,7 +65,7 @@ spec:
     args:
     - smoke
     - --namespace={{ $namespace }}
-    {{- /* No name of the chart's own objects: the network makes a ServiceAccount of its name. */}}
+    {{- /* Must differ from the chart's names: the network gets a ServiceAccount of this name. */}}
     - --name={{ printf "smoke-%s" (include "sorcha-operator.fullname" .) | trunc 40 | trimSuffix "-" }}
     - --peers={{ .Values.smokeTest.peers }}
     - --storage-size={{ .Values.smokeTest.storageSize }}

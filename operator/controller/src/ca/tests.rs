@@ -536,7 +536,7 @@ async fn a_root_that_no_issuer_has_signed_for_an_hour_is_asked_for_anew() {
     };
     assert_eq!(ask().await, ["POST ledger-ca-0"]);
     tokio::time::advance(Duration::from_secs(3590)).await;
-    assert_eq!(ask().await, [""; 0], "it is left for somebody to approve");
+    assert_eq!(ask().await, [""; 0], "the request still awaits approval");
     tokio::time::advance(Duration::from_secs(10)).await;
     assert_eq!(ask().await, ["DELETE ledger-ca-0"]);
     assert_eq!(ask().await, ["POST ledger-ca-1"]);

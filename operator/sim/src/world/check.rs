@@ -85,7 +85,7 @@ impl World {
         {
             let way = if set.delivery == Delivery::Secret { "a Secret" } else { "the enrolment" };
             let message =
-                format!("peers of {} are to get certificates from {way}, which nobody asked for", set.name);
+                format!("peers of {} are to get certificates from {way}, with tls.delivery unset", set.name);
             self.violate("deliveryStays", message);
         }
     }

@@ -1,4 +1,4 @@
-# Ten times one percent of the peers a minute are replaced, half of them without notice.
+# Peers are replaced at ten times the rate of 1 % a minute, half of them without notice.
 name: 10 % replaced a minute
 peers: [100, 1000]
 delayMs: [20, 60, 80]

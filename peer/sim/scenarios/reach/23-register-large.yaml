@@ -1,4 +1,4 @@
-# A private register in a network with a grid. Members behind NATs reach each other through relays. The figures are of the members.
+# A private register in a network with a grid. Members behind NATs reach each other through relays. Metrics cover only the members.
 name: 60 members, 30 % behind NAT
 peers: [100]
 delayMs: [60]
