@@ -117,6 +117,14 @@ impl DatabaseSlot {
         Ok(database.as_ref().ok_or(DbError::Closed)?.begin_read()?)
     }
 
+    /// Reads in the transaction with the uncommitted groups, which spares its commit. `None` if there is no such transaction.
+    pub(super) fn read_uncommitted<T>(&self, read: impl FnOnce(&WriteTransaction) -> T) -> Option<T> {
+        if !self.is_behind.load(Ordering::SeqCst) {
+            return None;
+        }
+        self.uncommitted.lock().as_ref().map(read)
+    }
+
     pub(super) fn lock_writes(&self) -> WriteLock<'_> {
         WriteLock { slot: self, uncommitted: self.uncommitted.lock() }
     }

@@ -26,20 +26,27 @@ use super::transaction_tables::TransactionTables;
 use super::types::Source;
 use super::{declarations, peer_records, range_index, retention, validity};
 
-/// The result of a group.
-#[derive(Default)]
-pub(super) struct AppliedGroup {
-    /// One for each operation, in order. A refused operation has written nothing.
-    pub(super) outcomes: Vec<Result<Outcome, StoreFault>>,
+/// What the store holds after a group.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Totals {
     pub(super) state: LogState,
-    /// The last assigned position before the group.
-    pub(super) head_before: u64,
-    /// Transactions in the store.
     pub(super) transactions: u64,
     /// Transactions of open registers, which every peer may hold.
     pub(super) open_transactions: u64,
     /// Publication time of the oldest open transaction.
     pub(super) oldest: Option<WallTime>,
+}
+
+/// The result of a group.
+#[derive(Default)]
+pub(super) struct AppliedGroup {
+    /// One for each operation, in order. A refused operation has written nothing.
+    pub(super) outcomes: Vec<Result<Outcome, StoreFault>>,
+    pub(super) totals: Totals,
+    /// The last assigned position before the group.
+    pub(super) head_before: u64,
+    /// The group waits in the `Backlog`, and has not changed the database yet.
+    pub(super) is_in_backlog: bool,
     /// Retention ran, and has nothing more to remove for now.
     pub(super) retention_is_done: bool,
     /// The group has run a step of indexing the open transactions by register.
@@ -80,12 +87,47 @@ pub(super) fn apply(
         keys.sweep(now)?;
         transactions.write_state()?;
     }
-    applied.state = transactions.state;
-    applied.transactions = transactions.len()?;
-    applied.open_transactions = transactions.open_len()?;
     let oldest = transactions.next_by_time(Bound::Unbounded)?;
-    applied.oldest = oldest.map(|key| range_index::to_sync_key(&key).published);
+    applied.totals = Totals {
+        state: transactions.state,
+        transactions: transactions.len()?,
+        open_transactions: transactions.open_len()?,
+        oldest: oldest.map(|key| range_index::to_sync_key(&key).published),
+    };
     Ok(applied)
+}
+
+/// As [`apply`], for transactions of several groups that are known to be new. Each has the time of its group.
+pub(super) fn append_new(
+    txn: &WriteTransaction,
+    operations: &[(Operation, WallTime)],
+    ids: &IdBuffer,
+) -> Result<(), DbError> {
+    let mut transactions = TransactionTables::open_buffered(txn, Some(ids))?;
+    let mut keys = IdempotencyKeys::open(txn, transactions.state.key_age)?;
+    for (operation, now) in operations {
+        if let Operation::Persist { envelope, body, source, received } = operation {
+            transactions.append(envelope, body, *received)?;
+            add_to_outbox(&mut transactions, envelope, source)?;
+            keys.insert(source.idempotency_key(), &envelope.id(), *now)?;
+        }
+    }
+    if let Some((_, now)) = operations.last() {
+        keys.sweep(*now)?;
+    }
+    transactions.write_state()
+}
+
+/// Adds a new transaction to the outbox if a client has submitted it.
+fn add_to_outbox(
+    tables: &mut TransactionTables<'_>,
+    envelope: &Envelope,
+    source: &Source,
+) -> Result<(), DbError> {
+    if let Source::Client(_) = source {
+        tables.outbox.insert(&range_index::key_of(envelope.key()), ())?;
+    }
+    Ok(())
 }
 
 /// The oldest `limit` transactions of the outbox.
@@ -225,16 +267,11 @@ impl Group<'_, '_> {
                 }
                 _ => self.transactions.append(envelope, body, received)?,
             };
-            if let Source::Client(_) = source {
-                self.transactions.outbox.insert(&range_index::key_of(envelope.key()), ())?;
-            }
+            add_to_outbox(&mut self.transactions, envelope, source)?;
             applied.is_changed = true;
             position
         };
-        let key = source.idempotency_key();
-        if !key.is_empty() {
-            applied.is_changed |= self.keys.insert(key, &id, self.now)?;
-        }
+        applied.is_changed |= self.keys.insert(source.idempotency_key(), &id, self.now)?;
         Ok(Ok(Outcome { position, ..Outcome::default() }))
     }
 

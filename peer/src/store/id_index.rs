@@ -12,10 +12,12 @@ use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, StorageError, Table,
     WriteTransaction,
 };
+use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::types::TxId;
 
 use super::database_slot::commit_unsynced;
 use super::error::DbError;
+use super::range_index::{self, TimeKey};
 use super::schema::{IDS, LOG, NEW_IDS, open_if_exists};
 
 /// Ids in the buffer, about 15 MB. At 6,000 transactions a second this is reached just when [`MEAN_WAIT`] is.
@@ -189,20 +191,25 @@ impl<'txn> IdIndex<'txn> {
         }
     }
 
-    /// Whether the lookup of an open transaction first published at this time, ms, may skip `IDS`: if it is stored, it is in the buffer or
-    /// under that time in the index by publication time. `newest` reads the latest time in that index.
-    pub(super) fn is_found_by_time(
+    /// Whether the index by publication time proves that it lacks this transaction; `false`: look up its id. The newest pages of that
+    /// index are cached, unlike the random page of an id.
+    pub(super) fn is_absent_by_time(
         &self,
-        first_published: u64,
-        newest: impl FnOnce() -> Result<u64, StorageError>,
+        by_time: &impl ReadableTable<&'static TimeKey, ()>,
+        envelope: &Envelope,
     ) -> Result<bool, StorageError> {
-        let Some(buffer) = self.buffer.filter(|_| self.is_buffering) else { return Ok(false) };
+        let header = envelope.header();
+        let is_usable = self.is_buffering && header.private.is_none() && envelope.again().is_none();
+        let Some(buffer) = self.buffer.filter(|_| is_usable) else { return Ok(false) };
         let mut state = buffer.0.lock();
         if !state.is_republished_known {
+            let newest = by_time.last()?.map_or(0, |(key, _)| range_index::published_ms(key.value()));
             (state.republished_until, state.is_republished_known) =
-                (state.republished_until.max(newest()?), true);
+                (state.republished_until.max(newest), true);
         }
-        Ok(first_published > state.republished_until)
+        let may_be_republished = header.published.as_unix_ms() <= state.republished_until;
+        drop(state);
+        Ok(!may_be_republished && by_time.get(&range_index::key_of(envelope.key()))?.is_none())
     }
 
     /// Appends the ids that were buffered since the last call to [`NEW_IDS`].

@@ -8,7 +8,12 @@ use sorcha_peer_core::types::{TxId, WallTime};
 use super::error::DbError;
 use super::schema::{IDEMPOTENCY_KEY_TIMES, IDEMPOTENCY_KEYS, KEY_SWEEP_MAX};
 
-/// The transaction accepted under `key` within the last `key_age` ms. A time ahead of the clock counts as now.
+/// Whether a key that was accepted at this time, ms, is younger than `key_age` ms. A time ahead of the clock counts as now.
+pub(super) fn is_current(accepted: u64, now: WallTime, key_age: u64) -> bool {
+    now.as_unix_ms().saturating_sub(accepted) < key_age
+}
+
+/// The transaction accepted under `key` within the last `key_age` ms.
 pub(super) fn find(
     keys: &impl ReadableTable<&'static str, (u64, &'static [u8; 32])>,
     key: &str,
@@ -17,7 +22,7 @@ pub(super) fn find(
 ) -> Result<Option<TxId>, StorageError> {
     Ok(keys.get(key)?.and_then(|row| {
         let (accepted, id) = row.value();
-        (now.as_unix_ms().saturating_sub(accepted) < key_age).then(|| TxId::from_bytes(*id))
+        is_current(accepted, now, key_age).then(|| TxId::from_bytes(*id))
     }))
 }
 
@@ -35,9 +40,9 @@ impl<'txn> IdempotencyKeys<'txn> {
         Ok(Self { keys, times, key_age })
     }
 
-    /// Stores `key` for `id`, unless it still stands for an earlier transaction. Returns whether it was stored.
+    /// Stores `key` for `id`, unless it is empty or still stands for an earlier transaction. Returns whether it was stored.
     pub(super) fn insert(&mut self, key: &str, id: &TxId, now: WallTime) -> Result<bool, StorageError> {
-        if find(&self.keys, key, now, self.key_age)?.is_some() {
+        if key.is_empty() || find(&self.keys, key, now, self.key_age)?.is_some() {
             return Ok(false);
         }
         let now = now.as_unix_ms();

@@ -5,13 +5,14 @@
 //! assigned position. A cursor is a subscriber's named place in the log. A register is a named series of transactions: open to all peers,
 //! or private to the members that its signed declarations list. A transaction that the declarations do not allow is set aside (hidden).
 //!
-//! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal` and database.
+//! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal`, and to `backlog` or database.
 //! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `id_index`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
 //!   `peer_records` and `positions` read and write them.
 //! - Private registers: `declarations`; `private_index` and `register_order` find their transactions; `validity` moves those that are not
 //!   valid to `set_aside`.
 //! - Opening: `files`, `open`, `migrate`; offline commands: `check`, `stats`, `repair`.
 
+mod backlog;
 mod certificates;
 mod check;
 mod checksum;
@@ -27,7 +28,6 @@ mod files;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod group;
-
 mod id_index;
 mod idempotency_keys;
 mod journal;
@@ -80,10 +80,9 @@ use tokio::sync::{oneshot, watch};
 
 use self::error::{DbError, catch_panic};
 use self::files::{DirectoryFiles, StoreFiles};
-use self::log_state::LogState;
 use self::operation::{Operation, Outcome};
 use self::positions::Positions;
-use self::schema::{BY_TIME, CURSOR_FILTERS, IDEMPOTENCY_KEYS, LOG, META, PRIVATE_ORDER, RANGE_NODES};
+use self::schema::{BY_TIME, CURSOR_FILTERS, LOG, PRIVATE_ORDER, RANGE_NODES};
 use self::shared::Shared;
 
 use self::transaction_reader::TransactionReader;
@@ -180,6 +179,8 @@ impl Store {
             cache_bytes_max: options.cache_bytes_max,
             compact_from_bytes: schema::COMPACT_FROM_BYTES.into(),
             clock,
+            key_age: options.idempotency_key_age.as_millis() as u64,
+            backlog: Mutex::default(),
             database: database_slot::DatabaseSlot::default(),
             ids: id_index::IdBuffer::default(),
             queue: queue::WriteQueue::default(),
@@ -445,12 +446,7 @@ impl Store {
 
     /// The same for several keys, in their order.
     pub(crate) fn find_idempotency_keys(&self, keys: &[&str]) -> Result<Vec<Option<TxId>>, StoreFault> {
-        let now = (self.shared.clock)();
-        self.shared.read(|snapshot| {
-            let key_age = LogState::read(&snapshot.open_table(META)?)?.key_age;
-            let table = snapshot.open_table(IDEMPOTENCY_KEYS)?;
-            keys.iter().map(|key| Ok(idempotency_keys::find(&table, key, now, key_age)?)).collect()
-        })
+        self.shared.find_idempotency_keys(keys)
     }
 
     /// Fingerprints, ids or parts of ranges: of the open transactions by (publication time, id), or of a selection by (register, publication

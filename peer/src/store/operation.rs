@@ -20,6 +20,7 @@ use super::types::Source;
 pub type Reply<T> = Box<dyn FnOnce(Result<T, StoreFault>) + Send>;
 
 /// A write to the store.
+#[derive(Clone)]
 pub(super) enum Operation {
     /// Stores a transaction.
     Persist { envelope: Arc<Envelope>, body: Arc<Body>, source: Source, received: WallTime },

@@ -17,17 +17,19 @@ use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use tokio::sync::watch;
 
+use super::backlog::Backlog;
 use super::damage::{DamageTracker, DamagedRows};
 use super::database_slot::DatabaseSlot;
 use super::error::{DamagedTransaction, DbError, catch_panic};
 use super::files::StoreFiles;
-use super::group::AppliedGroup;
+use super::group::{AppliedGroup, Totals};
 use super::id_index::IdBuffer;
+use super::idempotency_keys;
 use super::log_state::LogState;
 use super::operation::{Operation, Outcome, Reply};
 use super::queue::WriteQueue;
 use super::recent_log::RecentLog;
-use super::schema::META;
+use super::schema::{IDEMPOTENCY_KEYS, META};
 use super::transaction_reader::TransactionReader;
 use super::types::StoreStats;
 use crate::verify::SignatureCache;
@@ -50,6 +52,10 @@ pub(super) struct Shared {
     pub(super) compact_from_bytes: AtomicU64,
     /// The wall clock, for the age of idempotency keys.
     pub(super) clock: Box<dyn Fn() -> WallTime + Send + Sync>,
+    /// Lifetime of an idempotency key, ms.
+    pub(super) key_age: u64,
+    /// Locked before the right to write to `database`.
+    pub(super) backlog: Mutex<Backlog>,
     pub(super) database: DatabaseSlot,
     pub(super) ids: IdBuffer,
     pub(super) queue: WriteQueue,
@@ -158,6 +164,7 @@ impl Shared {
         ask_buffer: impl FnOnce() -> B,
         work: impl FnOnce(&ReadTransaction, B) -> Result<T, DbError>,
     ) -> Result<T, DbError> {
+        self.apply_backlog()?;
         let (generation, buffered) = (self.database.generation(), ask_buffer());
         let snapshot = self.database.begin_read()?;
         // A reopened database may have assigned the positions of a failed group again.
@@ -165,6 +172,48 @@ impl Shared {
             return Err(DbError::Closed);
         }
         work(&snapshot, buffered)
+    }
+
+    /// Writes the backlog into the database's open transaction. After an error the database must be reopened.
+    pub(super) fn apply_backlog(&self) -> Result<(), DbError> {
+        // Stays locked, so that no reader finds the backlog empty before the database has its transactions.
+        let mut backlog = self.backlog.lock();
+        if !backlog.is_empty() {
+            let mut writes = self.database.lock_writes();
+            let txn = writes.take()?;
+            writes.hold_readers();
+            std::mem::take(&mut *backlog).apply(&txn, &self.ids)?;
+            writes.keep(txn);
+        }
+        Ok(())
+    }
+
+    /// See [`Backlog::are_all_new`].
+    pub(super) fn are_all_new(&self, operations: &[Operation]) -> Result<bool, DbError> {
+        let backlog = self.backlog.lock();
+        let mut writes = self.database.lock_writes();
+        let txn = writes.take()?;
+        let are_all_new = backlog.are_all_new(&txn, operations, &self.damage, &self.ids)?;
+        writes.keep(txn);
+        Ok(are_all_new)
+    }
+
+    /// The transactions that were accepted under these idempotency keys. Most submissions ask this, so it avoids a snapshot where that
+    /// would cost a commit.
+    pub(super) fn find_idempotency_keys(&self, keys: &[&str]) -> Result<Vec<Option<TxId>>, StoreFault> {
+        let now = (self.clock)();
+        let uncommitted = catch_panic(|| {
+            let backlog = self.backlog.lock();
+            self.database.read_uncommitted(|txn| backlog.find_keys(txn, keys, now, self.key_age)).transpose()
+        });
+        if let Ok(Some(found)) = uncommitted {
+            return Ok(found);
+        }
+        // Also after an error, which `read` meets again and handles.
+        self.read(|snapshot| {
+            let table = snapshot.open_table(IDEMPOTENCY_KEYS)?;
+            keys.iter().map(|key| Ok(idempotency_keys::find(&table, key, now, self.key_age)?)).collect()
+        })
     }
 
     /// The numbers that change with the transactions.
@@ -259,14 +308,16 @@ impl Shared {
             0 => self.recent.lock().clear(),
             _ => self.recent.lock().add_group(operations, group),
         }
-        let bytes = self.files.bytes();
+        if !group.is_in_backlog {
+            self.update_size();
+        }
+        let Totals { state, transactions, open_transactions, oldest } = group.totals;
         let mut stats = self.stats.lock();
-        stats.transactions = group.transactions;
-        stats.open_transactions = group.open_transactions;
-        stats.bytes = bytes;
-        stats.live_bytes = group.state.bytes;
-        stats.floor = WallTime::from_unix_ms(group.state.floor);
-        stats.oldest = group.oldest;
+        stats.transactions = transactions;
+        stats.open_transactions = open_transactions;
+        stats.live_bytes = state.bytes;
+        stats.floor = WallTime::from_unix_ms(state.floor);
+        stats.oldest = oldest;
         stats.removed +=
             group.outcomes.iter().flatten().map(|outcome| outcome.retention.removed).sum::<u64>();
         // A group of known transactions writes nothing.
@@ -275,11 +326,13 @@ impl Shared {
             stats.commits_us += took.as_micros() as u64;
         }
         drop(stats);
-        self.head.send_if_modified(|head| std::mem::replace(head, group.state.head) != group.state.head);
+        self.head.send_if_modified(|head| std::mem::replace(head, state.head) != state.head);
     }
 
-    /// Moves the ids that are due from the in-memory `IdBuffer` to the database. `head` is the last assigned position.
+    /// Applies the backlog, and moves the ids that are due from the in-memory `IdBuffer` to the database. `head` is the last assigned
+    /// position.
     pub(super) fn sweep_ids(&self, head: u64, now: Instant) -> Result<(), DbError> {
+        self.apply_backlog()?;
         let count = self.ids.count_due(now);
         if count > 0 {
             let mut writes = self.database.lock_writes();
@@ -298,9 +351,17 @@ impl Shared {
         bytes
     }
 
+    /// Closes the database. The backlog is dropped, because the next opening replays it from the journal.
+    pub(super) fn close_database(&self) -> Result<(), DbError> {
+        // Stays locked, so that no reader takes a snapshot that lacks these transactions.
+        let mut backlog = self.backlog.lock();
+        *backlog = Backlog::default();
+        self.database.close()
+    }
+
     /// Closes the database and unlocks the state directory.
     pub(super) fn close(&self) {
-        if let Err(error) = self.database.close() {
+        if let Err(error) = self.close_database() {
             let error = error.to_fault(&self.file);
             tracing::warn!(%error, "the database was not closed cleanly: the next start repairs it");
         }

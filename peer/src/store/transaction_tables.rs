@@ -137,19 +137,13 @@ impl<'txn> TransactionTables<'txn> {
         Ok(self.ids.get(id)?)
     }
 
-    /// As [`Self::position_of`]. A recent transaction is looked up in the index by time, whose newest pages are cached, unlike the random
-    /// page of its id.
+    /// As [`Self::position_of`], but cheaper for a recent transaction.
     pub(super) fn find(&self, envelope: &Envelope) -> Result<Option<u64>, DbError> {
-        let (header, id, keys) = (envelope.header(), envelope.id(), &self.by_time.keys);
-        let newest = || Ok(keys.last()?.map_or(0, |(key, _)| range_index::published_ms(key.value())));
-        if header.private.is_none()
-            && envelope.again().is_none()
-            && self.ids.is_found_by_time(header.published.as_unix_ms(), newest)?
-            && keys.get(&range_index::key_of(envelope.key()))?.is_none()
-        {
-            return Ok(self.ids.get_buffered(&id));
+        if self.ids.is_absent_by_time(&self.by_time.keys, envelope)? {
+            // It may be among the keys in `unindexed`.
+            return Ok(self.ids.get_buffered(&envelope.id()));
         }
-        self.position_of(&id)
+        self.position_of(&envelope.id())
     }
 
     /// Whether there is a transaction at a position.

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use redb::WriteTransaction;
 use sorcha_peer_core::event::StoreFault;
 
+use super::backlog;
 use super::error::{DbError, catch_panic};
-use super::group::{self, AppliedGroup};
-
+use super::group::{self, AppliedGroup, Totals};
 use super::journal::{self, Journal, JournalMark};
 use super::open::open_database;
 use super::operation::{Operation, Outcome, Reply};
@@ -60,6 +60,8 @@ pub(super) fn run(shared: Arc<Shared>, journal: Journal, database_file: WriteBeh
         checkpoint: None,
         has_spare_space: true,
         compacted_at: None,
+        totals: None,
+        backlog_len: 0,
     };
     writer.run();
 }
@@ -83,6 +85,10 @@ struct Writer {
     /// The disk had room for a journal of full length, and for its groups in the database, before the last group.
     has_spare_space: bool,
     compacted_at: Option<Instant>,
+    /// What the store held after the last group; `None` before the first group in an opened database.
+    totals: Option<Totals>,
+    /// Transactions that joined the backlog since the writer last applied it. A reader may have applied them meanwhile.
+    backlog_len: usize,
 }
 
 impl Drop for Writer {
@@ -143,6 +149,7 @@ impl Writer {
         };
         self.retry_pause = RETRY_PAUSE_MIN;
         self.refuse_until = None;
+        self.totals = Some(group.totals);
         self.shared.publish(&operations, &group, started.elapsed());
         self.shared.note_damage(&operations, &group.outcomes);
         self.shared.queue.answer_group(|| {
@@ -152,10 +159,14 @@ impl Writer {
                 }
             }
         });
-        if group.has_indexed && group.state.is_indexing() {
+        if group.has_indexed && group.totals.state.is_indexing() {
             self.shared.request_index_step();
         }
-        if let Err(error) = catch_panic(|| self.shared.sweep_ids(group.state.head, Instant::now())) {
+        if group.is_in_backlog && self.backlog_len < backlog::APPLY_FROM {
+            return;
+        }
+        self.backlog_len = 0;
+        if let Err(error) = catch_panic(|| self.shared.sweep_ids(group.totals.state.head, Instant::now())) {
             // Where it does not open, the next group is refused.
             let _opened = self.reopen(&error);
         }
@@ -191,6 +202,20 @@ impl Writer {
         let journal = self.journal.as_mut().ok_or(DbError::Closed)?;
 
         let fits_journal = !self.must_sync && journal.accepts(operations, self.has_spare_space);
+        // On a nearly full disk the database has to take a group before it is answered.
+        if fits_journal
+            && self.has_spare_space
+            && let Some(group) = self.totals.and_then(|totals| backlog::predict(operations, totals))
+            && shared.are_all_new(operations)?
+        {
+            let (now, number) = ((shared.clock)(), journal.next_number());
+            journal.append(operations, now, group.head_before)?;
+            shared.backlog.lock().add_group(operations, now, number);
+            self.backlog_len += operations.len();
+            self.plan_checkpoint();
+            return Ok(group);
+        }
+        shared.apply_backlog()?;
         let mut writes = shared.database.lock_writes();
         if !fits_journal {
             // So that readers need not wait for the sync.
@@ -216,20 +241,24 @@ impl Writer {
         if fits_journal && !group.is_unrepeatable {
             journal.append(operations, now, group.head_before)?;
             writes.keep(txn);
-            let time = match journal.unsynced_bytes() {
-                // The count includes the groups of the running checkpoint.
-                _ if self.checkpoint.is_some() => SYNC_SOON_AFTER,
-                SYNC_NOW_FROM_BYTES.. => Duration::ZERO,
-                SYNC_SOON_FROM_BYTES.. => SYNC_SOON_AFTER,
-                _ => SYNC_AFTER,
-            };
-            self.sync_within(time);
+            self.plan_checkpoint();
         } else {
             journal.skip_group();
             self.commit_synced(txn)?;
             writes.release_readers();
         }
         Ok(group)
+    }
+
+    /// Schedules a checkpoint after a group was written to the journal: the fuller that is, the sooner.
+    fn plan_checkpoint(&mut self) {
+        self.sync_within(match self.journal.as_ref().map_or(0, Journal::unsynced_bytes) {
+            // The count includes the groups of the running checkpoint.
+            _ if self.checkpoint.is_some() => SYNC_SOON_AFTER,
+            SYNC_NOW_FROM_BYTES.. => Duration::ZERO,
+            SYNC_SOON_FROM_BYTES.. => SYNC_SOON_AFTER,
+            _ => SYNC_AFTER,
+        });
     }
 
     /// Schedules a checkpoint after a commit without a sync.
@@ -262,6 +291,7 @@ impl Writer {
         }
         let shared = Arc::clone(&self.shared);
         let started = catch_panic(|| {
+            shared.apply_backlog()?;
             let mut writes = shared.database.lock_writes();
             let txn = writes.take()?;
             if may_defer && !self.must_sync {
@@ -365,8 +395,8 @@ impl Writer {
     }
 
     fn close_database(&mut self) {
-        (self.journal, self.checkpoint, self.sync_at) = (None, None, None);
-        if let Err(error) = self.shared.database.close() {
+        (self.journal, self.checkpoint, self.sync_at, self.totals) = (None, None, None, None);
+        if let Err(error) = self.shared.close_database() {
             tracing::debug!(error = %error.to_fault(&self.shared.file), "closing the database after an error");
         }
         // After a failed sync the system's cache may differ from the disk.

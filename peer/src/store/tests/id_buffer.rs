@@ -30,6 +30,7 @@ fn persist_all(store: &Store, transactions: impl Iterator<Item = Transaction>) -
 fn filled(disk: &FaultyDisk) -> Store {
     let (store, _) = open_on(disk);
     persist_all(&store, (1..=BUFFERED_FROM_ROWS).map(small));
+    assert_eq!(buffered(&store), [0; 0]);
     persist_all(&store, (BUFFERED_FROM_ROWS + 1..=COUNT).map(small));
     assert!(buffered(&store).len() as u64 > BUFFERED / 2);
     // The writer sweeps after its answers, and has finished that once it answers again.
@@ -39,6 +40,7 @@ fn filled(disk: &FaultyDisk) -> Store {
 
 /// The positions in the buffer.
 fn buffered(store: &Store) -> Vec<u64> {
+    store.shared.apply_backlog().expect("written");
     store.shared.ids.list_from(TxId::default(), usize::MAX).into_values().collect()
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the store through its interface. This file has what they share: transactions, stores, and waiting for replies.
 
+mod backlog;
 mod bench;
 mod checkpoints;
 mod damage;
