@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use sorcha_peer_core::delivery::Progress;
 use tokio_util::sync::CancellationToken;
@@ -17,7 +18,7 @@ use crate::store::{CursorState, Run};
 pub(super) const SUBSCRIPTIONS_MAX: usize = 256;
 /// Ended subscriptions that are remembered, so that they can still be acknowledged.
 const ENDED_MAX: usize = 1_024;
-/// Generations reserved for each incarnation (the number of a start of the peer), because the next incarnation may be only 1 higher.
+/// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation may be only 1 higher.
 const GENERATIONS_PER_INCARNATION: u64 = 1 << 10;
 
 /// Progress of a subscription, shared by delivery and acknowledgement.
@@ -36,12 +37,22 @@ struct Inner {
     cursors: BTreeMap<String, Reader>,
 }
 
+impl Inner {
+    fn forget_longest_ended(&mut self) {
+        let ended = self.cursors.iter().filter_map(|(name, reader)| Some((reader.ended?, name)));
+        if let Some(name) = ended.min().map(|(_, name)| name.clone()) {
+            self.cursors.remove(&name);
+        }
+    }
+}
+
 /// The current or last reader of a cursor.
 #[derive(Debug)]
 struct Reader {
     generation: u64,
     fence: CancellationToken,
-    open: bool,
+    /// When its subscription ended; `None` while it is open.
+    ended: Option<Instant>,
     client: ClientKind,
     /// `None` until its start position is known.
     progress: Option<SharedProgress>,
@@ -82,7 +93,10 @@ impl SubscriptionRegistry {
 
     /// Whether the cursor has a reader, and the generation of the current or last one.
     pub(super) fn reader(&self, cursor: &str) -> (bool, u64) {
-        self.lock().cursors.get(cursor).map_or((false, 0), |reader| (reader.open, reader.generation))
+        self.lock()
+            .cursors
+            .get(cursor)
+            .map_or((false, 0), |reader| (reader.ended.is_none(), reader.generation))
     }
 
     /// Records the acknowledgement of `position`, and returns everything that the cursor has acknowledged.
@@ -106,7 +120,7 @@ impl SubscriptionRegistry {
         progress.ok_or_else(|| {
             let message = match reader {
                 Some(reader) if reader.generation != generation => format!(
-                    "generation {generation} of cursor '{cursor}' has ended, and generation {} has taken over: acknowledge with that one",
+                    "generation {generation} of cursor '{cursor}' has ended, and generation {} has taken over: stop reading, or subscribe again",
                     reader.generation
                 ),
                 _ => format!(
@@ -155,23 +169,21 @@ impl SubscriptionSlot<'_> {
     ) -> Result<(CancellationToken, u64), ApiError> {
         let fence = CancellationToken::new();
         let mut inner = self.registry.lock();
-        let present = inner.cursors.get(cursor).filter(|reader| reader.open);
+        let present = inner.cursors.get(cursor).filter(|reader| reader.ended.is_none());
         if present.is_some_and(|reader| !client.may_take_over(reader.client)) {
             let message = format!(
-                "a program reads cursor '{cursor}', and this page may be of any site: use another cursor, or serve the page by HTTPS"
+                "a program reads cursor '{cursor}', and the browser does not say which site this page is from: use another cursor, or serve the page by HTTPS"
             );
             return Err(ApiError::new(ErrorKind::Forbidden, message));
         }
         inner.generation += 1;
         let generation = inner.generation;
-        if inner.cursors.len() >= ENDED_MAX
-            && let Some(ended) = inner.cursors.iter().find(|(_, it)| !it.open).map(|(name, _)| name.clone())
-        {
-            inner.cursors.remove(&ended);
-        }
-        let reader = Reader { generation, fence: fence.clone(), open: true, client, progress: None };
+        let reader = Reader { generation, fence: fence.clone(), ended: None, client, progress: None };
         if let Some(former) = inner.cursors.insert(cursor.to_owned(), reader) {
             former.fence.cancel();
+        }
+        if inner.cursors.len() > ENDED_MAX {
+            inner.forget_longest_ended();
         }
         self.cursor = Some((cursor.to_owned(), generation));
         Ok((fence, generation))
@@ -196,7 +208,7 @@ impl Drop for SubscriptionSlot<'_> {
         let mut inner = self.registry.lock();
         inner.open -= 1;
         if let Some(reader) = self.reader(&mut inner) {
-            reader.open = false;
+            reader.ended = Some(Instant::now());
         }
     }
 }
@@ -271,5 +283,7 @@ mod tests {
             own(&mut subscriptions.open().expect("free"), &format!("{number}"));
         }
         assert!(subscriptions.lock().cursors.len() <= ENDED_MAX);
+        let is_known = |number: usize| subscriptions.reader(&number.to_string()).1 > 0;
+        assert!((ENDED_MAX + 100..2 * ENDED_MAX).all(is_known), "the latest readers can still acknowledge");
     }
 }
