@@ -50,9 +50,15 @@ impl UpnpService {
     async fn of_router(own_address: IpAddr, router: SocketAddr, path: &str) -> Result<Self, String> {
         let description = soap::description(router, path).await?;
         let mut error = format!("the router at {router} describes no service that maps ports");
+        // UPnP Device Architecture 1.0 § 2.1: relative URLs start from `URLBase`, which may name another port.
+        let base = element(&description, "URLBase").and_then(|base| resolve_url(base.trim(), router, path));
+        let (base, base_path) = base.unwrap_or_else(|| (router, path.to_owned()));
         for (service_type, url) in control_urls(&description).into_iter().take(SERVICES_MAX) {
-            let Some((address, path)) = resolve_url(&url, router, path) else {
-                error = format!("the router at {router} names a service on another machine, '{url}'");
+            let Some((address, path)) = resolve_url(&url, base, &base_path) else {
+                let url = url.escape_debug();
+                error = format!(
+                    "the router at {router} names the service '{url}', which is no HTTP URL at its own address"
+                );
                 continue;
             };
             let service = Self { address, path, service_type, own_address };
@@ -147,14 +153,14 @@ fn path(url: &Uri) -> String {
 }
 
 /// Address and path of a URL in the router's description; `None` if it leads to another machine.
-pub(super) fn resolve_url(url: &str, router: SocketAddr, description: &str) -> Option<(SocketAddr, String)> {
+pub(super) fn resolve_url(url: &str, router: SocketAddr, base_path: &str) -> Option<(SocketAddr, String)> {
     if url.contains("://") {
         return parse_url(url).filter(|(address, _)| address.ip() == router.ip());
     }
     let absolute = if url.starts_with('/') {
         url.to_owned()
     } else {
-        let folder = description.rsplit_once('/').map_or("", |(folder, _)| folder);
+        let folder = base_path.rsplit_once('/').map_or("", |(folder, _)| folder);
         format!("{folder}/{url}")
     };
     let url: Uri = absolute.parse().ok()?;

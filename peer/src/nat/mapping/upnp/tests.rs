@@ -117,6 +117,15 @@ async fn the_service_of_a_connected_uplink_maps_the_port() {
 }
 
 #[tokio::test]
+async fn relative_urls_start_from_the_base_in_the_description() {
+    let (control, _) = router(vec![("POST /base/ctl", "200 OK", ADDRESS)]).await;
+    let description =
+        DESCRIPTION.replace("<root>", &format!("<root><URLBase>http://{control}/base/</URLBase>"));
+    let service = found(vec![("GET /root.xml", "200 OK", description.leak())]).await;
+    assert_eq!(service.map(|service| service.address), Ok(control));
+}
+
+#[tokio::test]
 async fn a_port_is_mapped_only_if_the_router_answers_200() {
     let duration = Duration::from_secs(1200);
     for (status, body, said) in [
