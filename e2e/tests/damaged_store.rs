@@ -62,7 +62,7 @@ fn what_a_disk_has_changed_no_reader_gets_and_the_peer_fetches_it_again() -> any
     let status = network.status("1")?;
     // The small one may still have been in the peer's memory.
     assert!(status["damaged"].as_u64() >= Some(1) && status["damagedMissing"] == 0, "{status}");
-    assert!(network.cli("1", &["status"])?.ok()?.text().contains("had changed on it"));
+    assert!(network.cli("1", &["status"])?.ok()?.text().contains(" damaged, "));
     let points = network.cli("0", &["peers", "-o", "json"])?.ok()?.json()?;
     assert!(points.to_string().contains("\"points\":0"), "the other peer was sent nothing wrong: {points}");
     Ok(())

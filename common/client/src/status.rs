@@ -21,7 +21,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
     }
     let state = status.state().word();
     let word = toned(console, tone(&state), &state);
-    let state = match (state.as_str(), &status.state_reason) {
+    let state = match (state.as_str(), escape::text(&status.state_reason)) {
         (_, reason) if reason.is_empty() => word,
         ("degraded", reason) => {
             format!("{word}: {reason}; {} says why", console.verb(&ask.options(), "peers"))
@@ -42,7 +42,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
     };
     let some = |count: u64, which: &str| warning_if(count, &format!("{}, {which}", transactions(count)));
     let untrusted = format!("{} of signers that are not trusted here", status.quarantined);
-    let banned = format!("{}: {} says who", status.bans, console.verb(&ask.options(), "bans"));
+    let banned = format!("{}: {} lists them", status.bans, console.verb(&ask.options(), "bans"));
     let counted = |text: String| if status.restricted { String::new() } else { text };
     let lines = [
         ("name", escape::text(&status.name)),
@@ -172,22 +172,22 @@ fn disk(console: &Console<'_>, status: &Status) -> String {
     let found = transactions(status.damaged);
     let (tone, state) = match (status.damaged, status.damaged_missing) {
         (0, _) => return String::new(),
-        (_, 0) => (Tone::Warning, ", and none of them is known to be missing: check the disk".to_owned()),
-        (_, missing) => (Tone::Bad, format!("; not come again from other peers yet: {missing}")),
+        (_, 0) => (Tone::Warning, ", none is known to be missing: check the disk".to_owned()),
+        (_, missing) => (Tone::Bad, format!(", {missing} not yet restored from other peers")),
     };
-    toned(console, tone, &format!("{found} had changed on it{state}"))
+    toned(console, tone, &format!("{found} damaged{state}"))
 }
 
 fn transactions(count: u64) -> String {
     if count == 1 { "1 transaction".to_owned() } else { format!("{count} transactions") }
 }
 
-/// The age of the oldest transaction, if retention has removed older ones.
+/// The publication time of the oldest transaction, if retention has removed older ones.
 fn kept_since(status: &Status) -> String {
     let text = text::second;
     match (status.oldest_unix_ms, status.floor_unix_ms) {
         (_, 0) => String::new(),
-        (0, floor) => format!("{}, where retention stands; nothing is held", text(floor)),
+        (0, floor) => format!("{}; retention removed all transactions", text(floor)),
         (oldest, _) => format!("{}; retention removed what was older", text(oldest)),
     }
 }

@@ -304,7 +304,7 @@ fn what_has_no_effect_or_cannot_work_is_refused() {
     );
     check(
         "networkPolicy: {enabled: false, metricsFrom: [{podLabels: {a: b}}]}",
-        "spec.networkPolicy.metricsFrom: has no effect without spec.networkPolicy.enabled: take one of them away.",
+        "spec.networkPolicy.metricsFrom: has no effect without spec.networkPolicy.enabled: set that, or remove this field.",
     );
     check(
         "networkPolicy: {metricsFrom: [{}]}",

@@ -35,7 +35,7 @@ impl<K: Eq + Hash, V, const N: usize> Generations<K, V, N> {
         self.young.get_mut(key).or_else(|| self.old.get_mut(key))
     }
 
-    /// Adds a key. Returns whether that began a new generation, so that the one before the last is forgotten.
+    /// Adds a key that the map lacks. Returns whether that began a new generation, so that the one before the last is forgotten.
     pub(crate) fn insert(&mut self, key: K, value: V) -> bool {
         let is_full = self.young.len() >= N;
         if is_full {

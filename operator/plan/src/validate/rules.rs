@@ -49,7 +49,7 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let (scrapers, ports) = (!policy.metrics_from.is_empty(), !policy.open_ports.is_empty());
     for (field, is_set) in [("metricsFrom", scrapers), ("openPorts", ports)] {
         if is_set && !policy.enabled {
-            let message = "has no effect without spec.networkPolicy.enabled: take one of them away.";
+            let message = "has no effect without spec.networkPolicy.enabled: set that, or remove this field.";
             problems.push(Problem::new(format!("spec.networkPolicy.{field}"), message));
         }
     }

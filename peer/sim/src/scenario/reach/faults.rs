@@ -28,7 +28,7 @@ pub struct Faults {
     /// Share of peers behind a NAT: they dial and cannot be dialled (0 to 0.9)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.9))]
     pub nat: f64,
-    /// Share of the roster that each peer misses; such a share sees half as many rows, another twice as many (0 to 0.3)
+    /// Share of members unknown to each peer; also the share of peers that halve, and that double, the rows of the grid (0 to 0.3)
     #[arg(long, value_name = "SHARE", default_value_t = 0.0, value_parser = number(0.0, 0.3))]
     pub views: f64,
     /// Share of peers that accept transactions but relay none; half of them still announce transactions (0 to 0.9)
