@@ -84,7 +84,7 @@ pub(super) fn apply(
     }
     let Group { mut transactions, mut keys, mut applied, .. } = group;
     if applied.is_changed {
-        keys.sweep(now)?;
+        keys.sweep(now, operations.len())?;
         transactions.write_state()?;
     }
     let oldest = transactions.next_by_time(Bound::Unbounded)?;
@@ -113,7 +113,7 @@ pub(super) fn append_new(
         }
     }
     if let Some((_, now)) = operations.last() {
-        keys.sweep(*now)?;
+        keys.sweep(*now, operations.len())?;
     }
     transactions.write_state()
 }

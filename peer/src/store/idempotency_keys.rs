@@ -54,11 +54,11 @@ impl<'txn> IdempotencyKeys<'txn> {
         Ok(true)
     }
 
-    /// Removes the oldest expired keys, up to [`KEY_SWEEP_MAX`].
-    pub(super) fn sweep(&mut self, now: WallTime) -> Result<(), StorageError> {
+    /// Removes the oldest expired keys, up to [`KEY_SWEEP_MAX`] more than the `operations` of the group can have added.
+    pub(super) fn sweep(&mut self, now: WallTime, operations: usize) -> Result<(), StorageError> {
         let oldest_kept = (now.as_unix_ms() + 1).saturating_sub(self.key_age);
         let expired = self.times.extract_from_if((0, "")..(oldest_kept, ""), |_, ()| true)?;
-        for row in expired.take(KEY_SWEEP_MAX) {
+        for row in expired.take(operations + KEY_SWEEP_MAX) {
             self.keys.remove(row?.0.value().1)?;
         }
         Ok(())

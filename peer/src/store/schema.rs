@@ -162,7 +162,7 @@ pub(super) const INLINE_BYTES_MAX: usize = sorcha_peer_core::types::bounds::PUSH
 pub(super) const SEGMENT_BYTES: usize = 64 * 1024 - 256;
 /// Nodes of a chunk tree in one row: a proof reads one row of at most a page for each level.
 pub(super) const TREE_NODES_PER_ROW: usize = 120;
-/// Expired keys that one group removes (guess: short enough that no group waits for a long sweep).
+/// Expired keys that one group removes beyond one for each operation (guess: short enough that no group waits for a long sweep).
 pub(super) const KEY_SWEEP_MAX: usize = 256;
 /// Transactions that one step of retention removes (guess: some 10 ms, which other operations of the group wait).
 pub(super) const EXPIRE_MAX: u64 = 512;

@@ -192,9 +192,13 @@ impl Shared {
     pub(super) fn are_all_new(&self, operations: &[Operation]) -> Result<bool, DbError> {
         let backlog = self.backlog.lock();
         let mut writes = self.database.lock_writes();
-        let txn = writes.take()?;
+        let (has_earlier_groups, txn) = (writes.has_uncommitted(), writes.take()?);
         let are_all_new = backlog.are_all_new(&txn, operations, &self.damage, &self.ids)?;
-        writes.keep(txn);
+        if are_all_new || has_earlier_groups {
+            writes.keep(txn);
+        } else {
+            txn.abort()?;
+        }
         Ok(are_all_new)
     }
 

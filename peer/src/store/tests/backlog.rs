@@ -2,8 +2,10 @@
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use redb::{TableDefinition, TableHandle as _};
 
 use super::super::backlog::APPLY_FROM;
+use super::super::schema::OUTBOX;
 use super::durability::eventually;
 use super::*;
 
@@ -84,6 +86,22 @@ fn the_backlog_is_stored_once_after_the_database_was_reopened() {
 }
 
 #[test]
+fn a_backlog_that_fails_to_be_applied_is_replayed_from_the_journal() {
+    let store = store_with_backlog(&FaultyDisk::default());
+    let mut writes = store.shared.database.lock_writes();
+    let txn = writes.take().expect("open");
+    txn.delete_table(OUTBOX).expect("deleted");
+    txn.open_table(TableDefinition::<u8, u8>::new(OUTBOX.name())).expect("a table of the wrong type");
+    writes.keep(txn);
+    drop(writes);
+    let ids = [1, 2, 3].map(|number| small(number).0.id());
+    assert!(store.contains(&ids).is_err());
+    eventually(|| store.contains(&ids).inspect(|held| assert_eq!(*held, [true; 3])).is_ok());
+    assert_eq!(persist_with_key(&store, 4), Ok(4));
+    store.close();
+}
+
+#[test]
 fn every_answered_transaction_is_found_by_a_concurrent_reader_and_after_a_power_failure() {
     // More than the store needs to begin buffering ids.
     const COUNT: u64 = 2000;
@@ -113,9 +131,11 @@ fn every_answered_transaction_is_found_by_a_concurrent_reader_and_after_a_power_
     });
     let left = FaultyDisk::with_content(disk.after_power_failure(1));
     store.close();
-    let (store, recovered) = open_on(&left);
-    assert_eq!((recovered.transactions, recovered.outbox), (COUNT, COUNT));
-    (1..=COUNT).for_each(|number| assert_is_found(&store, number));
-    store.close();
-    assert_eq!([check_disk(&disk), check_disk(&left)].concat(), [""; 0]);
+    for disk in [left, disk] {
+        let (store, recovered) = open_on(&disk);
+        assert_eq!((recovered.transactions, recovered.outbox), (COUNT, COUNT));
+        (1..=COUNT).for_each(|number| assert_is_found(&store, number));
+        store.close();
+        assert_eq!(check_disk(&disk).first(), None);
+    }
 }
