@@ -169,11 +169,24 @@ impl Work {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            let keys: Vec<Key> = self.pods.keys().cloned().collect();
-            for key in keys {
-                // A failed step is retried at the next tick: a pod can be deleted during a step.
-                drop(self.step(&key));
+            self.step_pods();
+        }
+    }
+
+    /// Takes a step for each pod that starts or ends, then checks the others for a limited time, the most overdue first. On a busy
+    /// machine checking all takes many seconds, and the replacement of a pod would wait for that five times.
+    fn step_pods(&mut self) {
+        let mut pods: Vec<_> =
+            self.pods.iter().map(|(key, pod)| (pod.is_settled(), pod.look, key.clone())).collect();
+        pods.sort_unstable();
+        let (began, mut checks_end) = (Instant::now(), None);
+        for (is_settled, _, key) in pods {
+            let now = Instant::now();
+            if is_settled && now > *checks_end.get_or_insert(now + LOOK.max(now - began)) {
+                return;
             }
+            // A failed step is retried at the next tick: a pod can be deleted during a step.
+            drop(self.step(&key));
         }
     }
 
@@ -464,6 +477,12 @@ fn now() -> String {
 }
 
 impl Pod {
+    /// Whether it is neither starting nor ending.
+    fn is_settled(&self) -> bool {
+        matches!(self.told, Some(Told::Running { ready: true, .. } | Told::NoImage | Told::Unschedulable))
+            && !self.object["metadata"]["deletionTimestamp"].is_string()
+    }
+
     /// Builds a pod status in which all containers have this state and this last state.
     fn status(&mut self, ready: bool, state: &Value, last: &Value) -> Value {
         let runs = state["running"].is_object();

@@ -415,7 +415,8 @@ pub(crate) fn enrolled(space: &Space<'_>) -> anyhow::Result<Operator> {
     let before = json!({ "tls": { "delivery": "secret" } });
     network(space, 3, &before).with_context(|| operator.last_words())?;
     space.change("a", &json!({ "tls": { "delivery": "enrol" } }))?;
-    for pod in names(3) {
+    // In the order of the rollout, so that each step has its own timeout.
+    for pod in names(3).into_iter().rev() {
         let log = || read(&files(space, &pod).join("peer.log"));
         space.await_held("pods", &pod, |held| held.to_string().contains("sorcha-enrol")).with_context(log)?;
     }

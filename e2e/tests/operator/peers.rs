@@ -221,15 +221,11 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         let began = Instant::now();
         let used = in_use(space, &pods, |_| {
             space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
-            // Each step has its own timeout: on a busy machine one takes 40 s. Only `Ready` ends the last.
+            // Each step has its own timeout: on a busy machine one takes 40 s.
             let is_ready = |held: &Value| crate::space::told(held, "Ready", "True", None).is_some();
-            for updated in 1..=4 {
-                let has_reached = |held: &Value| {
-                    let pool = &held["status"]["pools"][0];
-                    is_ready(held)
-                        || pool["image"] == "sorcha-peer:2"
-                            && pool["updatedReplicas"].as_u64() >= Some(updated)
-                };
+            for last in (0..pods.len()).rev() {
+                let has_reached =
+                    |held: &Value| is_ready(held) || all_run(space, &pods[last..], "sorcha-peer:2");
                 let held = space.await_held("sorchapeernetworks", "a", has_reached);
                 if is_ready(&held.with_context(|| operator.last_words())?) {
                     break;
@@ -240,7 +236,7 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
                 all_run(space, &pods, "sorcha-peer:2"),
                 "ready before all pods run the new image"
             );
-            Ok(())
+            space.await_ready("a").with_context(|| operator.last_words())
         })?;
         let took = began.elapsed();
         let order = deleted(space, since);
