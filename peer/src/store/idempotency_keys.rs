@@ -54,7 +54,7 @@ impl<'txn> IdempotencyKeys<'txn> {
         Ok(true)
     }
 
-    /// Removes the oldest expired keys, up to [`KEY_SWEEP_MAX`] more than the `operations` of the group can have added.
+    /// Removes the oldest expired keys: at most one for each of the group's `operations`, plus [`KEY_SWEEP_MAX`].
     pub(super) fn sweep(&mut self, now: WallTime, operations: usize) -> Result<(), StorageError> {
         let oldest_kept = (now.as_unix_ms() + 1).saturating_sub(self.key_age);
         let expired = self.times.extract_from_if((0, "")..(oldest_kept, ""), |_, ()| true)?;

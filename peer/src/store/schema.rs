@@ -201,7 +201,7 @@ pub(super) const QUEUE_OPS_MAX: usize = 16_384;
 /// Bytes that wait for the writer; while they do, further operations are refused (guess). The size of the new operation does not count:
 /// a large body that is refused has to be fetched from other peers again.
 pub(super) const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Operations in one group, so that a backlog of transactions with bodies of 1 KiB passes through the journal.
+/// Operations in one group, so that a long queue of transactions with bodies of 1 KiB passes through the journal.
 pub(super) const GROUP_OPS_MAX: usize = 448;
 /// Bytes in one group, not counting one larger body (guess: within the smallest useful cache).
 pub(super) const GROUP_BYTES_MAX: usize = 16 * 1024 * 1024;

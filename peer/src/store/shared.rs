@@ -54,7 +54,7 @@ pub(super) struct Shared {
     pub(super) clock: Box<dyn Fn() -> WallTime + Send + Sync>,
     /// Lifetime of an idempotency key, ms.
     pub(super) key_age: u64,
-    /// Locked before the right to write to `database`.
+    /// Transactions that are durable in the journal, and not yet in `database`. Lock this before `database.lock_writes`.
     pub(super) backlog: Mutex<Backlog>,
     pub(super) database: DatabaseSlot,
     pub(super) ids: IdBuffer,

@@ -2,6 +2,8 @@
 //! groups become durable in the journal, a write-ahead log; the others by a synced commit of the database. From time to time a checkpoint
 //! syncs the database, which frees the journal. After an error of the disk the writer reopens the database; while the disk is nearly full
 //! it refuses transactions.
+//!
+//! Groups of small, new transactions are answered before the database has them. They wait in the backlog, and are applied together.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -165,6 +167,7 @@ impl Writer {
         if group.is_in_backlog && self.backlog_len < backlog::APPLY_FROM {
             return;
         }
+        // The sweep applies the backlog first.
         self.backlog_len = 0;
         if let Err(error) = catch_panic(|| self.shared.sweep_ids(group.totals.state.head, Instant::now())) {
             // Where it does not open, the next group is refused.
