@@ -12,7 +12,7 @@ use rand::Rng;
 use super::push::Target;
 use super::seeding::Seeding;
 use super::send::is_neighbour;
-use super::swarm::Swarm;
+use super::swarm::{Distance, Swarm};
 use super::{Dissemination, announce};
 use crate::chunk_set::ChunkSet;
 use crate::context::Context;
@@ -32,6 +32,11 @@ const SEEDS_MAX: usize = 64;
 /// Rounds of offers in one mean one-way delay, and the shortest round. Guess: waiting for a round adds little to a hop of three delays.
 const ROUNDS_PER_DELAY: u32 = 6;
 const ROUND_MIN: Duration = Duration::from_millis(5);
+/// A neighbour is far if its round trip is this many times the mean (simulated: 1.1 to 1.35 do equally well).
+const FAR_FROM: f64 = 1.2;
+/// For how many mean round trips near neighbours are preferred: about as long as 4 MiB take at 100 Mbit/s. A longer transfer needs the
+/// lines of all neighbours.
+const NEAR_FIRST_ROUND_TRIPS: u32 = 10;
 
 /// Whether this peer and the remote one exchange the chunks of a transaction.
 fn exchanges(session: &Session, header: &Header, ctx: &Context) -> bool {
@@ -48,6 +53,15 @@ fn round_interval(links: &Links) -> Duration {
     (links.mean_delay() / ROUNDS_PER_DELAY).max(ROUND_MIN)
 }
 
+/// A neighbour without a measured round trip counts as far.
+fn distance(session: &Session, links: &Links) -> Distance {
+    let mean = 2 * links.mean_delay();
+    match session.rtt.smoothed() {
+        Some(round_trip) if round_trip <= mean.mul_f64(FAR_FROM) => Distance::Near,
+        _ => Distance::Far { wait_max: mean * NEAR_FIRST_ROUND_TRIPS },
+    }
+}
+
 /// Requests chunks from one neighbour, as far as its window allows.
 fn request(swarm: &mut Swarm, envelope: &Envelope, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
     // The neighbour may have been removed from the private register since its offer.
@@ -56,7 +70,8 @@ fn request(swarm: &mut Swarm, envelope: &Envelope, peer: &PeerId, links: &mut Li
         return swarm.remove(peer);
     };
     let link = session.link;
-    for run in swarm.choose_requests(peer, ctx.now.time).chunk_by(|one, next| one + 1 == *next) {
+    let chosen = swarm.choose_requests(peer, distance(session, links), ctx.now.time);
+    for run in chosen.chunk_by(|one, next| one + 1 == *next) {
         let request = Message::ChunkRequest { id: envelope.id(), first: run[0], count: run.len() as u32 };
         links.send(link, SendPriority::Control, request, ctx);
     }
@@ -223,7 +238,7 @@ fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Co
                 .rtt
                 .answer()
                 .as_micros()
-                .saturating_pow(2)
+                .saturating_pow(4)
                 .saturating_mul(ctx.rng.random::<u16>().into());
             (session.peer.id != header.origin, lot)
         });

@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use super::swarm::{CHUNK_WAIT_MIN, OVERDUE_MIN, WINDOW_CHUNKS};
 use crate::chunk_set::ChunkSet;
+use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{PeerId, Time};
 
 /// How often the chunks that have not spread are handed out again. After that the receivers ask the origin. Guess.
 const REPEATS_MAX: u8 = 4;
-/// Chunks that a seed is sent before it has confirmed any; it buffers `CHUNKS_PUSHED_MAX` while it verifies the header. More would
-/// wait for the slowest seeds (simulated).
-const FIRST_CHUNKS: usize = 3;
+/// Chunks that each seed of the nearer half is sent before it has confirmed any: as many as it buffers while it verifies the header.
+const FIRST_CHUNKS_NEAR: usize = CHUNKS_PUSHED_MAX as usize;
+/// The same for the farther half. In TCP's slow start a third chunk would take one more of their long round trips.
+const FIRST_CHUNKS_FAR: usize = 2;
 /// One-way delays without progress that end a pass. Passing a chunk on takes four: offer, request, chunk, and the offer to the origin.
 const STALLED_DELAYS: u32 = 5;
 
@@ -50,6 +52,7 @@ pub(super) struct Seeding {
 }
 
 impl Seeding {
+    /// `seeds`: the nearest first.
     pub(super) fn new(count: u32, seeds: &[PeerId], now: Time) -> Self {
         Self {
             seeds: seeds.iter().map(|peer| Seed { peer: *peer, ..Seed::default() }).collect(),
@@ -65,10 +68,12 @@ impl Seeding {
     /// The chunks to send now, dealt round-robin to the seeds whose windows have room. No seed is handed a chunk twice.
     pub(super) fn hand_out(&mut self) -> Vec<(PeerId, u32)> {
         let (is_first, is_any_proven) = (self.repeats == 0, self.seeds.iter().any(|seed| seed.passes_on));
+        let near_count = self.seeds.len().div_ceil(2);
         let mut handed = Vec::new();
         loop {
             let before = handed.len();
-            for seed in &mut self.seeds {
+            for (rank, seed) in self.seeds.iter_mut().enumerate() {
+                let first_chunks = if rank < near_count { FIRST_CHUNKS_NEAR } else { FIRST_CHUNKS_FAR };
                 let flying = seed.unconfirmed.len();
                 let is_chosen = if is_first {
                     seed.confirmed + flying < self.share
@@ -76,7 +81,7 @@ impl Seeding {
                     seed.passes_on || !is_any_proven
                 };
                 if is_chosen
-                    && flying < (FIRST_CHUNKS + seed.confirmed).min(WINDOW_CHUNKS)
+                    && flying < (first_chunks + seed.confirmed).min(WINDOW_CHUNKS)
                     && let Some(at) = self.waiting.iter().position(|index| !seed.handed.contains(*index))
                     && let Some(index) = self.waiting.remove(at)
                 {
@@ -160,7 +165,11 @@ mod tests {
     fn a_false_offer_does_not_end_the_first_pass_and_silence_ends_all() {
         let seeds = ["one", "other"].map(PeerId::of_uri);
         let mut seeding = Seeding::new(100, &seeds, Time::ZERO);
-        assert_eq!(seeding.hand_out().len(), 2 * FIRST_CHUNKS);
+        let handed = seeding.hand_out();
+        assert_eq!(
+            seeds.map(|seed| chunks_of(&handed, seed).iter().count()),
+            [FIRST_CHUNKS_NEAR, FIRST_CHUNKS_FAR]
+        );
         seeding.add_offer(PeerId::of_uri("liar"), &(0..200).collect(), Time::ZERO);
         let passes =
             (0..100).take_while(|number| seeding.repair(DELAY, Time::ZERO + CHUNK_WAIT_MIN * *number));

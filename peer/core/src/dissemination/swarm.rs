@@ -12,6 +12,8 @@ use crate::types::{PeerId, Time};
 
 /// Most outstanding chunks per neighbour: 512 KiB fill 40 Mbit/s at 100 ms of round trip.
 pub(super) const WINDOW_CHUNKS: usize = 32;
+/// Chunks in the first request to a neighbour. One chunk exceeds TCP's initial window (RFC 6928), and two take no more round trips.
+const FIRST_REQUEST_CHUNKS: usize = 2;
 /// Outstanding chunks of all neighbours together: 4 MiB fill 100 Mbit/s at 330 ms.
 const ASKED_MAX: usize = 256;
 /// Neighbours whose offers are kept; a peer in the largest network has about 400 links.
@@ -22,6 +24,11 @@ const CANDIDATES_MAX: usize = 256;
 pub(super) const CHUNK_WAIT_MIN: Duration = Duration::from_secs(2);
 /// Shortest timeout otherwise, however short the delays are: covers a busy processor or disk. Guess.
 pub(super) const OVERDUE_MIN: Duration = Duration::from_millis(100);
+/// A chunk is overdue after this many times the usual latency (simulated: 3 saves up to 6 % of the copies, but takes a seventh longer
+/// where peers withhold).
+const OVERDUE_LATENCIES: u32 = 2;
+/// A chunk that takes less than this longer than the fastest from its neighbour shows that the line has room (simulated).
+const PROMPT_BELOW: Duration = Duration::from_millis(30);
 /// A chunk that takes this much longer than the fastest from its neighbour has waited in a queue. Guess: about a round trip of a WAN,
 /// which a chunk may wait for TCP's window.
 const QUEUED_FROM: Duration = Duration::from_millis(100);
@@ -31,9 +38,20 @@ const OFFERS_PER_ROUND: usize = 6;
 /// the bitmaps of the largest bodies below a tenth of their traffic.
 const CHUNKS_PER_PAUSE: u32 = 1024;
 
+/// How a neighbour's round-trip time compares with that of the others.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Distance {
+    #[default]
+    Near,
+    /// Its chunks would arrive last, and near neighbours will soon have them too. So it is not asked while a near one is, until the swarm
+    /// is `wait_max` old.
+    Far { wait_max: Duration },
+}
+
 #[derive(Debug, Default)]
 struct Neighbour {
     has: ChunkSet,
+    distance: Distance,
     /// How many chunks may be outstanding; 0 counts as 1. Grows by one with each prompt chunk, just behind TCP's own window, so that
     /// requests and offers do not wait behind chunks.
     window: usize,
@@ -50,9 +68,18 @@ struct Neighbour {
 impl Neighbour {
     fn adapt_window(&mut self, took: Duration) {
         let fastest = *self.fastest.insert(self.fastest.map_or(took, |fastest| fastest.min(took)));
-        let is_queued = took > fastest + QUEUED_FROM;
-        self.window =
-            if is_queued { self.window.saturating_sub(1) } else { (self.window + 1).min(WINDOW_CHUNKS) };
+        if took > fastest + QUEUED_FROM {
+            self.window = self.window.saturating_sub(1);
+        } else if took < fastest + PROMPT_BELOW {
+            self.window = (self.window + 1).min(WINDOW_CHUNKS);
+        }
+    }
+
+    /// How many more chunks may be requested now.
+    fn room(&self) -> usize {
+        let is_untried = self.fastest.is_none() && !self.is_late;
+        let window = if is_untried { FIRST_REQUEST_CHUNKS } else { self.window.max(1) };
+        window.saturating_sub(self.asked)
     }
 }
 
@@ -69,6 +96,7 @@ pub(super) struct Swarm {
     neighbours: BTreeMap<PeerId, Neighbour>,
     /// Smoothed time from a request to its chunk.
     latency: Option<Duration>,
+    began: Time,
     /// When the swarm began, or last delivered a chunk.
     progress: Time,
     /// Rounds and new chunks since the last offers; `None` if all neighbours know of every chunk.
@@ -86,6 +114,7 @@ impl Swarm {
             held_count,
             open,
             offers: vec![0; count as usize],
+            began: now,
             progress: now,
             salt,
             ..Self::default()
@@ -159,9 +188,16 @@ impl Swarm {
     }
 
     /// Chooses the chunks to request from a neighbour now, the rarest first.
-    pub(super) fn choose_requests(&mut self, peer: &PeerId, now: Time) -> Vec<u32> {
+    pub(super) fn choose_requests(&mut self, peer: &PeerId, distance: Distance, now: Time) -> Vec<u32> {
+        if let Distance::Far { wait_max } = distance
+            && now < self.began + wait_max
+            && self.neighbours.values().any(|other| other.distance == Distance::Near && other.asked > 0)
+        {
+            return Vec::new();
+        }
         let Some(neighbour) = self.neighbours.get_mut(peer) else { return Vec::new() };
-        let room = neighbour.window.max(1).saturating_sub(neighbour.asked).min(ASKED_MAX - self.asked.len());
+        neighbour.distance = distance;
+        let room = neighbour.room().min(ASKED_MAX - self.asked.len());
         if room == 0 {
             return Vec::new();
         }
@@ -179,7 +215,8 @@ impl Swarm {
 
     /// Reopens the chunks whose neighbour has delivered nothing for too long. The timeout is short only if another neighbour has the chunk.
     pub(super) fn expire(&mut self, now: Time) {
-        let short = self.latency.map_or(CHUNK_WAIT_MIN, |latency| (latency * 2).max(OVERDUE_MIN));
+        let short =
+            self.latency.map_or(CHUNK_WAIT_MIN, |latency| (latency * OVERDUE_LATENCIES).max(OVERDUE_MIN));
         self.asked.retain(|index, (peer, at)| {
             let Some(neighbour) = self.neighbours.get_mut(peer) else { return false };
             let wait = if self.offers[*index as usize] > 1 { short } else { short.max(CHUNK_WAIT_MIN) };
@@ -218,6 +255,7 @@ fn entry(neighbours: &mut BTreeMap<PeerId, Neighbour>, peer: PeerId) -> Option<&
 
 #[cfg(test)]
 mod tests {
+    use super::Distance::{Far, Near};
     use super::*;
 
     fn at(ms: u64) -> Time {
@@ -235,33 +273,49 @@ mod tests {
     #[test]
     fn the_rarest_chunk_is_requested_first_and_an_overdue_one_from_another_neighbour() {
         let [good, silent] = ["good", "silent"].map(PeerId::of_uri);
-        let mut swarm = swarm(2, &[(good, 0..900), (silent, 0..1)]);
+        let mut swarm = swarm(3, &[(good, 0..900), (silent, 0..1)]);
         assert_eq!(
-            (swarm.choose_requests(&good, at(0)), swarm.choose_requests(&silent, at(0))),
-            (vec![1], vec![0])
+            (swarm.choose_requests(&good, Near, at(0)), swarm.choose_requests(&silent, Near, at(0))),
+            (vec![1, 2], vec![0])
         );
         swarm.add_chunk(1, &good, at(100));
+        swarm.add_chunk(2, &good, at(100));
         swarm.expire(at(199));
         assert_eq!(swarm.sources().count(), 0);
         swarm.expire(at(200));
         assert_eq!(swarm.sources().min(), Some((false, good)));
-        assert_eq!(swarm.choose_requests(&good, at(200)), [0]);
+        assert_eq!(swarm.choose_requests(&good, Near, at(200)), [0]);
+    }
+
+    #[test]
+    fn a_far_neighbour_is_asked_once_the_near_ones_are_idle_or_take_too_long() {
+        let [near, far] = ["near", "far"].map(PeerId::of_uri);
+        let distance = Far { wait_max: Duration::from_secs(1) };
+        let [mut idle, mut slow] = [(); 2].map(|()| {
+            let mut swarm = swarm(2, &[(near, 0..1), (far, 0..2)]);
+            assert_eq!(swarm.choose_requests(&near, Near, at(0)), [0]);
+            assert!(swarm.choose_requests(&far, distance, at(40)).is_empty());
+            swarm
+        });
+        idle.add_chunk(0, &near, at(50));
+        assert_eq!(idle.choose_requests(&far, distance, at(50)), [1]);
+        assert_eq!(slow.choose_requests(&far, distance, at(1000)), [1]);
     }
 
     #[test]
     fn a_window_grows_until_chunks_queue_up() {
         let peer = PeerId::of_uri("peer");
         let (mut swarm, mut now) = (swarm(1000, &[(peer, 0..1000)]), 0);
-        let windows = [50, 50, 50, 50, 50, 50, 50, 50, 500].map(|took| {
-            let asked = swarm.choose_requests(&peer, at(now));
+        let windows = [50, 50, 100, 50, 50, 50, 50, 50, 500].map(|took| {
+            let asked = swarm.choose_requests(&peer, Near, at(now));
             now += took;
             for index in &asked {
                 swarm.add_chunk(*index, &peer, at(now));
             }
             asked.len()
         });
-        assert_eq!(windows, [1, 1, 2, 4, 8, 16, 32, 32, 32]);
-        assert_eq!(swarm.choose_requests(&peer, at(now)).len(), 1);
+        assert_eq!(windows, [2, 2, 4, 4, 8, 16, 32, 32, 32]);
+        assert_eq!(swarm.choose_requests(&peer, Near, at(now)).len(), 1);
     }
 
     #[test]
@@ -278,7 +332,7 @@ mod tests {
     fn neighbours_and_requests_are_bounded() {
         let peers: Vec<_> = (0..600).map(|number| (PeerId::of_uri(&number.to_string()), 0..1000)).collect();
         let mut swarm = swarm(1000, &peers);
-        let asked: usize = peers.iter().map(|(peer, _)| swarm.choose_requests(peer, at(0)).len()).sum();
+        let asked: usize = peers.iter().map(|(peer, _)| swarm.choose_requests(peer, Near, at(0)).len()).sum();
         assert_eq!((swarm.neighbours.len(), asked), (NEIGHBOURS_MAX, ASKED_MAX));
     }
 }

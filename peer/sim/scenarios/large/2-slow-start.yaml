@@ -1,5 +1,5 @@
-# The bodies are so far apart that every connection begins with TCP's initial window. The cells of 20 and 100 peers miss the
-# targets of docs/internals/benchmarks.md; their bars keep what is reached.
+# The bodies are so far apart that every connection begins with TCP's initial window. The cell of 20 peers misses the
+# target of docs/internals/benchmarks.md; its bar keeps what is reached.
 name: 4 MiB, slow start
 peers: [20, 100, 1000]
 delayMs: [60]
@@ -14,6 +14,6 @@ seeds: 1
 warmStart: true
 bars:
 - { reach3S: 1.0, copies: 1.15, originCopies: 1.3 }
-- { peers: [20], p95Ms: 1300 }
-- { peers: [100], p95Ms: 1500 }
+- { peers: [20], p95Ms: 1125 }
+- { peers: [100], p95Ms: 1250 }
 - { peers: [1000], p95Ms: 1500 }
