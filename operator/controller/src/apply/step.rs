@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::{ApplyError, Executor};
-use crate::observe::{CachedClaim, has_served};
+use crate::observe::{CachedClaim, has_served, read_answer};
 
 /// Longest wait for the deletion of a StatefulSet. Its controller needs milliseconds to orphan the pods (a guess).
 pub(super) const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,8 +64,10 @@ impl Executor<'_> {
         info!(network = %self.key, claim, %change, "{verb}");
         let namespace = &self.key.namespace;
         let changed = self.objects.merge(Kind::PersistentVolumeClaim, namespace, claim, change).await;
-        if none_if_status(404, changed)?.is_some() {
-            self.cache.change_claim(self.key, claim, record);
+        if let Some(live) = none_if_status(404, changed)?
+            && let Some(response) = read_answer(Kind::PersistentVolumeClaim, &live)
+        {
+            self.cache.change_claim(self.key, claim, response, record);
         }
         Ok(())
     }

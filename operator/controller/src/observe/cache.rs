@@ -31,6 +31,10 @@ pub(crate) struct CachedObject {
     /// A watch has reported the object, so it will also report its removal. An object that is known only from an API response may have
     /// been removed before that response arrived.
     is_watched: bool,
+    /// This version came in an API response, and the watch may still report older ones.
+    is_ahead_of_watch: bool,
+    /// An API response has brought a status that no reconcile has read. The watch's event for it must cause one.
+    has_unread_status: bool,
     pub(super) content: Content,
 }
 
@@ -87,6 +91,8 @@ impl CachedObject {
             version: version(metadata),
             verified: None,
             is_watched: false,
+            is_ahead_of_watch: true,
+            has_unread_status: false,
             content,
         }
     }
@@ -97,6 +103,15 @@ impl CachedObject {
             (Ok(this), Ok(than)) => this > than,
             _ => false,
         }
+    }
+
+    /// Takes the content and resource version of an API response that is not older than this object.
+    fn take_response(&mut self, response: Self) {
+        if let (Content::Set(before), Content::Set(set)) = (&self.content, &response.content) {
+            self.has_unread_status |= set.is_settled && !set.has_same_status(before);
+        }
+        self.is_ahead_of_watch |= response.is_newer(self);
+        (self.resource_version, self.content) = (response.resource_version, response.content);
     }
 
     /// Whether the object matched some plan at this version.
@@ -152,7 +167,7 @@ pub(crate) struct Cache {
 impl Cache {
     /// Adds or replaces an object that a watch has reported. Returns whether the network must be reconciled.
     pub(super) fn update(&self, key: &NetworkRef, kind: Kind, name: &str, mut seen: CachedObject) -> bool {
-        seen.is_watched = true;
+        (seen.is_watched, seen.is_ahead_of_watch) = (true, false);
         let mut networks = self.networks.lock();
         let objects = &mut networks.entry(key.clone()).or_default().0;
         let place = (kind, Box::from(name));
@@ -161,15 +176,15 @@ impl Cache {
             return true;
         };
         let is_known = match (&before.content, &seen.content) {
-            // The cache already has a newer version from an API response.
-            (Content::Set(_), _) if before.is_newer(&seen) => return false,
+            (Content::Set(_) | Content::Claim(_), _)
+                if before.is_ahead_of_watch && before.is_newer(&seen) =>
+            {
+                return false;
+            }
+            _ if before.has_unread_status => false,
             (Content::Pod(_) | Content::Claim(_), content) => before.content == *content,
             // The operator's own writes need no reconcile, but the StatefulSet controller's reaction to them does.
-            (Content::Set(before), Content::Set(set))
-                if before.is_settled != set.is_settled || before.update_revision != set.update_revision =>
-            {
-                false
-            }
+            (Content::Set(before), Content::Set(set)) if !set.has_same_status(before) => false,
             _ => before.version == seen.version || before.was_verified_at(seen.version),
         };
         seen.verified.clone_from(&before.verified);
@@ -218,13 +233,22 @@ impl Cache {
         self.networks.lock().get(key)?.0.get(&(kind, name.into())).cloned()
     }
 
-    /// Records a change of a claim before the watch reports it.
-    pub(crate) fn change_claim(&self, key: &NetworkRef, name: &str, change: impl FnOnce(&mut CachedClaim)) {
+    /// Records the operator's change of a claim before the watch reports it. `response` is the API server's answer to that change.
+    pub(crate) fn change_claim(
+        &self,
+        key: &NetworkRef,
+        name: &str,
+        response: CachedObject,
+        change: impl FnOnce(&mut CachedClaim),
+    ) {
         let mut networks = self.networks.lock();
         let objects = networks.get_mut(key).map(|network| &mut network.0);
-        let claim = objects.and_then(|it| it.get_mut(&(Kind::PersistentVolumeClaim, name.into())));
-        if let Some(CachedObject { content: Content::Claim(claim), .. }) = claim {
-            change(claim);
+        let cached = objects.and_then(|it| it.get_mut(&(Kind::PersistentVolumeClaim, name.into())));
+        if let Some(cached) = cached.filter(|it| it.uid == response.uid && !it.is_newer(&response))
+            && let Content::Claim(mut claim) = cached.content.clone()
+        {
+            change(&mut claim);
+            cached.take_response(CachedObject { content: Content::Claim(claim), ..response });
         }
     }
 
@@ -243,7 +267,11 @@ impl Cache {
         match objects.get_mut(&(kind, name.into())).filter(|before| before.uid == seen.uid) {
             // A watch has already reported a newer version.
             Some(newer) if newer.is_newer(&seen) => newer.verified = seen.verified,
-            Some(before) => *before = CachedObject { is_watched: before.is_watched, ..seen },
+            Some(before) => {
+                (before.version, before.verified, before.controller) =
+                    (seen.version, seen.verified.take(), seen.controller.take());
+                before.take_response(seen);
+            }
             None => _ = objects.insert((kind, name.into()), seen),
         }
     }
@@ -263,7 +291,7 @@ impl Cache {
                     (Content::Set(before), Content::Set(set)) => !set.has_same_spec(before),
                     _ => false,
                 };
-                before.content = seen.content;
+                before.take_response(seen);
                 has_changed
             }
             _ => {
@@ -275,9 +303,96 @@ impl Cache {
 }
 
 impl CachedSet {
+    fn has_same_status(&self, other: &Self) -> bool {
+        (self.is_settled, &self.update_revision) == (other.is_settled, &other.update_revision)
+    }
+
     /// Whether all but the status is equal.
     fn has_same_spec(&self, other: &Self) -> bool {
         (self.replicas, self.stopped) == (other.replicas, other.stopped)
             && (&self.rendered, &self.immutable) == (&other.rendered, &other.immutable)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAME: &str = "ledger-0";
+    const CLAIM: Kind = Kind::PersistentVolumeClaim;
+
+    fn empty_cache() -> (Cache, NetworkRef) {
+        (Cache::default(), NetworkRef { namespace: "default".into(), network: "ledger".into() })
+    }
+
+    fn object(uid: &str, resource_version: u32, content: Content) -> CachedObject {
+        let (uid, resource_version) = (Some(uid.into()), Some(resource_version.to_string()));
+        CachedObject::new(
+            &ObjectMeta { uid, resource_version, generation: Some(1), ..ObjectMeta::default() },
+            content,
+        )
+    }
+
+    fn set(resource_version: u32, is_settled: bool) -> CachedObject {
+        let set = CachedSet {
+            pool: "peers".into(),
+            replicas: 3,
+            stopped: 0,
+            is_settled,
+            update_revision: None,
+            rendered: None,
+            immutable: "".into(),
+        };
+        object("uid", resource_version, Content::Set(set.into()))
+    }
+
+    fn claim(is_handed_over: bool) -> Content {
+        let claim = ObservedClaim { is_handed_over, ..ObservedClaim::default() };
+        Content::Claim(CachedClaim { claim, class: None, is_unprotected: false }.into())
+    }
+
+    /// Records the response to marking the claim as handed over, at resource version 5.
+    fn mark_claim(cache: &Cache, key: &NetworkRef) {
+        cache.change_claim(key, NAME, object("uid", 5, Content::Metadata), |it| {
+            it.claim.is_handed_over = true
+        });
+    }
+
+    #[test]
+    fn a_late_response_marks_neither_a_newer_version_of_a_claim_nor_its_successor() {
+        for uid in ["uid", "successor"] {
+            let (cache, key) = empty_cache();
+            cache.update(&key, CLAIM, NAME, object(uid, 6, claim(false)));
+            mark_claim(&cache, &key);
+            assert_eq!(cache.object(&key, CLAIM, NAME).map(|it| it.content), Some(claim(false)), "{uid}");
+        }
+    }
+
+    #[test]
+    fn a_late_watch_event_does_not_undo_the_change_of_a_claim() {
+        let (cache, key) = empty_cache();
+        cache.update(&key, CLAIM, NAME, object("uid", 3, claim(false)));
+        mark_claim(&cache, &key);
+        assert!(!cache.update(&key, CLAIM, NAME, object("uid", 4, claim(false))));
+        assert!(!cache.update(&key, CLAIM, NAME, object("uid", 5, claim(true))));
+        assert!(cache.update(&key, CLAIM, NAME, object("uid", 6, claim(false))));
+    }
+
+    #[test]
+    fn a_status_that_a_response_brings_before_the_watch_causes_one_reconcile() {
+        let (cache, key) = empty_cache();
+        cache.update(&key, Kind::StatefulSet, NAME, set(1, false));
+        assert!(!cache.update_set(&key, NAME, set(2, true)));
+        cache.set_verified(&key, Kind::StatefulSet, NAME, set(2, true), "digest");
+        assert!(cache.update(&key, Kind::StatefulSet, NAME, set(2, true)));
+        assert!(!cache.update(&key, Kind::StatefulSet, NAME, set(3, true)));
+    }
+
+    #[test]
+    fn the_watch_may_go_back_to_an_older_version_as_after_a_restore_of_etcd() {
+        let (cache, key) = empty_cache();
+        cache.update(&key, Kind::StatefulSet, NAME, set(9, true));
+        cache.set_verified(&key, Kind::StatefulSet, NAME, set(9, true), "digest");
+        assert!(cache.update(&key, Kind::StatefulSet, NAME, set(2, false)));
     }
 }
