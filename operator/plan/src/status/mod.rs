@@ -14,7 +14,7 @@ use crate::model::delivery;
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
-use crate::model::observed::ObservedNetwork;
+use crate::model::observed::{ObservedNetwork, ObservedPool};
 use crate::names;
 use crate::plan::NetworkPlan;
 use crate::wording::{count_peers, without_full_stop};
@@ -86,6 +86,11 @@ pub fn status_invalid(
     }
 }
 
+/// Whether Kubernetes has yet to process a change of the pool's StatefulSet. Its outdated pods are not known until then.
+fn has_just_changed(pool: &ObservedPool) -> bool {
+    pool.uid.is_some() && !pool.is_settled
+}
+
 struct Report<'a> {
     network: &'a Validated,
     observed: &'a ObservedNetwork,
@@ -107,9 +112,8 @@ impl Report<'_> {
         (self.members.wanted().count(), self.members.wanted().filter(runs).count())
     }
 
-    /// Whether a StatefulSet has just changed, so that its outdated pods are not known yet.
     fn is_unsettled(&self) -> bool {
-        self.observed.pools.values().any(|pool| pool.uid.is_some() && !pool.is_settled)
+        self.observed.pools.values().any(has_just_changed)
     }
 
     fn ready(&self) -> Verdict {
@@ -236,12 +240,15 @@ impl Report<'_> {
             let pods = || members.iter().filter_map(|member| member.pod);
             let set = plan.objects.pools.iter().find(|pool| pool.pool == name).map(|pool| &pool.stateful_set);
             let image = set.and_then(image_of).or_else(|| pods().find_map(|pod| pod.image.clone()));
+            let is_known = !self.observed.pools.get(name).is_some_and(has_just_changed);
             PoolStatus {
                 name: name.to_owned(),
                 wanted: i32::try_from(wanted).unwrap_or(i32::MAX),
                 replicas: count(members.len()),
                 ready_replicas: count(pods().filter(|pod| pod.is_ready).count()),
-                updated_replicas: count(members.iter().filter(|member| !member.is_outdated).count()),
+                updated_replicas: count(
+                    members.iter().filter(|member| is_known && !member.is_outdated).count(),
+                ),
                 image,
             }
         });

@@ -42,7 +42,7 @@ pub(crate) struct Cluster {
     pub(crate) faults: Faults,
     /// Pods that a rollout has replaced.
     pub(crate) replaced: Vec<String>,
-    status: Option<SorchaPeerNetworkStatus>,
+    pub(crate) status: Option<SorchaPeerNetworkStatus>,
     said: String,
     pods_made: u32,
     start_ms: i64,

@@ -138,6 +138,7 @@ fn a_revision_that_its_controller_has_not_seen_replaces_nobody() {
     cluster.tick();
     let told = [cluster.condition("Ready"), cluster.condition("Progressing")];
     assert_eq!(told.map(|(holds, _)| holds), ["False", "True"]);
+    assert_eq!(cluster.status.expect("it was planned").pools[0].updated_replicas, 0);
 }
 
 /// Simulates unreachable nodes: the peers are not ready and do not answer, but their last known status is running.
