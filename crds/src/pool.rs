@@ -197,7 +197,7 @@ pub enum SpreadRule {
 /// A taint that peers tolerate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("self.operator != 'Exists' || !has(self.value)")
+#[x_kube(validation = Rule::new("self.operator != 'Exists' || !has(self.value) || size(self.value) == 0")
     .message("value has no effect with operator Exists: take it away, or write operator Equal."))]
 #[x_kube(validation = Rule::new("has(self.key) || self.operator == 'Exists'")
     .message("key is missing; without one, write operator Exists, which tolerates every taint."))]

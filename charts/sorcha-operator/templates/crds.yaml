@@ -548,7 +548,7 @@ spec:
                       type: object
                       x-kubernetes-validations:
                       - message: "value has no effect with operator Exists: take it away, or write operator Equal."
-                        rule: self.operator != 'Exists' || !has(self.value)
+                        rule: self.operator != 'Exists' || !has(self.value) || size(self.value) == 0
                       - message: key is missing; without one, write operator Exists, which tolerates every taint.
                         rule: has(self.key) || self.operator == 'Exists'
                       - message: tolerationSeconds needs effect NoExecute.
@@ -713,7 +713,7 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - message: "value has no effect with operator Exists: take it away, or write operator Equal."
-                              rule: self.operator != 'Exists' || !has(self.value)
+                              rule: self.operator != 'Exists' || !has(self.value) || size(self.value) == 0
                             - message: key is missing; without one, write operator Exists, which tolerates every taint.
                               rule: has(self.key) || self.operator == 'Exists'
                             - message: tolerationSeconds needs effect NoExecute.

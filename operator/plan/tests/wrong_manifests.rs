@@ -336,3 +336,10 @@ fn all_that_is_wrong_is_said_at_once() {
     let fields: Vec<&str> = told.lines().filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(fields, ["metadata.name", "spec.replicas", "spec.shutdown.deadline", "spec.site"]);
 }
+
+#[test]
+fn an_empty_value_beside_operator_exists_is_accepted_as_in_a_pod() {
+    let spec = "{placement: {tolerations: [{key: a, operator: Exists, value: ''}]}}";
+    let text = format!("apiVersion: {API_VERSION}\nkind: {KIND}\nmetadata: {{name: test}}\nspec: {spec}\n");
+    validate(&load(&text).expect("it loads")).expect("it is valid");
+}

@@ -64,7 +64,7 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
 
 fn toleration_problem(toleration: &Toleration) -> Option<&'static str> {
     let exists = toleration.operator == TolerationOperator::Exists;
-    if exists && toleration.value.is_some() {
+    if exists && toleration.value.as_ref().is_some_and(|value| !value.is_empty()) {
         Some("has a value, which has no effect with operator Exists: take it away, or write operator Equal.")
     } else if !exists && toleration.key.is_none() {
         Some("has no key: give one, or write operator Exists, which tolerates every taint.")
