@@ -354,7 +354,7 @@ mod tests {
     /// Records the response to marking the claim as handed over, at resource version 5.
     fn mark_claim(cache: &Cache, key: &NetworkRef) {
         cache.change_claim(key, NAME, object("uid", 5, Content::Metadata), |it| {
-            it.claim.is_handed_over = true
+            it.claim.is_handed_over = true;
         });
     }
 

@@ -234,6 +234,7 @@ fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Co
         let mut neighbours: Vec<&Session> =
             links.standing().filter(|session| exchanges(session, header, ctx)).collect();
         neighbours.sort_by_cached_key(|session| {
+            // The fourth power favours near neighbours strongly, because far ones seldom request what they are offered.
             let lot = session
                 .rtt
                 .answer()

@@ -27,7 +27,7 @@ pub(super) const OVERDUE_MIN: Duration = Duration::from_millis(100);
 /// A chunk is overdue after this many times the usual latency (simulated: 3 saves up to 6 % of the copies, but takes a seventh longer
 /// where peers withhold).
 const OVERDUE_LATENCIES: u32 = 2;
-/// A chunk that takes less than this longer than the fastest from its neighbour shows that the line has room (simulated).
+/// A chunk is prompt if its latency is within this margin of its neighbour's lowest: the line has room (simulated).
 const PROMPT_BELOW: Duration = Duration::from_millis(30);
 /// A chunk that takes this much longer than the fastest from its neighbour has waited in a queue. Guess: about a round trip of a WAN,
 /// which a chunk may wait for TCP's window.
