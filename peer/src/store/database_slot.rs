@@ -34,11 +34,6 @@ pub(super) struct WriteLock<'a> {
 }
 
 impl WriteLock<'_> {
-    /// Whether there is a transaction with earlier groups.
-    pub(super) fn has_uncommitted(&self) -> bool {
-        self.uncommitted.is_some()
-    }
-
     /// Takes the transaction with the earlier groups, or begins one. The caller commits it or gives it back.
     pub(super) fn take(&mut self) -> Result<WriteTransaction, DbError> {
         match self.uncommitted.take() {
@@ -57,6 +52,16 @@ impl WriteLock<'_> {
     pub(super) fn keep(&mut self, txn: WriteTransaction) {
         self.hold_readers();
         *self.uncommitted = Some(txn);
+    }
+
+    /// Gives back a transaction in which the caller has changed nothing. It is kept only if it has earlier groups.
+    pub(super) fn return_unchanged(&mut self, txn: WriteTransaction) -> Result<(), DbError> {
+        if self.slot.is_behind.load(Ordering::SeqCst) {
+            self.keep(txn);
+        } else {
+            txn.abort()?;
+        }
+        Ok(())
     }
 
     /// Notes that the transaction that was taken is committed.

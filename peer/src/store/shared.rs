@@ -192,12 +192,13 @@ impl Shared {
     pub(super) fn are_all_new(&self, operations: &[Operation]) -> Result<bool, DbError> {
         let backlog = self.backlog.lock();
         let mut writes = self.database.lock_writes();
-        let (has_earlier_groups, txn) = (writes.has_uncommitted(), writes.take()?);
+        let txn = writes.take()?;
         let are_all_new = backlog.are_all_new(&txn, operations, &self.damage, &self.ids)?;
-        if are_all_new || has_earlier_groups {
+        if are_all_new {
+            // `find_idempotency_keys` needs an open transaction beside the backlog.
             writes.keep(txn);
         } else {
-            txn.abort()?;
+            writes.return_unchanged(txn)?;
         }
         Ok(are_all_new)
     }

@@ -224,15 +224,11 @@ impl Writer {
             // So that readers need not wait for the sync.
             writes.commit()?;
         }
-        let (has_earlier_groups, txn, now) = (writes.has_uncommitted(), writes.take()?, (shared.clock)());
+        let (txn, now) = (writes.take()?, (shared.clock)());
 
         let group = group::apply(&txn, operations, now, &shared.damage, Some(&shared.ids))?;
         if !self.must_sync && !group.is_changed {
-            if has_earlier_groups {
-                writes.keep(txn);
-            } else {
-                txn.abort()?;
-            }
+            writes.return_unchanged(txn)?;
             return Ok(group);
         }
         if !self.must_sync && operations.iter().all(Operation::is_peer_record) {
