@@ -360,9 +360,9 @@ mod tests {
 
     #[test]
     fn a_late_response_marks_neither_a_newer_version_of_a_claim_nor_its_successor() {
-        for uid in ["uid", "successor"] {
+        for (uid, version) in [("uid", 6), ("successor", 4)] {
             let (cache, key) = empty_cache();
-            cache.update(&key, CLAIM, NAME, object(uid, 6, claim(false)));
+            cache.update(&key, CLAIM, NAME, object(uid, version, claim(false)));
             mark_claim(&cache, &key);
             assert_eq!(cache.object(&key, CLAIM, NAME).map(|it| it.content), Some(claim(false)), "{uid}");
         }
