@@ -17,6 +17,7 @@ use anyhow::{Result, bail};
 
 use crate::shell::{Usage, Workspace, run as run_command, say};
 
+const PEER: &str = "sorcha-peer";
 /// The binary of the peer simulator.
 const SIMULATOR: &str = "sorcha-peer-sim";
 
@@ -32,11 +33,26 @@ pub(crate) struct Args {
     /// `soak` alone: how many seeds (300 by default)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seeds: Option<u64>,
+    /// `jetstream` and the measurements of real peers: run the sorcha-peer of this directory
+    #[arg(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
     #[command(flatten)]
     jetstream: jetstream::Options,
     /// How to print.
     #[arg(short, long, default_value = "table")]
     output: Output,
+}
+
+impl Args {
+    /// The peer that `--programs` names.
+    fn given_peer(&self) -> Result<Option<PathBuf>> {
+        let Some(directory) = &self.programs else { return Ok(None) };
+        let peer = std::path::absolute(directory.join(PEER))?;
+        if !peer.is_file() {
+            bail!(Usage(format!("there is no {}: build it, or leave --programs out", peer.display())));
+        }
+        Ok(Some(peer))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -236,15 +252,20 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         bail!(Usage("--seeds belongs to `bench soak`".to_owned()));
     }
     if args.jetstream != jetstream::Options::default() && !matches!(bench.kind, Kind::JetStream) {
-        let options = "--seconds, --rounds, --seed, --rate-max and --programs";
+        let options = "--seconds, --rounds, --seed and --rate-max";
         bail!(Usage(format!("{options} belong to `bench jetstream`")));
+    }
+    if args.programs.is_some() && !matches!(bench.kind, Kind::JetStream | Kind::Peers(..)) {
+        bail!(Usage(format!("`bench {}` does not run sorcha-peer: leave --programs out", bench.name)));
     }
     if args.output == Output::Table && !matches!(bench.kind, Kind::Scenarios(..)) {
         say(&format!("{}: {}", bench.name, bench.about));
     }
     match bench.kind {
         Kind::Scenarios(verb, directory) => scenarios::run(workspace, verb, directory, args),
-        Kind::Peers(options, limits) => limits::run(&mut limits::peers(workspace, options)?, limits, args),
+        Kind::Peers(options, limits) => {
+            limits::run(&mut limits::peers(workspace, args.given_peer()?, options)?, limits, args)
+        }
         Kind::Operator(limits) => limits::run(&mut limits::operator(workspace)?, limits, args),
         Kind::Rivals => rivals::run(workspace, args),
         Kind::JetStream => jetstream::run(workspace, args),

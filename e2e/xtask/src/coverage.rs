@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::llvm;
 use crate::shell::{Workspace, output, say};
 
 /// The subdirectory of cargo's target directory for the instrumented build, apart from other builds.
@@ -38,7 +39,7 @@ struct Lines {
 
 /// Runs the tests, and prints the coverage even if some fail.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    let tools = find_tools()?;
+    let tools = llvm::find_tools()?;
     let target = workspace.target_directory()?.join(DIRECTORY);
     let profiles = target.join("profiles");
     let mut tested = Ok(());
@@ -85,18 +86,6 @@ impl Lines {
     fn percent(self) -> f64 {
         100.0 * self.executed as f64 / self.all.max(1) as f64
     }
-}
-
-/// The LLVM programs that belong to the compiler.
-fn find_tools() -> Result<PathBuf> {
-    let sysroot = output(Command::new("rustc").args(["--print", "sysroot"]))?;
-    let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
-    let tools = Path::new(sysroot.trim()).join("lib/rustlib").join(host.trim()).join("bin");
-    ensure!(
-        tools.join("llvm-profdata").exists(),
-        "LLVM's tools are missing: `rustup component add llvm-tools`"
-    );
-    Ok(tools)
 }
 
 fn files_of(directory: &Path) -> Result<impl Iterator<Item = PathBuf>> {

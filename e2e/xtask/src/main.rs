@@ -12,8 +12,10 @@ mod fuzz;
 mod generate;
 mod image;
 mod lint;
+mod llvm;
 mod metrics;
 mod package;
+mod pgo;
 mod processes;
 mod shell;
 mod static_programs;
@@ -66,6 +68,8 @@ enum Verb {
     Image(image::Args),
     /// Build packages: a tarball, Debian packages with systemd services, and checksums.
     Package(package::Args),
+    /// Build the fastest sorcha-peer for this machine's architecture, with profile-guided optimisation.
+    Pgo,
     /// A whole Kubernetes of one node on this machine, to test on.
     Cluster(cluster::Args),
 }
@@ -97,6 +101,7 @@ fn run(verb: Verb) -> Result<()> {
         Verb::Chart(args) => chart::run(&workspace()?, &args),
         Verb::Image(args) => image::run(&workspace()?, &args),
         Verb::Package(args) => package::run(&workspace()?, &args),
+        Verb::Pgo => pgo::build(&workspace()?).map(drop),
         Verb::Cluster(args) => cluster::run(&args),
     }
 }

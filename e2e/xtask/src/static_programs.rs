@@ -55,9 +55,20 @@ impl Platform {
 
 /// Builds programs, each given as its package and its name; returns their directory.
 pub(crate) fn build(workspace: &Workspace, platform: Platform, programs: &[(&str, &str)]) -> Result<PathBuf> {
+    build_with(workspace, platform, programs, PROFILE, "")
+}
+
+/// As [`build`], with another cargo profile and further compiler flags.
+pub(crate) fn build_with(
+    workspace: &Workspace,
+    platform: Platform,
+    programs: &[(&str, &str)],
+    profile: &str,
+    more_flags: &str,
+) -> Result<PathBuf> {
     let started = Instant::now();
     say("Building static programs (some minutes the first time).");
-    let mut cargo = workspace.cargo(["build", "--profile", PROFILE, "--target", platform.target()]);
+    let mut cargo = workspace.cargo(["build", "--profile", profile, "--target", platform.target()]);
     for (package, program) in programs {
         cargo.args(["--package", package, "--bin", program]);
     }
@@ -65,9 +76,9 @@ pub(crate) fn build(workspace: &Workspace, platform: Platform, programs: &[(&str
         // Debian's gcc has this name on arm64 too.
         cargo.env(platform.variable("LINKER"), "aarch64-linux-gnu-gcc").env(ARM_PAGES.0, ARM_PAGES.1);
     }
-    run(cargo.env(platform.variable("RUSTFLAGS"), flags()))?;
+    run(cargo.env(platform.variable("RUSTFLAGS"), format!("{} {more_flags}", flags())))?;
     say(&format!("built in {}", human(started.elapsed())));
-    Ok(workspace.target_directory()?.join(platform.target()).join(PROFILE))
+    Ok(workspace.target_directory()?.join(platform.target()).join(profile))
 }
 
 /// The compiler flags that link statically and remove the paths of the build machine.

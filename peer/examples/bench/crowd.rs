@@ -248,7 +248,8 @@ pub(crate) fn config_of(directory: &Path) -> PathBuf {
     directory.join("peer.yaml")
 }
 
-fn socket(directory: &Path) -> PathBuf {
+/// The API's socket in a peer's directory.
+pub(crate) fn socket(directory: &Path) -> PathBuf {
     directory.join("api")
 }
 

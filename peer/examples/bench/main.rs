@@ -13,6 +13,7 @@ mod far;
 mod figures;
 mod frames;
 mod host;
+mod mixed;
 mod outbox;
 mod rungs;
 mod sink;
@@ -57,6 +58,8 @@ enum Command {
     Rungs(rungs::Args),
     /// A steady load over five peers, and the largest that holds
     Throughput(throughput::Args),
+    /// Every way to publish and to read at once: the training run of `cargo xtask pgo`
+    Mixed(mixed::Args),
     /// How soon peers find each other, and forget those that are gone
     Discovery(discovery::Args),
     /// A network of very many peers on this machine: links, reach, memory
@@ -120,6 +123,7 @@ fn main() -> Result<()> {
             Command::Outbox(args) => outbox::run(&place, args).await?,
             Command::Rungs(args) => rungs::run(&place, args).await?,
             Command::Throughput(args) => throughput::run(&place, args).await?,
+            Command::Mixed(args) => mixed::run(&place, args).await?,
             Command::Discovery(args) => discovery::run(&place, args).await?,
             Command::Thousand(args) => thousand::run(&place, args).await?,
             Command::Attacks(args) => attacks::run(&place, args).await?,

@@ -2,17 +2,15 @@
 //! module builds and runs it, and checks its JSON report against the targets.
 
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{ANY_MORE, Args, Output, build_release};
+use super::{ANY_MORE, Args, Output, PEER, build_release};
 use crate::assets;
-use crate::shell::{Usage, Workspace, output, say};
+use crate::shell::{Workspace, output, say};
 
-const PEER: &str = "sorcha-peer";
 /// How long the largest rate must be sustained, in seconds: the target of docs/internals/benchmarks.md.
 const SECONDS: u32 = 300;
 const ROUNDS: u32 = 3;
@@ -56,9 +54,6 @@ pub(super) struct Options {
     /// `jetstream` alone: offer at most this many messages a second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(50..=i64::from(RATE_MAX)))]
     rate_max: Option<u32>,
-    /// `jetstream` alone: do not build sorcha-peer, run that of this directory
-    #[arg(long, value_name = "DIR")]
-    programs: Option<PathBuf>,
 }
 
 /// Builds the programs, runs the measurement, and compares its report with the targets.
@@ -66,20 +61,17 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let options = &args.jetstream;
     let seconds = options.seconds.unwrap_or(SECONDS);
     let rounds = options.rounds.unwrap_or(ROUNDS);
-    if let Some(peer) = options.programs.as_ref().map(|directory| directory.join(PEER)) {
-        let missing = || Usage(format!("there is no {}: build it, or leave --programs out", peer.display()));
-        ensure!(peer.is_file(), missing());
-    }
+    let given_peer = args.given_peer()?;
     let directory = workspace.target_directory()?.join("jetstream");
     let generator = directory.join("load");
     assets::build_go_program(&workspace.root().join("e2e/jetstream"), &generator)?;
     let server = assets::build_nats_server()?;
-    let programs = match &options.programs {
-        Some(programs) => std::path::absolute(programs)?,
-        None => build_release(workspace, &["--bin", PEER])?,
+    let peer = match given_peer {
+        Some(peer) => peer,
+        None => build_release(workspace, &["--bin", PEER])?.join(PEER),
     };
     let mut command = Command::new(generator);
-    command.arg("-sorcha-peer").arg(programs.join(PEER)).arg("-nats-server").arg(server);
+    command.arg("-sorcha-peer").arg(peer).arg("-nats-server").arg(server);
     command.arg("-directory").arg(&directory);
     command.args([format!("-seconds={seconds}"), format!("-rounds={rounds}")]);
     command.arg(format!("-rate-max={}", options.rate_max.unwrap_or(RATE_MAX)));

@@ -1,20 +1,21 @@
 //! Runs the benchmarks of real peers and of the operator for `cargo xtask bench`. Each is a program that prints a JSON report, whose values
 //! are compared with the limits in `BENCHES`.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::{Args, Limit, Output, build_release};
+use super::{Args, Limit, Output, PEER, build_release};
 use crate::shell::{Workspace, output, say};
 
 /// In the `attacks` benchmark, peers and attackers get separate addresses in this /24, because clients with one address share limits.
 const ISOLATED: &str = "10.77.0.1";
 
 /// The command that measures real peers: real processes, sockets, mutual TLS and disks.
-pub(super) fn peers(workspace: &Workspace, options: &[&str]) -> Result<Command> {
-    let programs = build_release(workspace, &["--bin", "sorcha-peer", "--example", "bench"])?;
+pub(super) fn peers(workspace: &Workspace, given_peer: Option<PathBuf>, options: &[&str]) -> Result<Command> {
+    let programs = build_release(workspace, &["--bin", PEER, "--example", "bench"])?;
     let program = programs.join("examples/bench");
     let mut command = Command::new(&program);
     if options == ["attacks"] {
@@ -25,7 +26,7 @@ pub(super) fn peers(workspace: &Workspace, options: &[&str]) -> Result<Command> 
         command = Command::new("unshare");
         command.args(["--net", "--", "sh", "-c", &script]).arg(&program);
     }
-    command.arg("--program").arg(programs.join("sorcha-peer"));
+    command.arg("--program").arg(given_peer.unwrap_or_else(|| programs.join(PEER)));
     command.arg("--directory").arg(workspace.target_directory()?).args(options);
     Ok(command)
 }

@@ -11,7 +11,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 
 use crate::image::archive::{Entry, ROOT, digest, write_tar};
-use crate::shell::{Workspace, output as run_for_text, say};
+use crate::pgo;
+use crate::shell::{Usage, Workspace, output as run_for_text, say};
 use crate::static_programs::{Platform, build, read_static};
 use deb::Control;
 
@@ -42,6 +43,9 @@ pub(crate) struct Args {
     /// Build nothing, take the static programs of this directory
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
+    /// Build a faster peer with `cargo xtask pgo`. It differs from build to build
+    #[arg(long, conflicts_with = "programs")]
+    pgo: bool,
     /// Processors that the packages are for
     #[arg(long, value_enum, default_value_t)]
     target: Platform,
@@ -59,6 +63,14 @@ struct File {
 
 /// Builds and writes all packages.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
+    ensure!(
+        !args.pgo || args.target == Platform::of_this_machine(),
+        Usage(format!(
+            "--pgo runs the peer, so it needs a machine with {} processors",
+            args.target.architecture()
+        ))
+    );
+    let faster_peer = args.pgo.then(|| pgo::build(workspace)).transpose()?;
     let built = args.programs.clone().map_or_else(|| build(workspace, args.target, &PROGRAMS), Ok)?;
     let output = match &args.output {
         Some(directory) => directory.clone(),
@@ -72,9 +84,9 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         own if own == args.target => built.clone(),
         own => build(workspace, own, &PROGRAMS)?,
     };
-    let program_files = |name| program_files(&built, &runnable, name);
-    let mut peer = program_files("sorcha-peer")?;
+    let mut peer = program_files(faster_peer.as_ref().unwrap_or(&built), &runnable, "sorcha-peer")?;
     peer.push(service());
+    let program_files = |name| program_files(&built, &runnable, name);
     let mut operator = program_files("sorcha-operator")?;
     operator.extend(program_files("kubectl-sorcha")?);
     let bridge = program_files("sorcha-bridge")?;
