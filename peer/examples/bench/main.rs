@@ -58,7 +58,7 @@ enum Command {
     Rungs(rungs::Args),
     /// A steady load over five peers, and the largest that holds
     Throughput(throughput::Args),
-    /// Every way to publish and to read at once: the training run of `cargo xtask pgo`
+    /// Publishers and subscribers on both APIs: the training run of `cargo xtask pgo`
     Mixed(mixed::Args),
     /// How soon peers find each other, and forget those that are gone
     Discovery(discovery::Args),

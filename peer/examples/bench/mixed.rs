@@ -1,5 +1,5 @@
-//! A mixed load on five peers, which `cargo xtask pgo` uses as its training run. The compiler optimises code that the training does not
-//! reach for size, so this load uses both APIs, every way to publish and to read, and bodies of several kinds.
+//! A mixed load on five peers, which `cargo xtask pgo` uses as its training run. Code that the training does not reach may become
+//! slower, so this load publishes and subscribes over both APIs, with bodies of several kinds.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
