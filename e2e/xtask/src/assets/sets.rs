@@ -46,6 +46,8 @@ pub(super) struct Set {
     programs: &'static [(&'static str, &'static str)],
     /// Packages of conda-forge that have programs of this version. These need not be built.
     conda_packages: &'static [&'static str],
+    /// A program that is copied from another set, if that set is built.
+    borrowed: Option<(&'static str, &'static Set)>,
 }
 
 /// What most sets have in common.
@@ -61,6 +63,7 @@ const COMMON: Set = Set {
     version_in: &[],
     programs: &[],
     conda_packages: &[],
+    borrowed: None,
 };
 
 /// API servers with their controllers. The release's own module says which etcd belongs to it.
@@ -83,6 +86,8 @@ pub(super) const OLDEST: Set = Set {
     directory: "1.33.4",
     go: (1, 24),
     conda_packages: &["kubernetes-server", "kubernetes-client"],
+    // Only the API server talks to etcd, so a second version of it would test nothing of ours.
+    borrowed: Some(("etcd", &NEWEST)),
     ..API_SERVER
 };
 pub(super) const NEWEST: Set = Set { version: "1.37.2", directory: "1.37.2", ..API_SERVER };
@@ -219,7 +224,11 @@ impl Set {
             }
         }
         let names: Vec<&str> = self.programs.iter().map(|(_, program)| *program).collect();
-        let installed = conda::install(self.conda_packages, version, &names, &directory)?;
+        let mut installed = conda::install(self.conda_packages, version, &names, &directory)?;
+        if let Some((program, lender)) = self.borrowed.filter(|(_, lender)| lender.is_built(assets)) {
+            std::fs::copy(assets.join(lender.directory).join(program), directory.join(program))?;
+            installed.push(program);
+        }
         let to_build: Vec<_> =
             self.programs.iter().filter(|(_, program)| !installed.contains(program)).collect();
         if !to_build.is_empty() {

@@ -174,10 +174,15 @@ fn with_entries<T>(files: &[File], top: &str, archive: impl FnOnce(&[Entry<'_>])
     archive(&entries)
 }
 
+/// Larger than any manual page, and smaller than any program.
+const BEST_COMPRESSION_BYTES_MAX: usize = 1 << 20;
+
 /// Compresses with gzip, leaving out name and time so that the result is reproducible.
 fn gzip(content: &[u8]) -> Result<Vec<u8>> {
+    // Debian's policy asks for -9 in manual pages. Programs take over twice as long with it, and shrink by under 1 %.
+    let level = if content.len() <= BEST_COMPRESSION_BYTES_MAX { "-9" } else { "-6" };
     let mut gzip = Command::new("gzip")
-        .args(["-9", "--no-name", "--stdout"])
+        .args([level, "--no-name", "--stdout"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -15,9 +15,11 @@ use crate::shell::{Workspace, human, output, remove_package_variables};
 
 /// A test program without output for this long hangs. Guess: the slowest test prints within 3 minutes on two busy cores.
 const SILENCE_MAX: Duration = Duration::from_secs(10 * 60);
-/// The test program whose tests wait for clusters most of their time.
-const WAITING_PROGRAM: &str = "operator (tests/)";
-/// How many of its tests run at once for each processor. Guess: with 4, some missed their deadlines on busy processors.
+/// The test program that starts first.
+const SLOWEST_PROGRAM: &str = "operator (tests/)";
+/// The test programs whose tests wait for clusters or for restarts much of their time.
+const WAITING_PROGRAMS: [&str; 2] = [SLOWEST_PROGRAM, "consumers (tests/)"];
+/// How many of their tests run at once for each processor. Guess: with 4, some missed their deadlines on busy processors.
 const WAITING_TESTS_PER_PROCESSOR: usize = 3;
 /// The value of `GOGC`. API servers, kubectl and Helm take a third of the tests' processor time; with this they collect garbage less often
 /// than by Go's default.
@@ -52,7 +54,7 @@ pub(super) fn build(workspace: &Workspace, packages: &[&str]) -> Result<Vec<Prog
     let programs = messages.lines().filter_map(|line| program(&serde_json::from_str(line).ok()?));
     let mut programs: Vec<Program> = programs.collect();
     // Start the slowest programs, those under `tests/`, first, so that none runs alone at the end.
-    programs.sort_by_key(|program| (program.name != WAITING_PROGRAM, !program.name.ends_with("(tests/)")));
+    programs.sort_by_key(|program| (program.name != SLOWEST_PROGRAM, !program.name.ends_with("(tests/)")));
     Ok(programs)
 }
 
@@ -89,7 +91,7 @@ pub(super) fn run(
             command.args(filter).current_dir(&program.directory);
             command.env("CARGO_MANIFEST_DIR", &program.directory).env("SORCHA_BIN_DIR", built);
             command.env("GOGC", GO_HEAP_GROWTH_PERCENT);
-            if program.name == WAITING_PROGRAM {
+            if WAITING_PROGRAMS.contains(&program.name.as_str()) {
                 let threads = WAITING_TESTS_PER_PROCESSOR * processors();
                 command.env("RUST_TEST_THREADS", threads.to_string());
             }
