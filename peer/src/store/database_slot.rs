@@ -118,6 +118,11 @@ impl DatabaseSlot {
         if self.is_behind.load(Ordering::SeqCst) {
             self.lock_writes().commit()?;
         }
+        self.begin_read_committed()
+    }
+
+    /// A snapshot of the last commit, which may lack the latest groups.
+    pub(super) fn begin_read_committed(&self) -> Result<ReadTransaction, DbError> {
         let database = self.database.try_lock_for(COMPACTION_WAIT_MAX).ok_or(DbError::Closed)?;
         Ok(database.as_ref().ok_or(DbError::Closed)?.begin_read()?)
     }

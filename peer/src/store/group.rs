@@ -57,6 +57,32 @@ pub(super) struct AppliedGroup {
     pub(super) is_unrepeatable: bool,
 }
 
+impl AppliedGroup {
+    /// Whether the group has left all earlier transactions as they were.
+    pub(super) fn only_appends(&self, operations: &[Operation]) -> bool {
+        let mut head = self.head_before;
+        operations.iter().zip(&self.outcomes).all(|(operation, outcome)| {
+            let Ok(outcome) = outcome else { return true };
+            match operation {
+                Operation::Persist { .. } => {
+                    std::mem::replace(&mut head, outcome.position) < outcome.position
+                }
+                Operation::ApplyRetention { .. } => outcome.retention.removed == 0,
+                Operation::Replace(_) | Operation::SaveRegister { .. } | Operation::RemoveDamaged { .. } => {
+                    false
+                }
+                Operation::ListOutbox(_)
+                | Operation::RemoveFromOutbox(_)
+                | Operation::IndexOpenRegisters
+                | Operation::Acknowledge { .. }
+                | Operation::DeleteCursor(_)
+                | Operation::SaveRecord(_)
+                | Operation::DeleteRecord(_) => true,
+            }
+        })
+    }
+}
+
 /// Writes the operations into `txn`, which the caller commits. A transaction that `damage` lists as missing is stored at its old position
 /// again.
 pub(super) fn apply(

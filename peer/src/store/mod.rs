@@ -188,6 +188,7 @@ impl Store {
             signatures: crate::verify::SignatureCache::default(),
             head: watch::Sender::new(head),
             stats: Mutex::new(stats),
+            head_at_last_change: 0.into(),
             recent: Mutex::default(),
             writer: Mutex::new(None),
             lock: Mutex::new(lock),
@@ -359,6 +360,11 @@ impl Store {
         id: &TxId,
         work: impl Fn(&TransactionReader, StoredTransaction) -> Result<T, DbError>,
     ) -> Result<Option<T>, StoreFault> {
+        let read =
+            |reader: &TransactionReader| reader.get(id, None)?.map(|stored| work(reader, stored)).transpose();
+        if let Some(found) = self.shared.try_read_committed(0, &[*id], read) {
+            return Ok(Some(found));
+        }
         self.shared.read_by_id(&[*id], |_, reader| {
             let Some(stored) = reader.get(id, None)? else {
                 self.shared.damage.check_id(id)?;
@@ -498,7 +504,7 @@ impl Store {
 
     /// The log after `position`: at most `limit` transactions, and the gaps before, between and after them. Empty at the end of the log.
     pub fn log_after(&self, position: u64, limit: usize) -> Result<Vec<LogItem>, StoreFault> {
-        self.shared.read(|snapshot| log_items::read_after(snapshot, &self.shared.damage, position, limit))
+        log_items::read_after(&self.shared, position, limit)
     }
 
     /// Origin and register of the last transactions within a range of positions, at most `limit`, the last one first.

@@ -21,38 +21,19 @@ const AGE_MS_MAX: u64 = 1000;
 pub(super) struct RecentLog(VecDeque<StoredTransaction>);
 
 impl RecentLog {
-    /// Adds the transactions of a durable group. Forgets all earlier ones where an operation may have changed or removed one.
+    /// Adds the transactions of a durable group that [only appends](AppliedGroup::only_appends).
     pub(super) fn add_group(&mut self, operations: &[Operation], group: &AppliedGroup) {
-        let mut head = group.head_before;
-        if self.0.back().is_some_and(|last| last.position != head) {
+        if self.0.back().is_some_and(|last| last.position != group.head_before) {
             self.clear();
         }
-        for (operation, outcome) in operations.iter().zip(&group.outcomes) {
-            let Ok(outcome) = outcome else { continue };
-            match operation {
-                Operation::Persist { envelope, body, received, .. } if outcome.position > head => {
-                    head = outcome.position;
-                    let body = Some(body.bytes()).filter(|body| body.len() <= INLINE_BYTES_MAX).cloned();
-                    let envelope = Arc::clone(envelope);
-                    self.push(StoredTransaction { position: head, envelope, received: *received, body });
-                }
-                Operation::ApplyRetention { .. } if outcome.retention.removed == 0 => {}
-                Operation::ListOutbox(_)
-                | Operation::RemoveFromOutbox(_)
-                | Operation::IndexOpenRegisters
-                | Operation::Acknowledge { .. }
-                | Operation::DeleteCursor(_)
-                | Operation::SaveRecord(_)
-                | Operation::DeleteRecord(_) => {}
-                Operation::Persist { .. }
-                | Operation::Replace(_)
-                | Operation::ApplyRetention { .. }
-                | Operation::SaveRegister { .. }
-                | Operation::RemoveDamaged { .. } => {
-                    self.clear();
-                    // Later operations of the group are left out too: only new positions are known to be consecutive.
-                    return;
-                }
+        for pair in operations.iter().zip(&group.outcomes) {
+            if let (Operation::Persist { envelope, body, received, .. }, Ok(outcome)) = pair {
+                self.push(StoredTransaction {
+                    position: outcome.position,
+                    envelope: Arc::clone(envelope),
+                    received: *received,
+                    body: Some(body.bytes()).filter(|body| body.len() <= INLINE_BYTES_MAX).cloned(),
+                });
             }
         }
     }

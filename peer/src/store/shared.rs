@@ -6,7 +6,7 @@
 use std::fmt;
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -64,6 +64,8 @@ pub(super) struct Shared {
     pub(super) signatures: SignatureCache,
     /// The last durable position.
     pub(super) head: watch::Sender<u64>,
+    /// `head` after the last group that changed or removed a transaction. A snapshot with a later head includes that group.
+    pub(super) head_at_last_change: AtomicU64,
     pub(super) stats: Mutex<StoreStats>,
     /// Filled only while a subscriber watches `head`.
     pub(super) recent: Mutex<RecentLog>,
@@ -172,6 +174,26 @@ impl Shared {
             return Err(DbError::Closed);
         }
         work(&snapshot, buffered)
+    }
+
+    /// Tries a read on the last commit, which needs neither the writer's locks nor a new commit. That snapshot may lack the newest
+    /// transactions, but those that it has are current. Returns `None` if it ends before position `head_min`, is outdated, or the read
+    /// fails; the caller then uses [`Self::read`], which also handles the error.
+    pub(super) fn try_read_committed<T>(
+        &self,
+        head_min: u64,
+        ids: &[TxId],
+        work: impl FnOnce(&TransactionReader) -> Result<Option<T>, DbError>,
+    ) -> Option<T> {
+        let found = catch_panic(|| {
+            let (buffered, snapshot) = (self.ids.find(ids), self.database.begin_read_committed()?);
+            let head = LogState::read(&snapshot.open_table(META)?)?.head;
+            if head < head_min || head <= self.head_at_last_change.load(Ordering::SeqCst) {
+                return Ok(None);
+            }
+            work(&TransactionReader::with_buffered(&snapshot, buffered)?)
+        });
+        found.ok().flatten()
     }
 
     /// Writes the backlog into the database's open transaction. After an error the database must be reopened.
@@ -309,9 +331,14 @@ impl Shared {
 
     /// Publishes the head and the statistics after a durable group.
     pub(super) fn publish(&self, operations: &[Operation], group: &AppliedGroup, took: Duration) {
-        match self.head.receiver_count() {
-            0 => self.recent.lock().clear(),
-            _ => self.recent.lock().add_group(operations, group),
+        let only_appends = group.only_appends(operations);
+        if !only_appends {
+            self.head_at_last_change.store(group.totals.state.head, Ordering::SeqCst);
+        }
+        if only_appends && self.head.receiver_count() > 0 {
+            self.recent.lock().add_group(operations, group);
+        } else {
+            self.recent.lock().clear();
         }
         if !group.is_in_backlog {
             self.update_size();

@@ -3,6 +3,7 @@
 mod backlog;
 mod bench;
 mod checkpoints;
+mod committed_reads;
 mod damage;
 mod durability;
 mod id_buffer;
