@@ -26,6 +26,9 @@ use crate::transport::printable;
 /// Inputs that are taken from one channel before the others have their turn, so that a flood from the network does not delay local commands
 /// (guess; each takes microseconds).
 const BATCH_MAX: usize = 256;
+/// After this many inputs, the other tasks of the thread get a turn. A subscription sends at most 64 events in its turn, and a transaction
+/// takes three inputs or more. So a busy peer can deliver faster than it stores, and a subscriber catches up.
+const INPUTS_PER_YIELD: usize = 128;
 /// Longest sleep before the next deadline is read again, so that a clock error cannot stall the peer (guess).
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The part of the shutdown deadline that is reserved for closing links (guess: a few round trips on a slow line).
@@ -60,6 +63,8 @@ pub struct Driver {
     refusals: RefusalFilter,
     /// Reset only when the next deadline changes, because setting a timer may take a system call.
     timer: Pin<Box<Sleep>>,
+    /// Inputs for which the other tasks have not had their turn yet.
+    inputs_since_yield: usize,
     last_token: u64,
     /// Callers that wait for a reply of the core, by token. The core bounds their number.
     submissions: BTreeMap<u64, oneshot::Sender<Result<Accepted, SubmitRefused>>>,
@@ -79,6 +84,7 @@ impl Driver {
             history,
             refusals: RefusalFilter::default(),
             timer: Box::pin(tokio::time::sleep(SLEEP_MAX)),
+            inputs_since_yield: 0,
             last_token: 0,
             submissions: BTreeMap::new(),
             holders: BTreeMap::new(),
@@ -149,6 +155,10 @@ impl Driver {
     async fn handle_next(&mut self, inputs: &mut InputChannels, until: Instant) -> Option<Stop> {
         let now = Instant::now();
         self.effects.flush(now);
+        while let Some(rest) = self.inputs_since_yield.checked_sub(INPUTS_PER_YIELD) {
+            self.inputs_since_yield = rest;
+            tokio::task::yield_now().await;
+        }
         let wake =
             self.deadline().into_iter().chain(self.effects.signer.due_at(now)).fold(until, Instant::min);
         if self.timer.deadline() != wake.into() {
@@ -253,6 +263,7 @@ impl Driver {
             self.effects.metrics.count_received_frame(u64::from(*bytes));
             self.effects.metrics.count_received_body(frame.message.payload());
         }
+        self.inputs_since_yield += 1;
         self.core.handle(self.clock.now(), input);
         self.handle_outputs();
     }

@@ -6,6 +6,7 @@
 //! A position is a transaction's place in the order of arrival at this peer. A `Gap` reports positions that the subscriber will not get,
 //! usually because retention removed them. An `OriginGap` reports missing sequence numbers of an origin, the peer that published them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{Arrival, Feed, FeedItem, FeedStep, StartWindow, TooManyUnacknowledged};
@@ -128,7 +129,8 @@ impl Deliveries<'_> {
         items: Vec<FeedItem>,
         mut at_hand: Option<StoredTransaction>,
     ) -> Result<(), ApiError> {
-        for item in items {
+        let (mut items, mut read_ahead) = (items.into_iter(), BTreeMap::new());
+        while let Some(item) = items.next() {
             match item {
                 FeedItem::Gap { origin, incarnation, from, to, register } => {
                     let filter = &self.filter;
@@ -147,11 +149,12 @@ impl Deliveries<'_> {
                     self.send(Event::OriginGap(gap)).await;
                 }
                 FeedItem::Transaction { position, late } => {
-                    let stored = match at_hand.take_if(|stored| stored.position == position) {
-                        Some(stored) => Some(stored),
-                        None => read_again(self.local.node.store(), &self.filter, position).await?,
-                    };
-                    match stored {
+                    let stored = at_hand.take_if(|stored| stored.position == position);
+                    if stored.is_none() && !read_ahead.contains_key(&position) {
+                        let store = self.local.node.store();
+                        read_ahead.extend(read_again(store, &self.filter, position, items.as_slice()).await?);
+                    }
+                    match stored.or_else(|| read_ahead.remove(&position)) {
                         Some(stored) if self.filter.matches(&stored) => {
                             self.send_transaction(stored, late).await?;
                         }
@@ -260,17 +263,27 @@ impl Deliveries<'_> {
     }
 }
 
-/// Reads the transaction at a position again. `None`: retention has removed it.
+/// Reads the transaction at a position again, with those of the `following` items that lie within one batch of it: a single late
+/// transaction can hold back thousands. Those that retention has removed are missing in the result.
 async fn read_again(
     store: &Store,
     filter: &SubscriptionFilter,
     position: u64,
-) -> Result<Option<StoredTransaction>, ApiError> {
-    let found = read_batch(store, position - 1, 1, filter).await?;
-    Ok(found.into_iter().find_map(|next| match next {
-        LogItem::Transaction(stored) if stored.position == position => Some(stored),
+    following: &[FeedItem],
+) -> Result<BTreeMap<u64, StoredTransaction>, ApiError> {
+    let near = position..position + BATCH as u64;
+    let following = following.iter().take(BATCH).filter_map(|item| match item {
+        FeedItem::Transaction { position, .. } => near.contains(position).then_some(*position),
+        FeedItem::Gap { .. } => None,
+    });
+    let wanted: BTreeSet<u64> = following.chain([position]).collect();
+    let count = wanted.last().map_or(0, |last| last - position) + 1;
+    let batch = read_batch(store, position - 1, count as usize, filter).await?;
+    let found = batch.into_iter().filter_map(|item| match item {
+        LogItem::Transaction(stored) if wanted.contains(&stored.position) => Some((stored.position, stored)),
         _ => None,
-    }))
+    });
+    Ok(found.collect())
 }
 
 /// Builds the delivery of a position again, for another consumer of a shared cursor; a gap if retention has removed the transaction. The
@@ -282,7 +295,9 @@ pub(super) async fn repeat_delivery(
     late: bool,
 ) -> Result<Event, ApiError> {
     let gap = Event::Gap(v1::Gap { from: position, to: position });
-    let Some(stored) = read_again(store, filter, position).await? else { return Ok(gap) };
+    let Some(stored) = read_again(store, filter, position, &[]).await?.remove(&position) else {
+        return Ok(gap);
+    };
     let mut transaction = view::transaction(&stored);
     if filter.includes_body(&stored) {
         transaction.body = match BodyReader::new(store.clone(), &stored).next_chunk().await {

@@ -523,3 +523,16 @@ async fn a_peer_that_is_drained_leaves_nothing_behind_and_can_be_taken_back() {
     bob.submit("again").await;
     alice.until("it is back", |status| status.peers_linked == 1).await;
 }
+
+#[tokio::test]
+async fn a_flood_of_inputs_leaves_turns_for_the_other_tasks_of_the_thread() {
+    let world = World::new();
+    let alice = world.peer("alice", &[], SOON).await;
+    let (mut sent, mut turns) = (0, 0);
+    while sent < 100 * INPUTS_PER_YIELD {
+        sent += std::iter::from_fn(|| alice.inputs.try_send(Input::Tick).ok()).count();
+        tokio::task::yield_now().await;
+        turns += 1;
+    }
+    assert!(turns >= 80, "{turns} turns for {sent} inputs");
+}
