@@ -51,7 +51,7 @@ fn answer_time(links: &Links) -> impl Fn(LinkId) -> Option<Duration> {
     |link| links.get(link).map(|session| session.rtt.answer() + ANSWER_TIME)
 }
 
-/// Reports the peers that did not answer a fetch. Enough such evidence leads to a ban.
+/// Reports the peers that did not answer a fetch. This costs them no reputation, because they may be overloaded.
 fn report_unanswered(in_vain: Vec<LinkId>, detail: &str, links: &Links, ctx: &mut Context) {
     for peer in in_vain.into_iter().filter_map(|link| links.get(link)).map(|session| session.peer.id) {
         ctx.report(peer, EvidenceKind::Unanswered, detail.to_owned());

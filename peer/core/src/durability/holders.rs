@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
+use super::overload::{Overload, WAITS_MAX};
 use crate::register::{Presence, RegisterId};
 use crate::types::{PeerId, Time, TxId};
 
@@ -16,8 +17,6 @@ const KNOWN_MAX: usize = 4096;
 pub(crate) const HOLDERS_MAX: usize = 64;
 /// Entries checked per eviction. If callers wait for all of them, none is evicted and the map grows by one.
 const LOOKED_AT_MAX: usize = 32;
-/// Concurrent waits; a further one is answered at once with the current count.
-const WAITS_MAX: usize = 8192;
 /// Delay before peers are first queried while other callers wait too, so that their transactions share one frame. Guess: less than one
 /// disk write.
 const ASK_AFTER: Duration = Duration::from_millis(2);
@@ -29,18 +28,6 @@ const ASK_AGAIN_MIN: Duration = Duration::from_millis(10);
 const ASK_AGAIN_BUSY_MIN: Duration = Duration::from_millis(100);
 /// See `ASK_AGAIN_MIN`. Guess: a WAN round trip and a read of a store.
 const ASK_AGAIN_MAX: Duration = Duration::from_millis(500);
-/// From this many waits on, slow confirmations mean overload. Guess: more than a few clients keep in flight.
-const OVERLOAD_WAITS_MIN: usize = 256;
-/// A confirmation is slow if it takes this much longer than two round trips. Guess: several times what a group takes at both ends.
-const SLOW_FROM: Duration = Duration::from_millis(400);
-/// How long a slow confirmation counts. If none follows, the other peers are absent and not overloaded, and waits time out as usual.
-const SLOW_COUNTS_FOR: Duration = Duration::from_millis(500);
-/// Confirmations are slow for this long before submissions are refused: the backlog after a pause of a disk is no overload. CoDel
-/// (RFC 8289) tells a burst from a standing queue in the same way. Guess: the backlog of a pause of half a second takes as long.
-const OVERLOAD_AFTER: Duration = Duration::from_secs(1);
-/// Slow confirmations that return within this time belong to the same overload, so they are refused at once. Guess: the time in which
-/// a queue drains and fills again.
-const OVERLOAD_ENDS_AFTER: Duration = Duration::from_secs(2);
 /// Longest wait of a caller; to wait longer, the caller must ask again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
@@ -109,10 +96,7 @@ pub(crate) struct Holders {
     ends: BTreeSet<(Time, u64)>,
     asks: BTreeSet<(Time, TxId)>,
     expected: Vec<ExpectedWait>,
-    /// When the last wait ended with enough holders, and how long it took.
-    last_confirmed: (Time, Duration),
-    /// When a submission first and last met slow confirmations, in the latest run of them.
-    slow: Option<(Time, Time)>,
+    overload: Overload,
 }
 
 /// An answer to a caller: its token, and the number of holders.
@@ -224,23 +208,15 @@ impl Holders {
         let held = entry.peers.len();
         let enough = |token: &u64| self.waits.get(token).is_some_and(|wait| wait.wanted <= held);
         let done: Vec<u64> = entry.waits.iter().copied().filter(enough).collect();
-        if let Some(wait) = done.first().and_then(|token| self.waits.get(token)) {
-            self.last_confirmed = (now, now.since(wait.since));
+        for wait in done.iter().filter_map(|token| self.waits.get(token)) {
+            self.overload.note_confirmed(now.since(wait.since), now);
         }
         done.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
     /// The number of waits, if there are many and other peers keep confirming them slowly: more would only wait longer.
     pub(crate) fn overload(&mut self, round_trip: Duration, now: Time) -> Option<usize> {
-        let (at, took) = self.last_confirmed;
-        let is_slow = took > SLOW_FROM + 2 * round_trip && now < at + SLOW_COUNTS_FOR;
-        if !is_slow || self.waits.len() < OVERLOAD_WAITS_MIN {
-            return None;
-        }
-        let since =
-            self.slow.filter(|(_, last)| now < *last + OVERLOAD_ENDS_AFTER).map_or(now, |(first, _)| first);
-        self.slow = Some((since, now));
-        (now >= since + OVERLOAD_AFTER).then_some(self.waits.len())
+        self.overload.refuses(self.waits.len(), round_trip, now).then_some(self.waits.len())
     }
 
     /// Ends a wait and returns its answer.
@@ -321,6 +297,7 @@ impl Holders {
 
 #[cfg(test)]
 mod tests {
+    use super::super::overload::WAITS_MIN;
     use super::*;
 
     fn id(number: u64) -> TxId {
@@ -429,7 +406,7 @@ mod tests {
     #[test]
     fn many_waits_that_are_confirmed_slowly_are_overload() {
         let mut holders = Holders::default();
-        let many = OVERLOAD_WAITS_MIN as u64 + 6;
+        let many = WAITS_MIN as u64 + 6;
         for token in 0..many {
             assert_eq!(holders.wait(token, id(token), 1, 60 * SECOND, at(0)), None);
         }
@@ -440,15 +417,11 @@ mod tests {
         holders.confirmed(&peer(1), &id(1), at(600));
         assert_eq!(holders.overload(near, at(600)), None, "a disk may have paused");
         holders.confirmed(&peer(1), &id(2), at(1_600));
-        assert_eq!(holders.overload(near, at(1_600)), Some(OVERLOAD_WAITS_MIN + 3));
         assert_eq!(holders.overload(Duration::from_millis(700), at(1_600)), None, "the line is long");
+        assert_eq!(holders.overload(near, at(1_600)), Some(WAITS_MIN + 3));
         assert_eq!(holders.overload(near, at(3_000)), None, "they have gone");
         holders.confirmed(&peer(1), &id(3), at(3_000));
-        assert_eq!(
-            holders.overload(near, at(3_000)),
-            Some(OVERLOAD_WAITS_MIN + 2),
-            "it is the same overload"
-        );
+        assert_eq!(holders.overload(near, at(3_000)), Some(WAITS_MIN + 2), "it is the same overload");
         holders.confirmed(&peer(1), &id(4), at(6_000));
         assert_eq!(holders.overload(near, at(6_000)), None, "it may be another pause");
         (5..7).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(7_000))));

@@ -11,6 +11,7 @@ mod drain;
 mod hand_over;
 mod holders;
 mod outbox;
+mod overload;
 mod private_drain;
 mod retention;
 

@@ -1,0 +1,135 @@
+//! Decides when to refuse submissions that would wait for other peers to confirm that they hold them.
+//!
+//! An overload begins when confirmations have been slow for a while. During it, only as many callers may wait as were confirmed within the
+//! last [`QUEUE_TIME`]. By Little's law each of them then waits about that long, however many more are offered.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::types::Time;
+
+/// This many callers may always wait. Guess: more than a few clients keep in flight.
+pub(super) const WAITS_MIN: usize = 256;
+/// At most this many callers wait; a further one is answered at once with the current number of holders.
+pub(super) const WAITS_MAX: usize = 8192;
+/// A confirmation is slow if it takes this much longer than two round trips. Guess: several times what a group takes at both ends.
+const SLOW_FROM: Duration = Duration::from_millis(400);
+/// How long callers wait during an overload, beyond two round trips. Guess: long enough to keep all peers busy.
+const QUEUE_TIME: Duration = Duration::from_millis(300);
+/// Without a confirmation for this long the other peers are absent and not overloaded, and waits time out as usual.
+const ABSENT_AFTER: Duration = Duration::from_millis(500);
+/// Confirmations are slow for this long before submissions are refused: the backlog after a pause of a disk is no overload. CoDel
+/// (RFC 8289) tells a burst from a standing queue in the same way. Guess: the backlog of a pause of half a second takes as long.
+const BEGINS_AFTER: Duration = Duration::from_secs(1);
+/// With this many waits, one slow confirmation is enough: a second later, links could have more pushes than they watch. Guess.
+const LONG_QUEUE_WAITS: usize = 2048;
+/// An overload ends after this time without a slow confirmation or a refusal. Guess: the time in which a queue drains and fills again.
+const ENDS_AFTER: Duration = Duration::from_secs(2);
+
+/// The recent confirmations, and whether they show an overload.
+#[derive(Debug, Default)]
+pub(super) struct Overload {
+    /// When the last waits ended with enough holders, oldest first; at most `WAITS_MAX`.
+    confirmed: VecDeque<Time>,
+    /// How long the last of them took.
+    last_took: Duration,
+    /// The first and the last sign of overload, in the latest run of them.
+    signs: Option<(Time, Time)>,
+}
+
+impl Overload {
+    /// Notes that a wait has ended with enough holders.
+    pub(super) fn note_confirmed(&mut self, took: Duration, now: Time) {
+        if self.confirmed.len() == WAITS_MAX {
+            self.confirmed.pop_front();
+        }
+        self.confirmed.push_back(now);
+        self.last_took = took;
+    }
+
+    /// Whether to refuse a submission while `waits` callers are waiting.
+    pub(super) fn refuses(&mut self, waits: usize, round_trip: Duration, now: Time) -> bool {
+        if waits < WAITS_MIN || self.confirmed.back().is_none_or(|last| now >= *last + ABSENT_AFTER) {
+            return false;
+        }
+        self.signs.take_if(|(_, last)| now >= *last + ENDS_AFTER);
+        if self.last_took > SLOW_FROM + 2 * round_trip {
+            self.note_sign(now);
+        }
+        let has_begun =
+            self.signs.is_some_and(|(first, last)| last >= first + BEGINS_AFTER || waits >= LONG_QUEUE_WAITS);
+        let is_full = has_begun && waits >= self.count_confirmed_within(QUEUE_TIME + 2 * round_trip, now);
+        if is_full {
+            self.note_sign(now);
+        }
+        is_full
+    }
+
+    fn note_sign(&mut self, now: Time) {
+        self.signs = Some((self.signs.map_or(now, |(first, _)| first), now));
+    }
+
+    fn count_confirmed_within(&self, time: Duration, now: Time) -> usize {
+        self.confirmed.len() - self.confirmed.partition_point(|at| *at + time <= now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CONFIRMED_PER_MS: usize = 2;
+
+    /// A queue of waits, which other peers confirm at a fixed rate.
+    #[derive(Default)]
+    struct Queue {
+        overload: Overload,
+        waits: VecDeque<Time>,
+        now: Time,
+    }
+
+    impl Queue {
+        /// Offers submissions for some time. Returns how many were accepted, and the longest wait.
+        fn offer(&mut self, per_ms: usize, ms: usize) -> (usize, Duration) {
+            let (mut accepted, mut longest) = (0, Duration::ZERO);
+            for _ in 0..ms {
+                self.now = self.now + Duration::from_millis(1);
+                for since in self.waits.drain(..CONFIRMED_PER_MS.min(self.waits.len())) {
+                    self.overload.note_confirmed(self.now.since(since), self.now);
+                    longest = longest.max(self.now.since(since));
+                }
+                for _ in 0..per_ms {
+                    if !self.overload.refuses(self.waits.len(), Duration::ZERO, self.now) {
+                        self.waits.push_back(self.now);
+                        accepted += 1;
+                    }
+                }
+            }
+            (accepted, longest)
+        }
+    }
+
+    #[test]
+    fn a_lasting_overload_keeps_the_rate_and_the_waiting_time_however_large_it_is() {
+        for per_ms in [3, 4, 10] {
+            let mut queue = Queue::default();
+            queue.offer(per_ms, 10_000);
+            assert_eq!(queue.offer(per_ms, 10_000), (10_000 * CONFIRMED_PER_MS, QUEUE_TIME), "{per_ms}");
+        }
+    }
+
+    #[test]
+    fn a_steep_overload_is_limited_before_its_first_second_has_passed() {
+        let (_, longest) = Queue::default().offer(5, 5_000);
+        assert!(longest < Duration::from_millis(1_100), "{longest:?}");
+    }
+
+    #[test]
+    fn a_burst_is_accepted_again_once_the_overload_has_ended() {
+        let mut queue = Queue::default();
+        queue.offer(4, 10_000);
+        assert!(queue.offer(100, 10).0 < 100);
+        queue.offer(1, 3_000);
+        assert_eq!(queue.offer(100, 10).0, 1_000);
+    }
+}
