@@ -1,4 +1,4 @@
-// Which runs are made and in which order: the fixed rates, the search for the largest rate, and its confirmation.
+// Which runs are made and in which order: the fixed rates, the search for the largest rate, its confirmation, and an overload.
 
 package main
 
@@ -15,6 +15,8 @@ const (
 	precision = 1.1
 	// rateMin is the rate below which the search gives up.
 	rateMin = 50
+	// overloadFactor is the rate of the overload, as a multiple of the largest rate.
+	overloadFactor = 2
 )
 
 var fixedRates = []int{1000, 5000}
@@ -26,6 +28,8 @@ type contender struct {
 	Fixed []row `json:"fixed"`
 	// Largest is nil if no rate holds.
 	Largest *row `json:"largest"`
+	// Overload is nil if no rate holds, or if rateMax does not allow it.
+	Overload *row `json:"overload"`
 
 	options options
 	run     runFunc
@@ -37,7 +41,9 @@ type runFunc func(trial) (result, error)
 
 // compare takes the contenders through each phase. They alternate after every run, so that a slow minute of the machine hits both.
 func compare(contenders ...*contender) error {
-	phases := []func(*contender, runFunc) error{(*contender).measureFixed, (*contender).search, (*contender).confirm}
+	phases := []func(*contender, runFunc) error{
+		(*contender).measureFixed, (*contender).search, (*contender).confirm, (*contender).overload,
+	}
 	for _, phase := range phases {
 		var failure error
 		var turns []func() (struct{}, bool)
@@ -137,6 +143,17 @@ func (contender *contender) confirm(run runFunc) error {
 		}
 	}
 	return nil
+}
+
+// overload offers more than the system can carry.
+func (contender *contender) overload(run runFunc) error {
+	if contender.Largest == nil || overloadFactor*contender.Largest.Offered > contender.options.rateMax {
+		return nil
+	}
+	rate, seconds := overloadFactor*contender.Largest.Offered, min(contender.options.seconds, fixedSecondsMax)
+	row, err := contender.measureRounds(run, trial{rate: rate, seconds: seconds})
+	contender.Overload = &row
+	return err
 }
 
 // measureRounds repeats a trial with a seed for each round.

@@ -21,6 +21,9 @@ func TestTheLargestRateIsFoundWithinATenth(t *testing.T) {
 		if found := system.Largest.Offered; found > capacity || float64(found)*precision < float64(capacity) {
 			t.Errorf("found %d for a capacity of %d", found, capacity)
 		}
+		if system.Overload.Offered <= capacity {
+			t.Errorf("%d is no overload for a capacity of %d", system.Overload.Offered, capacity)
+		}
 	}
 }
 
@@ -67,5 +70,24 @@ func TestAMessageCountsWhenEveryConsumerHasIt(t *testing.T) {
 	}
 	if result := load.evaluate(0, time.Second); result.Missing != 0 || result.P99Ms < 100 || !load.isSettled() {
 		t.Errorf("the first message was due 100 ms ago: %v", result)
+	}
+}
+
+func TestOnlyAcceptedMessagesAreAwaitedUnderOverload(t *testing.T) {
+	load := newLoad(1, 500, 100*time.Millisecond)
+	load.start()
+	deliver := func(number int) {
+		for server := range serverCount {
+			load.recordDelivery(server, load.appendBody(nil, number))
+		}
+	}
+	for number := range load.messages {
+		load.recordAnswer(number, number == 0)
+	}
+	if deliver(1); load.isSettled() || !math.IsInf(float64(load.evaluate(0, time.Second).AcceptedP99Ms), 1) {
+		t.Error("a refused message does not replace an accepted one")
+	}
+	if deliver(0); !load.isSettled() || math.IsInf(float64(load.evaluate(0, time.Second).AcceptedP99Ms), 1) {
+		t.Error("the only accepted message has arrived")
 	}
 }

@@ -135,25 +135,39 @@ func (load *load) latencyUs(message *message) int32 {
 
 // isSettled says that nothing more is to be expected.
 func (load *load) isSettled() bool {
-	acknowledged := load.acknowledged.Load()
-	return int(acknowledged+load.refused.Load()) >= len(load.messages) && load.delivered.Load() >= acknowledged
+	return int(load.acknowledged.Load()+load.refused.Load()) >= len(load.messages) && !load.lacksAccepted()
+}
+
+// lacksAccepted says that an acknowledged message has not reached all consumers. Counts cannot tell: a message that counts as refused
+// because its stream has ended may be delivered too.
+func (load *load) lacksAccepted() bool {
+	for number := len(load.messages) - 1; number >= 0; number-- {
+		if message := &load.messages[number]; message.acknowledgedUs.Load() != never && message.deliveredUs.Load() == never {
+			return true
+		}
+	}
+	return false
 }
 
 // evaluate returns latencies and losses of the messages that were due in a span of time.
 func (load *load) evaluate(from, to time.Duration) result {
 	result := result{Refused: figure(load.refused.Load())}
-	var delivered, acknowledged []int32
+	var delivered, acknowledged, accepted []int32
 	for number := load.countDueBefore(from); number < len(load.messages) && load.messages[number].due() < to; number++ {
 		deliveredUs, acknowledgedUs := load.messages[number].deliveredUs.Load(), load.messages[number].acknowledgedUs.Load()
 		delivered, acknowledged = append(delivered, deliveredUs), append(acknowledged, acknowledgedUs)
 		if deliveredUs == never || acknowledgedUs == never {
 			result.Missing++
 		}
+		if acknowledgedUs != never {
+			accepted = append(accepted, deliveredUs)
+		}
 	}
 	slices.Sort(delivered)
 	slices.Sort(acknowledged)
+	slices.Sort(accepted)
 	result.P50Ms, result.P99Ms = quantileMs(delivered, 0.5), quantileMs(delivered, 0.99)
-	result.AcknowledgedP99Ms = quantileMs(acknowledged, 0.99)
+	result.AcknowledgedP99Ms, result.AcceptedP99Ms = quantileMs(acknowledged, 0.99), quantileMs(accepted, 0.99)
 	result.Holds = result.Refused == 0 && result.Missing == 0 && result.P99Ms <= figure(p99Limit.Milliseconds())
 	return result
 }

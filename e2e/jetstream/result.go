@@ -38,12 +38,14 @@ type result struct {
 	Refused           figure `json:"refused"`
 	// Missing counts messages that lack their acknowledgement or a consumer at the end, also refused and unsent ones.
 	Missing figure `json:"missing"`
+	// AcceptedP99Ms is P99Ms of the acknowledged messages alone.
+	AcceptedP99Ms figure `json:"acceptedP99Ms"`
 }
 
 func (result *result) figures() []*figure {
 	return []*figure{
 		&result.Seconds, &result.PerSecond, &result.P50Ms, &result.P99Ms, &result.AcknowledgedP99Ms, &result.CPUUs,
-		&result.GeneratorCPUUs, &result.MemoryMiB, &result.WrittenBytes, &result.Refused, &result.Missing,
+		&result.GeneratorCPUUs, &result.MemoryMiB, &result.WrittenBytes, &result.Refused, &result.Missing, &result.AcceptedP99Ms,
 	}
 }
 
@@ -55,8 +57,8 @@ func (result result) String() string {
 	if result.Holds {
 		verdict = "holds"
 	}
-	return fmt.Sprintf("%s, %.1f s, carried %.0f/s, p99 %.0f ms, %.0f us a message, %.0f refused, %.0f missing",
-		verdict, result.Seconds, result.PerSecond, result.P99Ms, result.CPUUs, result.Refused, result.Missing)
+	return fmt.Sprintf("%s, %.1f s, carried %.0f/s, p99 %.0f ms (accepted: %.0f), %.0f us a message, %.0f refused, %.0f missing",
+		verdict, result.Seconds, result.PerSecond, result.P99Ms, result.AcceptedP99Ms, result.CPUUs, result.Refused, result.Missing)
 }
 
 // row has the medians of the rounds at one rate. It holds if more than half of them do.

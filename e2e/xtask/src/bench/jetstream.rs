@@ -22,14 +22,18 @@ const RATE_MIN: f64 = 6_000.0;
 const SHARE_MIN: f64 = 0.6;
 /// Further targets: a fixed rate, and the most processor time per message at that rate, over all peers, in microseconds.
 const CPU_US_MAX: [(u32, f64); 2] = [(1_000, 250.0), (5_000, 150.0)];
+/// Targets at twice the largest rate: the share of the largest rate that is still carried, and the p99 of accepted messages.
+const OVERLOAD_SHARE_MIN: f64 = 0.7;
+const OVERLOAD_P99_MS_MAX: f64 = 3_000.0;
 
 /// The table's columns: heading, and field of the report.
-const COLUMNS: [(&str, &str); 12] = [
+const COLUMNS: [(&str, &str); 13] = [
     ("offered/s", "offered"),
     ("carried/s", "perSecond"),
     ("seconds", "seconds"),
     ("p50 ms", "p50Ms"),
     ("p99 ms", "p99Ms"),
+    ("taken p99", "acceptedP99Ms"),
     ("ack p99", "acknowledgedP99Ms"),
     ("CPU us", "cpuUs"),
     ("client us", "generatorCpuUs"),
@@ -104,7 +108,7 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
 
 fn show_table(report: &Value) {
     let show = |name: &str, cells: [String; COLUMNS.len()], remark: &str| {
-        say(format!("{name:<18}{}  {remark}", cells.map(|cell| format!("{cell:>10}")).concat()).trim_end());
+        say(format!("{name:<19}{}  {remark}", cells.map(|cell| format!("{cell:>10}")).concat()).trim_end());
     };
     let show_row = |name: &str, row: &Value| {
         // `null`: too many messages never arrived.
@@ -119,8 +123,10 @@ fn show_table(report: &Value) {
             show_row(system, &report[system]["fixed"][index]);
         }
     }
-    for system in systems {
-        show_row(&format!("{system}, largest"), &report[system]["largest"]);
+    for phase in ["largest", "overload"] {
+        for system in systems {
+            show_row(&format!("{system}, {phase}"), &report[system][phase]);
+        }
     }
     say("CPU, client and written are per message; CPU, peak and written are sums over the five servers.\n");
 }
@@ -165,11 +171,22 @@ fn list_targets(report: &Value, seconds: u32) -> Vec<Target> {
     let share = rate.clone().and_then(|rate| Ok(100.0 * rate / largest("jetstream", "offered")?));
     let at_least =
         |what: &str, value, limit| Target { what: what.to_owned(), value, allowed: limit..=ANY_MORE };
+    let overload = |field: &str| match &report["sorcha"]["overload"] {
+        Value::Null => Err("not measured".to_owned()),
+        row => row[field].as_f64().ok_or_else(|| "too many accepted messages never arrived".to_owned()),
+    };
+    let carried = rate.clone().and_then(|rate| Ok(100.0 * overload("perSecond")? / rate));
     let mut targets = vec![
         at_least("largest rate, a second", rate, RATE_MIN),
         at_least("largest rate, % of JetStream's", share, 100.0 * SHARE_MIN),
         // A run is shortened where the disk lacks room for it.
         at_least("largest rate, seconds for which it held", largest("sorcha", "seconds"), seconds.into()),
+        at_least("overload, % of the largest rate that is carried", carried, 100.0 * OVERLOAD_SHARE_MIN),
+        Target {
+            what: "overload, p99 of accepted messages, ms".to_owned(),
+            value: overload("acceptedP99Ms"),
+            allowed: 0.0..=OVERLOAD_P99_MS_MAX,
+        },
     ];
     for (rate, limit) in CPU_US_MAX {
         let mut rows = report["sorcha"]["fixed"].as_array().into_iter().flatten();
@@ -202,6 +219,7 @@ mod tests {
         let mut report = json!({
             "sorcha": {
                 "fixed": [fixed(1_000, 250), fixed(5_000, 150)], "largest": { "offered": 6_000, "seconds": 300 },
+                "overload": { "perSecond": 5_000, "acceptedP99Ms": 900 },
             },
             "jetstream": { "largest": { "offered": 10_000 } },
         });
@@ -218,6 +236,8 @@ mod tests {
         report["sorcha"]["fixed"][1]["holds"] = json!(false);
         report["sorcha"]["largest"]["seconds"] = json!(200);
         assert_eq!(missed(&report).len(), 4, "a rate that does not hold, and a run that was shortened");
-        assert_eq!(missed(&json!({})).len(), 5, "an empty report is no success");
+        report["sorcha"]["overload"] = json!({ "perSecond": 1_500, "acceptedP99Ms": null });
+        assert_eq!(missed(&report).len(), 6, "consumers starve under overload");
+        assert_eq!(missed(&json!({})).len(), 7, "an empty report is no success");
     }
 }
