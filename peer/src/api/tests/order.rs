@@ -191,9 +191,9 @@ async fn only_the_origins_asked_for_are_delivered() {
 #[tokio::test]
 async fn more_than_a_batch_that_a_late_transaction_held_back_is_delivered_once_and_in_order() {
     let peer = TestPeer::start().await;
-    // Each pair is swapped, so that the positions do not rise with the sequence numbers.
-    join_all((2..=601).map(|sequence| peer.arrive("a", sequence ^ 1))).await;
     peer.arrive("a", 1).await;
+    // Each pair is swapped, so that the positions do not rise with the sequence numbers.
+    join_all((4..=601).chain([2, 3]).map(|sequence| peer.arrive("a", sequence ^ 1))).await;
     let mut reader = Reader::open(&peer, SubscribeOpen::default()).await;
     assert_eq!(reader.some(601).await, (1..=601).map(|sequence| sequence.to_string()).collect::<Vec<_>>());
     assert_eq!(reader.next().await, "end of what was held");

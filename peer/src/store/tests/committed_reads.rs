@@ -1,5 +1,6 @@
 //! A reader that is behind does not wait for the writer, and still sees every change that was answered.
 
+use super::outbox::try_replace;
 use super::retention::expire;
 use super::*;
 use crate::store::LogItem;
@@ -47,10 +48,8 @@ fn a_removed_transaction_is_not_read_from_the_last_commit() {
 #[test]
 fn a_later_publication_replaces_the_one_in_the_last_commit() {
     let store = store_with_uncommitted();
-    let later = transaction(2, 1_500_000, "body 2").0;
-    let (sender, replaced) = mpsc::sync_channel(1);
-    store.replace(Arc::clone(&later), Box::new(move |result| drop(sender.send(result))));
-    assert!(matches!(replaced.recv_timeout(TIMEOUT), Ok(Ok(_))));
+    let (later, position) = try_replace(&store, &small(2).0, 1_500_000);
+    assert_eq!(position, Ok(2));
     let stored = store.transaction(&later.id()).expect("readable").expect("held");
     assert_eq!(stored.envelope.key(), later.key());
     store.close();

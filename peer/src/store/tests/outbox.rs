@@ -28,7 +28,11 @@ fn replace(store: &Store, envelope: &Envelope, at: u64) -> Arc<Envelope> {
     again
 }
 
-fn try_replace(store: &Store, envelope: &Envelope, at: u64) -> (Arc<Envelope>, Result<u64, StoreFault>) {
+pub(super) fn try_replace(
+    store: &Store,
+    envelope: &Envelope,
+    at: u64,
+) -> (Arc<Envelope>, Result<u64, StoreFault>) {
     let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
     let again = Some(WallTime::from_unix_ms(at));
     let certificate = Bytes::from_static(b"renewed");
