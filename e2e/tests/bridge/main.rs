@@ -83,10 +83,10 @@ fn dockets_are_copied_in_order_and_quickly_in_little_memory() -> anyhow::Result<
     let pair = Pair::start("bridge-order", Storage::MongoDb)?;
     let is_measured = std::env::var_os("SORCHA_MEASURE").is_some();
     let (started, dockets) = (Instant::now(), if is_measured { 10_000 } else { 1_000 });
-    // In parts, since each wait has an end.
-    for part in 1..=dockets / 1_000 {
+    for sealed in (0..dockets).step_by(1_000) {
         pair.home.seal(REGISTER, 1_000, 10);
-        pair.await_height(part * 1_000)?;
+        // In steps, so that a stall times out and a busy machine does not.
+        (1..=4).try_for_each(|step| pair.await_height(sealed + step * 250))?;
     }
     let rate = dockets as f64 / started.elapsed().as_secs_f64();
     let memory = pair.home_bridge.peak_memory()?.max(pair.replica_bridge.peak_memory()?);
