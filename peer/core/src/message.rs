@@ -133,11 +133,11 @@ pub enum Message {
         /// Inclusion proof, leaf side first.
         proof: Vec<Hash>,
     },
-    /// The sender has these chunks of a body, and serves requests for them. They need not be durable.
+    /// The sender has or expects these chunks of a body, and serves requests for them. From the origin: it sends them unasked.
     ChunkOffer {
         /// The transaction that the body belongs to.
         id: TxId,
-        /// All chunks that it has so far.
+        /// All such chunks so far. They need not be durable.
         chunks: ChunkSet,
     },
     /// The sender does not hold these transactions.

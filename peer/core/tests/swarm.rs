@@ -55,6 +55,20 @@ fn the_origin_sends_one_copy_and_every_peer_receives_one() {
 }
 
 #[test]
+fn seeds_offer_promised_chunks_before_they_arrive_but_not_to_the_origin() {
+    let mut network = linked(10, |_, _| {});
+    network.tamper = Some(Box::new(|_, _, frame| !matches!(frame.message, Message::Chunk { .. })));
+    submit(&mut network);
+    network.run_for(SECOND / 10);
+    let offers = network.trace.iter().filter(|(from, _, message)| {
+        *from == 2 && matches!(message, Message::ChunkOffer { chunks, .. } if *chunks != ChunkSet::default())
+    });
+    let mut told: Vec<usize> = offers.map(|(_, to, _)| *to).collect();
+    told.sort_unstable();
+    assert_eq!(told, [0, 3, 4, 5, 6, 7, 8, 9]);
+}
+
+#[test]
 fn the_chunks_of_silent_and_withholding_peers_are_handed_to_others() {
     let mut network = linked(10, |_, _| {});
     network.tamper = Some(Box::new(|from, _, frame| {

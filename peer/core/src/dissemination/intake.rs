@@ -45,6 +45,8 @@ pub(crate) struct Incoming {
     pub(crate) is_stored: bool,
     /// Links whose remote peer has asked whether this peer stores the transaction.
     pub(crate) asked: Vec<LinkId>,
+    /// Chunks that the origin has said it is sending, until the next round of offers takes them.
+    pub(crate) promised: Vec<u32>,
     /// Copies with a different envelope, each with its sender. They are tried if `push` turns out to be forged.
     alternates: Vec<(PeerId, Push)>,
     /// Chunks that match the body root of a header that is not checked yet.
@@ -66,6 +68,7 @@ impl Incoming {
             verified: VerifiedPart::Nothing,
             is_stored: false,
             asked: Vec::new(),
+            promised: Vec::new(),
             alternates: Vec::new(),
             early: Vec::new(),
         }

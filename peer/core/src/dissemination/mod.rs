@@ -153,7 +153,7 @@ impl Dissemination {
         };
         self.start_seeding(&push.envelope, &mut targets, net);
         self.push_to(&targets, push, net);
-        self.hand_out(id, net);
+        self.hand_out_first(id, net);
     }
 
     /// Forgets transactions that were corrupted on disk and are no longer stored.

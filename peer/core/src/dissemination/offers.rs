@@ -1,9 +1,10 @@
 //! Spreads large bodies without overloading their origin, the peer that published them (docs/internals/dissemination.md).
 //!
 //! The origin hands each chunk to one of its neighbours, the seeds. The receivers form a swarm: in periodic rounds each sends offers, which
-//! list the chunks that it has, and requests the chunks that it lacks. This file handles the messages and the timer; `seeding.rs` decides
+//! list the chunks that it has or expects, and requests the others. This file handles the messages and the timer; `seeding.rs` decides
 //! for the origin, and `swarm.rs` for a receiver.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ use crate::links::{Links, Session};
 use crate::membership::Network;
 use crate::message::{Message, short_id};
 use crate::timers::Timer;
-use crate::types::{PeerId, TxId};
+use crate::types::bounds::CHUNKS_PUSHED_MAX;
+use crate::types::{LinkId, PeerId, TxId};
 
 /// Most bodies that an origin hands out at once. Receivers request further bodies directly from the origin.
 pub(super) const SEEDINGS_MAX: usize = 256;
@@ -121,14 +123,40 @@ impl Dissemination {
         ctx.wake_in(Timer::Offers, round_interval(net.links));
     }
 
+    /// Sends each seed its first chunks, behind an offer that names them: a promise. On an idle connection the promise arrives a round trip
+    /// before the chunks, and the seed offers them meanwhile.
+    pub(super) fn hand_out_first(&mut self, id: TxId, net: &mut Network<'_>) {
+        let handed = self.choose_handed(id, net);
+        let mut promises: BTreeMap<LinkId, ChunkSet> = BTreeMap::new();
+        for (link, index) in &handed {
+            promises.entry(*link).or_default().insert(*index);
+        }
+        for (link, chunks) in promises {
+            // With the priority of the header, so as not to overtake it.
+            net.links.send(link, SendPriority::Push, Message::ChunkOffer { id, chunks }, net.ctx);
+        }
+        self.send_handed(id, handed, net);
+    }
+
     /// Sends the seeds of a body as many chunks as their windows allow.
-    pub(super) fn hand_out(&mut self, id: TxId, net: &mut Network<'_>) {
-        let Some((envelope, seeding)) = self.seedings.get_mut(&id) else { return };
-        let private = envelope.header().private;
-        for (peer, index) in seeding.hand_out() {
-            if let Some(session) = net.links.of(&peer).filter(|session| session.may_know(private, net.ctx)) {
-                self.queue_bulk(session.link, std::iter::once(Item::Chunk(id, index)), false, net);
-            }
+    fn hand_out(&mut self, id: TxId, net: &mut Network<'_>) {
+        let handed = self.choose_handed(id, net);
+        self.send_handed(id, handed, net);
+    }
+
+    /// The chunks to hand out now, each with the link to its seed.
+    fn choose_handed(&mut self, id: TxId, net: &Network<'_>) -> Vec<(LinkId, u32)> {
+        let Some((envelope, seeding)) = self.seedings.get_mut(&id) else { return Vec::new() };
+        let with_link = |(peer, index)| {
+            let session = net.links.of(&peer)?;
+            session.may_know(envelope.header().private, net.ctx).then_some((session.link, index))
+        };
+        seeding.hand_out().into_iter().filter_map(with_link).collect()
+    }
+
+    fn send_handed(&mut self, id: TxId, handed: Vec<(LinkId, u32)>, net: &mut Network<'_>) {
+        for (link, index) in handed {
+            self.queue_bulk(link, std::iter::once(Item::Chunk(id, index)), false, net);
         }
     }
 
@@ -163,8 +191,11 @@ impl Dissemination {
                 seeding.add_offer(from, chunks, now.time);
                 self.hand_out(id, net);
             }
-        } else if let Some(incoming) = self.intake.get(&id) {
-            if session.takes(incoming.push.envelope.header(), net.ctx) {
+        } else if let Some(incoming) = self.intake.get_mut(&id) {
+            if from == incoming.push.envelope.header().origin {
+                // The header may not be verified yet, and then there is no swarm.
+                incoming.promised = chunks.iter().take(CHUNKS_PUSHED_MAX as usize).collect();
+            } else if session.takes(incoming.push.envelope.header(), net.ctx) {
                 self.join_swarm(&id, net.links, net.ctx);
                 if self.bodies.swarm(&id).is_some_and(|swarm| swarm.add_offer(from, chunks)) {
                     self.request_from(&from, &id, net.links, net.ctx);
@@ -205,7 +236,9 @@ impl Dissemination {
         }
         let mut is_busy = !self.seedings.is_empty();
         for (id, swarm) in self.bodies.swarms() {
-            let Some(incoming) = self.intake.get(id) else { continue };
+            let Some(incoming) = self.intake.get_mut(id) else { continue };
+            let origin = incoming.push.envelope.header().origin;
+            swarm.add_promise(origin, std::mem::take(&mut incoming.promised), now);
             request_all(swarm, &incoming.push.envelope, net.links, net.ctx);
             offer(swarm, &incoming.push.envelope, net.links, net.ctx);
             is_busy = true;
@@ -227,7 +260,8 @@ fn request_all(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &
     }
 }
 
-/// Offers the chunks received so far to the origin, which follows their spread, and to a few neighbours at random, near ones more often.
+/// Sends offers to the origin and to a few neighbours at random, near ones more often. The origin follows the spread of its chunks, so it is
+/// told only of those that have arrived.
 fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Context) {
     let header = envelope.header();
     let told = swarm.choose_told(|| {
@@ -245,8 +279,11 @@ fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Co
         });
         neighbours.iter().map(|session| session.peer.id).collect()
     });
-    for link in told.iter().filter_map(|peer| Some(links.of(peer)?.link)).collect::<Vec<_>>() {
-        let offer = Message::ChunkOffer { id: envelope.id(), chunks: swarm.held.clone() };
+    let expected = swarm.held_or_expected();
+    for peer in told {
+        let Some(link) = links.of(&peer).map(|session| session.link) else { continue };
+        let chunks = if peer == header.origin { &swarm.held } else { &expected };
+        let offer = Message::ChunkOffer { id: envelope.id(), chunks: chunks.clone() };
         links.send(link, SendPriority::Announce, offer, ctx);
     }
 }

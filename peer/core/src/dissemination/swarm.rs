@@ -1,8 +1,8 @@
 //! One receiver's view of a swarm: the peers that exchange the chunks of one large body (docs/internals/dissemination.md).
 //!
-//! Each receiver sends its neighbours (linked peers) offers, which list the chunks that it has. This file records the offers, and decides
-//! which chunk to request from which neighbour and which neighbours get an offer. `offers.rs` calls it, in periodic rounds and as offers
-//! and chunks arrive, and sends the messages.
+//! Each receiver sends its neighbours (linked peers) offers, which list the chunks that it has or expects. This file records the offers,
+//! and decides which chunk to request from which neighbour and which neighbours get an offer. `offers.rs` calls it, in periodic rounds and
+//! as offers and chunks arrive, and sends the messages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +61,9 @@ struct Neighbour {
     asked: usize,
     /// A request has timed out, and no chunk has come since.
     is_late: bool,
-    /// How many chunks this peer had when it last sent this neighbour an offer.
+    /// It is the origin, and has named chunks that it sends unasked.
+    has_promised: bool,
+    /// `Swarm::revision` when this neighbour was last sent an offer.
     told: u32,
 }
 
@@ -73,6 +75,11 @@ impl Neighbour {
         } else if took < fastest + PROMPT_BELOW {
             self.window = (self.window + 1).min(WINDOW_CHUNKS);
         }
+    }
+
+    /// Whether its outstanding chunks will probably arrive soon. A first request may wait for TCP's slow start, or go to a dead peer.
+    fn is_reliable(&self) -> bool {
+        !self.is_late && (self.fastest.is_some() || self.has_promised)
     }
 
     /// How many more chunks may be requested now.
@@ -87,7 +94,8 @@ impl Neighbour {
 #[derive(Debug, Default)]
 pub(super) struct Swarm {
     pub(super) held: ChunkSet,
-    held_count: u32,
+    /// Grows whenever there is more to offer.
+    revision: u32,
     /// Chunks that are neither held nor requested.
     open: ChunkSet,
     asked: BTreeMap<u32, (PeerId, Time)>,
@@ -108,10 +116,10 @@ pub(super) struct Swarm {
 impl Swarm {
     pub(super) fn new(count: u32, held: ChunkSet, salt: u32, now: Time) -> Self {
         let open: ChunkSet = (0..count).filter(|index| !held.contains(*index)).collect();
-        let held_count = held.iter().count() as u32;
+        let revision = held.iter().count() as u32;
         Self {
             held,
-            held_count,
+            revision,
             open,
             offers: vec![0; count as usize],
             began: now,
@@ -154,6 +162,30 @@ impl Swarm {
         !neighbour.is_late
     }
 
+    /// Records chunks that the origin sends unasked. They count as requested from it.
+    pub(super) fn add_promise(&mut self, origin: PeerId, mut chunks: Vec<u32>, now: Time) {
+        chunks.retain(|index| self.open.contains(*index));
+        chunks.truncate(ASKED_MAX - self.asked.len());
+        if !chunks.is_empty()
+            && let Some(neighbour) = entry(&mut self.neighbours, origin)
+        {
+            neighbour.has_promised = true;
+            self.mark_asked(origin, &chunks, now);
+        }
+    }
+
+    /// The chunks that are held, or on their way from a reliable neighbour. Offering the latter lets the offer and the request of the next
+    /// hop travel meanwhile; a request that comes too early waits for the chunk.
+    pub(super) fn held_or_expected(&self) -> ChunkSet {
+        let mut chunks = self.held.clone();
+        for (index, (peer, _)) in &self.asked {
+            if self.neighbours.get(peer).is_some_and(Neighbour::is_reliable) {
+                chunks.insert(*index);
+            }
+        }
+        chunks
+    }
+
     /// Forgets a neighbour. Its outstanding chunks are requested from others.
     pub(super) fn remove(&mut self, peer: &PeerId) {
         let Some(neighbour) = self.neighbours.remove(peer) else { return };
@@ -168,7 +200,7 @@ impl Swarm {
     /// Records a verified chunk that was missing.
     pub(super) fn add_chunk(&mut self, index: u32, from: &PeerId, now: Time) {
         self.held.insert(index);
-        self.held_count += 1;
+        self.revision += 1;
         *self.untold.get_or_insert(0) += 1;
         self.open.remove(index);
         if let Some((peer, at)) = self.asked.remove(&index)
@@ -205,12 +237,21 @@ impl Swarm {
         chosen.sort_unstable_by_key(|index| (self.offers[*index as usize], index ^ self.salt));
         chosen.truncate(room);
         chosen.sort_unstable();
-        neighbour.asked += chosen.len();
-        for index in &chosen {
-            self.open.remove(*index);
-            self.asked.insert(*index, (*peer, now));
-        }
+        self.mark_asked(*peer, &chosen, now);
         chosen
+    }
+
+    fn mark_asked(&mut self, peer: PeerId, chunks: &[u32], now: Time) {
+        let Some(neighbour) = self.neighbours.get_mut(&peer) else { return };
+        neighbour.asked += chunks.len();
+        for index in chunks {
+            self.open.remove(*index);
+            self.asked.insert(*index, (peer, now));
+        }
+        if neighbour.is_reliable() && !chunks.is_empty() {
+            self.revision += 1;
+            self.untold.get_or_insert(0);
+        }
     }
 
     /// Reopens the chunks whose neighbour has delivered nothing for too long. The timeout is short only if another neighbour has the chunk.
@@ -236,10 +277,11 @@ impl Swarm {
         if self.untold.is_none_or(|untold| untold < self.count() / CHUNKS_PER_PAUSE) {
             return Vec::new();
         }
+        let offered = self.held_or_expected();
         let is_news = |peer: &PeerId| {
             entry(&mut self.neighbours, *peer).is_some_and(|neighbour| {
-                std::mem::replace(&mut neighbour.told, self.held_count) < self.held_count
-                    && self.held.difference(&neighbour.has).next().is_some()
+                std::mem::replace(&mut neighbour.told, self.revision) < self.revision
+                    && offered.difference(&neighbour.has).next().is_some()
             })
         };
         let told: Vec<PeerId> = candidates().into_iter().filter(is_news).take(OFFERS_PER_ROUND).collect();
@@ -329,10 +371,37 @@ mod tests {
     }
 
     #[test]
+    fn requested_chunks_are_offered_only_while_their_neighbour_delivers() {
+        let peer = PeerId::of_uri("peer");
+        let mut swarm = swarm(2, &[(peer, 0..2)]);
+        assert_eq!(swarm.choose_requests(&peer, Near, at(0)), [0, 1]);
+        assert_eq!(swarm.held_or_expected().iter().count(), 0);
+        swarm.add_chunk(0, &peer, at(100));
+        assert_eq!(swarm.held_or_expected(), (0..2).collect());
+        swarm.expire(at(2_100));
+        assert_eq!(swarm.choose_requests(&peer, Near, at(2_100)), [1]);
+        assert_eq!(swarm.held_or_expected(), (0..1).collect());
+    }
+
+    #[test]
+    fn a_promised_chunk_is_offered_at_once_and_requested_elsewhere_only_when_overdue() {
+        let [origin, source, other] = ["origin", "source", "other"].map(PeerId::of_uri);
+        let mut swarm = swarm(1, &[(source, 0..1)]);
+        swarm.add_promise(origin, vec![0, 900], at(0));
+        assert_eq!(swarm.held_or_expected(), (0..1).collect());
+        assert_eq!(swarm.choose_told(|| vec![other]), [other]);
+        assert!(swarm.choose_requests(&source, Near, at(0)).is_empty());
+        swarm.expire(at(2_000));
+        assert_eq!(swarm.choose_requests(&source, Near, at(2_000)), [0]);
+    }
+
+    #[test]
     fn neighbours_and_requests_are_bounded() {
         let peers: Vec<_> = (0..600).map(|number| (PeerId::of_uri(&number.to_string()), 0..1000)).collect();
         let mut swarm = swarm(1000, &peers);
         let asked: usize = peers.iter().map(|(peer, _)| swarm.choose_requests(peer, Near, at(0)).len()).sum();
         assert_eq!((swarm.neighbours.len(), asked), (NEIGHBOURS_MAX, ASKED_MAX));
+        swarm.add_promise(peers[0].0, vec![999], at(0));
+        assert_eq!(swarm.asked.len(), ASKED_MAX);
     }
 }
