@@ -23,9 +23,8 @@ use crate::node::{Command, PeerInfo};
 use crate::refusal_filter::RefusalFilter;
 use crate::transport::printable;
 
-/// Inputs that are taken from one channel before the others have their turn, so that a flood from the network does not delay local commands
-/// (guess; each takes microseconds).
-const BATCH_MAX: usize = 256;
+/// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each takes microseconds).
+const NETWORK_INPUTS_PER_TURN: usize = 256;
 /// After this many inputs, the other tasks of the thread get a turn. A subscription sends at most 64 events in its turn, and a transaction
 /// takes three inputs or more. So a busy peer can deliver faster than it stores, and a subscriber catches up.
 const INPUTS_PER_YIELD: usize = 128;
@@ -175,11 +174,14 @@ impl Driver {
         };
         let _one_group = self.effects.store.gather();
         let network = input.into_iter().chain(std::iter::from_fn(|| inputs.network.try_recv().ok()));
-        for input in self.effects.completions.take().into_iter().chain(network.take(BATCH_MAX)) {
+        for input in self.effects.completions.take().into_iter().chain(network.take(NETWORK_INPUTS_PER_TURN))
+        {
             self.handle(input);
         }
+        // All commands that wait: under overload they would otherwise queue here, where the core can neither see nor refuse them.
+        let waiting = 1 + inputs.commands.len();
         let commands = command.into_iter().chain(std::iter::from_fn(|| inputs.commands.try_recv().ok()));
-        let stop = commands.take(BATCH_MAX).find_map(|command| self.handle_command(command));
+        let stop = commands.take(waiting).find_map(|command| self.handle_command(command));
         // Tick now, because the timer fires up to a millisecond late: frames that these inputs made due are then sent with their other
         // frames.
         if self.deadline().is_some_and(|deadline| deadline <= Instant::now()) {

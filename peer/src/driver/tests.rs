@@ -101,7 +101,7 @@ impl World {
             idempotency_key_age: Duration::from_secs(86_400),
         };
         let (store, recovered) = Store::open_counting(&options).expect("a store");
-        let (commands_in, commands) = mpsc::channel(64);
+        let (commands_in, commands) = mpsc::channel(1_024);
         let (events, _) = broadcast::channel(1024);
         let identity = Identity {
             id: own,
@@ -535,4 +535,18 @@ async fn a_flood_of_inputs_leaves_turns_for_the_other_tasks_of_the_thread() {
         turns += 1;
     }
     assert!(turns >= 80, "{turns} turns for {sent} inputs");
+}
+
+#[tokio::test]
+async fn all_waiting_commands_are_handled_in_one_turn() {
+    use futures::FutureExt as _;
+
+    let world = World::new();
+    let alice = world.peer("alice", &[], SOON).await;
+    let unknown = sorcha_peer_core::types::PeerId::of_uri("unknown");
+    let ping = |_| Box::pin(tokio::task::unconstrained(alice.node.ping(unknown)));
+    let mut pings: Vec<_> = (0..1_000).map(ping).collect();
+    assert!(pings.iter_mut().all(|ping| ping.now_or_never().is_none()));
+    pings.remove(0).await.expect("it runs");
+    assert!(pings.iter_mut().all(|ping| ping.now_or_never().is_some()));
 }
