@@ -279,6 +279,9 @@ fn offer(swarm: &mut Swarm, envelope: &Envelope, links: &mut Links, ctx: &mut Co
         });
         neighbours.iter().map(|session| session.peer.id).collect()
     });
+    if told.is_empty() {
+        return;
+    }
     let expected = swarm.held_or_expected();
     for peer in told {
         let Some(link) = links.of(&peer).map(|session| session.link) else { continue };
