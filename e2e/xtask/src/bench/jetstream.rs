@@ -33,7 +33,7 @@ const COLUMNS: [(&str, &str); 13] = [
     ("seconds", "seconds"),
     ("p50 ms", "p50Ms"),
     ("p99 ms", "p99Ms"),
-    ("taken p99", "acceptedP99Ms"),
+    ("accepted", "acceptedP99Ms"),
     ("ack p99", "acknowledgedP99Ms"),
     ("CPU us", "cpuUs"),
     ("client us", "generatorCpuUs"),
