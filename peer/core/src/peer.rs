@@ -106,9 +106,9 @@ impl Peer {
         } = self;
         match input {
             Input::Tick => self.tick(),
-            Input::Submit(submit) => match durability.overload(&submit, links, ctx) {
+            Input::Submit(submit) => match durability.overload(&submit, submissions.queue(ctx), links, ctx) {
                 Some(waiting) => submission::refuse_as_busy(&submit, waiting, ctx),
-                None => submissions.submit(submit, ctx),
+                None => submissions.submit(submit, links, ctx),
             },
             Input::AwaitHolders { token, id, wanted, wait } => {
                 durability.await_holders(token, id, wanted, wait, links, ctx);
@@ -199,7 +199,16 @@ impl Peer {
 
     fn fire(&mut self, timer: Timer, due: Time) {
         let Self {
-            context: ctx, links, membership, dissemination, sync, durability, registers, trust, ..
+            context: ctx,
+            links,
+            membership,
+            dissemination,
+            sync,
+            durability,
+            registers,
+            submissions,
+            trust,
+            ..
         } = self;
         match timer {
             Timer::Dial => membership.dial(sync.is_caught_up, links, ctx),
@@ -241,6 +250,7 @@ impl Peer {
             Timer::Drain => self.go_on_draining(),
             Timer::Holders => durability.ask_for_holders(links, ctx),
             Timer::Holds => dissemination.confirm_stored(links, ctx),
+            Timer::FlowControl => submissions.start_delayed(links, ctx),
             Timer::Quarantine => self.release_quarantine(),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => durability.retention.expire(links, ctx),

@@ -32,6 +32,7 @@ pub(crate) enum Timer {
     Bans,
     Registers,
     Holds,
+    FlowControl,
 }
 
 impl Timer {
@@ -46,6 +47,7 @@ impl Timer {
             | Self::Fetch
             | Self::Bodies
             | Self::Offers
+            | Self::FlowControl
             | Self::HeldBack => Wake::Gossip,
             Self::SyncPeriodic
             | Self::SyncRound

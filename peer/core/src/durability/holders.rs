@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::overload::{Overload, WAITS_MAX};
 use crate::register::{Presence, RegisterId};
+use crate::submission::SubmissionQueue;
 use crate::types::{PeerId, Time, TxId};
 
 /// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each. The oldest that no caller waits for is evicted.
@@ -214,9 +215,16 @@ impl Holders {
         done.into_iter().filter_map(|token| self.end(token)).collect()
     }
 
-    /// The number of waits, if there are many and other peers keep confirming them slowly: more would only wait longer.
-    pub(crate) fn overload(&mut self, round_trip: Duration, now: Time) -> Option<usize> {
-        self.overload.refuses(self.waits.len(), round_trip, now).then_some(self.waits.len())
+    /// The number of waits, if there are many and other peers keep confirming them slowly: more would only wait longer. Those that
+    /// are about to begin count too.
+    pub(crate) fn overload(
+        &mut self,
+        queue: SubmissionQueue,
+        round_trip: Duration,
+        now: Time,
+    ) -> Option<usize> {
+        let waits = queue.wanting_holders + self.waits.len();
+        self.overload.refuses(waits, queue.delay, round_trip, now).then_some(waits)
     }
 
     /// Ends a wait and returns its answer.
@@ -410,22 +418,26 @@ mod tests {
         for token in 0..many {
             assert_eq!(holders.wait(token, id(token), 1, 60 * SECOND, at(0)), None);
         }
-        let near = Duration::ZERO;
-        assert_eq!(holders.overload(near, at(90)), None, "the other peers may be absent");
+        let (empty, near) = (SubmissionQueue::default(), Duration::ZERO);
+        assert_eq!(holders.overload(empty, near, at(90)), None, "the other peers may be absent");
         holders.confirmed(&peer(1), &id(0), at(100));
-        assert_eq!(holders.overload(near, at(100)), None, "it was quick");
+        assert_eq!(holders.overload(empty, near, at(100)), None, "it was quick");
         holders.confirmed(&peer(1), &id(1), at(600));
-        assert_eq!(holders.overload(near, at(600)), None, "a disk may have paused");
+        assert_eq!(holders.overload(empty, near, at(600)), None, "a disk may have paused");
         holders.confirmed(&peer(1), &id(2), at(1_600));
-        assert_eq!(holders.overload(Duration::from_millis(700), at(1_600)), None, "the line is long");
-        assert_eq!(holders.overload(near, at(1_600)), Some(WAITS_MIN + 3));
-        assert_eq!(holders.overload(near, at(3_000)), None, "they have gone");
+        assert_eq!(holders.overload(empty, Duration::from_millis(700), at(1_600)), None, "the line is long");
+        assert_eq!(holders.overload(empty, near, at(1_600)), Some(WAITS_MIN + 3));
+        assert_eq!(holders.overload(empty, near, at(2_500)), Some(WAITS_MIN + 3), "they pause");
         holders.confirmed(&peer(1), &id(3), at(3_000));
-        assert_eq!(holders.overload(near, at(3_000)), Some(WAITS_MIN + 2), "it is the same overload");
-        holders.confirmed(&peer(1), &id(4), at(6_000));
-        assert_eq!(holders.overload(near, at(6_000)), None, "it may be another pause");
-        (5..7).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(7_000))));
-        assert_eq!(holders.overload(near, at(7_000)), None, "few are left");
+        assert_eq!(holders.overload(empty, near, at(3_000)), Some(WAITS_MIN + 2), "it is the same overload");
+        assert_eq!(holders.overload(empty, near, at(4_900)), Some(WAITS_MIN + 2));
+        assert_eq!(holders.overload(empty, near, at(5_000)), None, "they have gone");
+        holders.confirmed(&peer(1), &id(4), at(7_000));
+        assert_eq!(holders.overload(empty, near, at(7_000)), None, "it may be another pause");
+        (5..7).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(8_000))));
+        assert_eq!(holders.overload(empty, near, at(8_000)), None, "few are left");
+        let queue = SubmissionQueue { wanting_holders: 9, ..empty };
+        assert_eq!(holders.overload(queue, near, at(8_000)), Some(WAITS_MIN + 8), "more are about to wait");
     }
 
     #[test]

@@ -33,6 +33,7 @@ use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
 use crate::register::{Presence, RegisterId, Scope};
+use crate::submission::SubmissionQueue;
 use crate::timers::Timer;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -161,8 +162,18 @@ impl Durability {
 
     /// Returns the number of callers that wait for holders, if `submit` would wait too and other peers confirm too slowly; otherwise
     /// `None`.
-    pub(crate) fn overload(&mut self, submit: &Submit, links: &Links, ctx: &Context) -> Option<usize> {
-        self.holders.overload(links.mean_delay() * 2, ctx.now.time).filter(|_| submit.holders_wanted > 0)
+    pub(crate) fn overload(
+        &mut self,
+        submit: &Submit,
+        queue: SubmissionQueue,
+        links: &Links,
+        ctx: &Context,
+    ) -> Option<usize> {
+        // Round trips under load include the queues that are to be limited, so the limit would grow with them.
+
+        self.holders
+            .overload(queue, links.idle_round_trip(), ctx.now.time)
+            .filter(|_| submit.holders_wanted > 0)
     }
 
     /// Sets when to ask about the outbox next.

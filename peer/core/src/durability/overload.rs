@@ -14,10 +14,11 @@ pub(super) const WAITS_MIN: usize = 256;
 pub(super) const WAITS_MAX: usize = 8192;
 /// A confirmation is slow if it takes this much longer than two round trips. Guess: several times what a group takes at both ends.
 const SLOW_FROM: Duration = Duration::from_millis(400);
-/// How long callers wait during an overload, beyond two round trips. Guess: long enough to keep all peers busy.
-const QUEUE_TIME: Duration = Duration::from_millis(300);
-/// Without a confirmation for this long the other peers are absent and not overloaded, and waits time out as usual.
-const ABSENT_AFTER: Duration = Duration::from_millis(500);
+/// How long callers wait during an overload, beyond two round trips. Measured with five peers: twice as long carries no more.
+const QUEUE_TIME: Duration = Duration::from_millis(150);
+/// Without a confirmation for this long the other peers are absent and not overloaded, and waits time out as usual. Guess: longer than
+/// an overloaded peer pauses.
+const ABSENT_AFTER: Duration = Duration::from_secs(2);
 /// Confirmations are slow for this long before submissions are refused: the backlog after a pause of a disk is no overload. CoDel
 /// (RFC 8289) tells a burst from a standing queue in the same way. Guess: the backlog of a pause of half a second takes as long.
 const BEGINS_AFTER: Duration = Duration::from_secs(1);
@@ -47,13 +48,13 @@ impl Overload {
         self.last_took = took;
     }
 
-    /// Whether to refuse a submission while `waits` callers are waiting.
-    pub(super) fn refuses(&mut self, waits: usize, round_trip: Duration, now: Time) -> bool {
+    /// Whether to refuse a submission while `waits` callers are waiting, and flow control delays submissions by `delay`.
+    pub(super) fn refuses(&mut self, waits: usize, delay: Duration, round_trip: Duration, now: Time) -> bool {
         if waits < WAITS_MIN || self.confirmed.back().is_none_or(|last| now >= *last + ABSENT_AFTER) {
             return false;
         }
         self.signs.take_if(|(_, last)| now >= *last + ENDS_AFTER);
-        if self.last_took > SLOW_FROM + 2 * round_trip {
+        if delay + self.last_took > SLOW_FROM + 2 * round_trip {
             self.note_sign(now);
         }
         let has_begun =
@@ -85,6 +86,7 @@ mod tests {
     struct Queue {
         overload: Overload,
         waits: VecDeque<Time>,
+        delay: Duration,
         now: Time,
     }
 
@@ -99,7 +101,7 @@ mod tests {
                     longest = longest.max(self.now.since(since));
                 }
                 for _ in 0..per_ms {
-                    if !self.overload.refuses(self.waits.len(), Duration::ZERO, self.now) {
+                    if !self.overload.refuses(self.waits.len(), self.delay, Duration::ZERO, self.now) {
                         self.waits.push_back(self.now);
                         accepted += 1;
                     }
@@ -122,6 +124,15 @@ mod tests {
     fn a_steep_overload_is_limited_before_its_first_second_has_passed() {
         let (_, longest) = Queue::default().offer(5, 5_000);
         assert!(longest < Duration::from_millis(1_100), "{longest:?}");
+    }
+
+    #[test]
+    fn the_delay_by_flow_control_counts_as_waiting_time() {
+        let mut queue = Queue::default();
+        queue.offer(2 * WAITS_MIN, 1);
+        assert_eq!(queue.offer(CONFIRMED_PER_MS, 2_000).0, 4_000);
+        queue.delay = SLOW_FROM;
+        assert!(queue.offer(CONFIRMED_PER_MS, 2_000).0 < 4_000);
     }
 
     #[test]

@@ -83,7 +83,8 @@ pub(crate) struct Bulk {
     expected: u32,
     /// Bytes sent and not acknowledged.
     pub(super) flying: u32,
-    frames: u16,
+    /// Frames sent and not acknowledged.
+    pub(super) frames: u16,
     window: BulkWindow,
     least: RecentMinimum,
     /// The least difference between the time in a pong and that of its ping: the delay on the way out, plus the offset of the clocks.
@@ -226,9 +227,9 @@ impl Bulk {
         self.probed = Some(now);
     }
 
-    /// A round trip was measured.
-    pub(super) fn measured(&mut self, rtt: Duration, now: Time) {
-        self.least.measured(rtt, now);
+    /// Records a round trip, and returns the shortest recent one.
+    pub(super) fn measured(&mut self, rtt: Duration, now: Time) -> Duration {
+        self.least.measured(rtt, now)
     }
 
     /// Handles the pong for the ping sent at `sent`. `clock`: when the remote peer sent it, by its own clock.

@@ -36,6 +36,8 @@ pub(crate) struct Links {
     /// Number of *visits*, in any phase: links opened only to bootstrap or to check that a peer is alive. Usually zero.
     visits: usize,
     mean_rtt_us: u64,
+    /// The same mean of each link's shortest recent round trip.
+    idle_rtt_us: u64,
     /// Callers that wait for a pong.
     pub(super) pings: PendingPings,
     /// Bulk bytes in flight on all links; `window` is their limit.
@@ -340,11 +342,18 @@ impl Links {
     ) {
         let Some(session) = self.sessions.get_mut(&link) else { return };
         if let Some(rtt) = rtt {
-            session.bulk.measured(rtt, now);
-            let us = rtt.as_micros() as u64;
-            self.mean_rtt_us = if self.mean_rtt_us == 0 { us } else { (15 * self.mean_rtt_us + us) / 16 };
+            let least = session.bulk.measured(rtt, now);
+            for (mean_us, sample) in [(&mut self.mean_rtt_us, rtt), (&mut self.idle_rtt_us, least)] {
+                let us = sample.as_micros() as u64;
+                *mean_us = if *mean_us == 0 { us } else { (15 * *mean_us + us) / 16 };
+            }
         }
         session.bulk.ponged(sent, clock, &mut self.window.0, now);
+    }
+
+    /// Mean round trip over all links without the time in queues; zero while nothing is measured.
+    pub(crate) fn idle_round_trip(&self) -> Duration {
+        Duration::from_micros(self.idle_rtt_us)
     }
 
     /// Mean one-way delay over all links; 25 ms while nothing is measured (guess: one continent).
@@ -375,6 +384,17 @@ mod tests {
         let mut session = Session::new(up, false, Now::default());
         session.incarnation = incarnation;
         links.insert(session);
+    }
+
+    #[test]
+    fn queues_lengthen_the_mean_delay_but_not_the_idle_round_trip() {
+        let mut links = Links::default();
+        open(&mut links, 1, "a", true, 1);
+        for ms in [20, 900, 900] {
+            links.ponged(LinkId(1), Time::ZERO, Some(Duration::from_millis(ms)), None, Time::ZERO);
+        }
+        assert!(links.mean_delay() > Duration::from_millis(50));
+        assert_eq!(links.idle_round_trip(), Duration::from_millis(20));
     }
 
     #[test]

@@ -1,10 +1,11 @@
-//! Takes a transaction from a local application through these steps: check the limits, look up its idempotency key (if it has one), number
-//! it, sign it, store it durably, and reply. The driver performs the lookup, the signing and the write; `Peer` passes each result back
-//! here, and publishes the stored transaction.
+//! Takes a transaction from a local application through these steps: check the limits, wait for flow control, look up its idempotency key
+//! (if it has one), number it, sign it, store it durably, and reply. The driver performs the lookup, the signing and the write; `Peer`
+//! passes each result back here, and publishes the stored transaction.
 //!
 //! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number is freed for the next one. A
 //! gap remains if no further submission follows before the peer restarts, or if the store cannot tell whether anything was written.
 
+mod flow_control;
 mod numbers;
 mod permission;
 
@@ -12,11 +13,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::flow_control::FlowControl;
 use self::numbers::{Numbering, Numbers};
 use crate::context::{Context, Operations, Phase};
 use crate::envelope::{Envelope, Header, SyncKey};
 use crate::event::{Accepted, Output, StoreFault, Submit, SubmitRefused};
-
+use crate::links::Links;
 use crate::types::bounds::{BODY_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, REGISTER_BYTES_MAX};
 use crate::types::{OpId, TxId};
 
@@ -37,28 +39,63 @@ pub(crate) struct Submission {
     followers: Vec<u64>,
 }
 
+/// What is ahead of a new submission within this peer.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SubmissionQueue {
+    /// Submissions that are not durable yet, and will then wait for holders.
+    pub(crate) wanting_holders: usize,
+    /// How long flow control delays submissions at present.
+    pub(crate) delay: Duration,
+}
+
 /// State of the submission subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
-    /// All submissions under way, each with the effect that it waits for.
+    /// All submissions under way, each with the effect that it waits for, or its place in `flow_control`.
     pub(crate) waiting: Operations<Box<Submission>>,
+    /// How many of them will wait for holders.
+    wanting_holders: usize,
+    flow_control: FlowControl,
     keys: BTreeMap<String, OpId>,
     numbering: Numbering,
 }
 
 impl Submissions {
-    pub(crate) fn submit(&mut self, submit: Submit, ctx: &mut Context) {
+    pub(crate) fn submit(&mut self, submit: Submit, links: &Links, ctx: &mut Context) {
         let token = submit.token;
         match self.admit(submit, ctx) {
             Err(refused) => ctx.output(Output::SubmitReply { token, result: Err(refused) }),
             Ok(None) => {}
-            Ok(Some(new)) if new.submit.idempotency_key.is_empty() => self.sign(new, ctx),
-            Ok(Some(new)) => {
-                let idempotency_key = new.submit.idempotency_key.clone();
+            Ok(Some(new)) if self.flow_control.must_delay(links, ctx) => {
                 let op = self.wait(new, ctx);
-                ctx.output(Output::LookupIdempotencyKey { op, idempotency_key });
+                self.flow_control.delay(op, ctx);
+            }
+            Ok(Some(new)) => self.start(new, ctx),
+        }
+    }
+
+    pub(crate) fn queue(&self, ctx: &Context) -> SubmissionQueue {
+        let delay = self.flow_control.longest_delay(ctx.now.time);
+        SubmissionQueue { wanting_holders: self.wanting_holders, delay }
+    }
+
+    /// Starts the delayed submissions for which the links have room. Runs on `Timer::FlowControl`.
+    pub(crate) fn start_delayed(&mut self, links: &Links, ctx: &mut Context) {
+        let started = self.waiting.len().saturating_sub(self.flow_control.len());
+        for op in self.flow_control.release(started, links, ctx) {
+            if let Some(submission) = self.take(op) {
+                self.start(submission, ctx);
             }
         }
+    }
+
+    fn start(&mut self, submission: Box<Submission>, ctx: &mut Context) {
+        let idempotency_key = submission.submit.idempotency_key.clone();
+        if idempotency_key.is_empty() {
+            return self.sign(submission, ctx);
+        }
+        let op = self.wait(submission, ctx);
+        ctx.output(Output::LookupIdempotencyKey { op, idempotency_key });
     }
 
     /// Admits or refuses a submission. `None`: one with the same key is in progress, and both are answered together.
@@ -96,6 +133,7 @@ impl Submissions {
     /// Parks a submission until the effect with the returned id is answered.
     fn wait(&mut self, submission: Box<Submission>, ctx: &mut Context) -> OpId {
         let key = submission.submit.idempotency_key.clone();
+        self.wanting_holders += usize::from(submission.submit.holders_wanted > 0);
         let op = self.waiting.begin(submission, ctx);
         if !key.is_empty() {
             self.keys.insert(key, op);
@@ -105,6 +143,7 @@ impl Submissions {
 
     fn take(&mut self, op: OpId) -> Option<Box<Submission>> {
         let submission = self.waiting.end(op)?;
+        self.wanting_holders -= usize::from(submission.submit.holders_wanted > 0);
         self.keys.remove(&submission.submit.idempotency_key);
         Some(submission)
     }
@@ -129,7 +168,7 @@ impl Submissions {
     }
 
     fn sign(&mut self, mut submission: Box<Submission>, ctx: &mut Context) {
-        // Checked again, because a declaration may have come while the idempotency key was looked up.
+        // Checked again, because a declaration may have come while the submission waited.
         let private = match permission::check(&submission.submit, ctx) {
             Ok(private) => private,
             Err(refused) => return answer(&submission, Err(refused), ctx),
@@ -254,7 +293,7 @@ mod tests {
         assert_eq!(register, SubmitRefused::BadRegister { register: "a\\nb".into() });
         let key = refused(submit(1, "", 1, &"k".repeat(65)), &ctx);
         assert_eq!(key, SubmitRefused::BadKey { bytes: 65 });
-        submissions.submit(submit(1, "r", 10, ""), &mut ctx);
+        submissions.submit(submit(1, "r", 10, ""), &Links::default(), &mut ctx);
         let busy = submissions.admit(submit(2, "", 1, ""), &ctx).expect_err("refused");
         assert!(matches!(busy, SubmitRefused::Busy { pending: 1, .. }));
     }
@@ -262,7 +301,7 @@ mod tests {
     #[test]
     fn a_second_submission_with_the_key_follows_the_first() {
         let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
-        submissions.submit(submit(1, "", 1, "key"), &mut ctx);
+        submissions.submit(submit(1, "", 1, "key"), &Links::default(), &mut ctx);
         assert!(matches!(submissions.admit(submit(2, "", 1, "key"), &ctx), Ok(None)));
         let first = submissions.take(OpId(1)).expect("it waits");
         assert_eq!(first.followers, [2]);
@@ -273,7 +312,7 @@ mod tests {
     fn a_number_that_was_not_used_is_given_again() {
         let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
         let numbers = |submissions: &mut Submissions, ctx: &mut Context| {
-            (0..2).for_each(|token| submissions.submit(submit(token, "", 1, ""), ctx));
+            (0..2).for_each(|token| submissions.submit(submit(token, "", 1, ""), &Links::default(), ctx));
             let signed = ctx.outputs.drain(..).filter_map(|output| match output {
                 Output::Sign { header, .. } => Some(header.sequence),
                 _ => None,

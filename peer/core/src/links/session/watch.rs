@@ -84,6 +84,11 @@ impl Session {
         Some(now + self.resend_after(sends))
     }
 
+    /// The number of watched frames other than bulk data.
+    pub(crate) fn count_unacknowledged_pushes(&self) -> usize {
+        self.watched.len().saturating_sub(self.bulk.frames.into())
+    }
+
     fn resend_after(&self, sends: u8) -> Duration {
         let base = (self.rtt.timeout() + ACK_DELAY).max(RESEND_AFTER_MIN);
         base.saturating_mul(1 << u32::from(sends.saturating_sub(3)).min(2))
