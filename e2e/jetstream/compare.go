@@ -17,6 +17,8 @@ const (
 	rateMin = 50
 	// overloadFactor is the rate of the overload, as a multiple of the largest rate.
 	overloadFactor = 2
+	// overloadSecondsMax is long enough to show a queue that grows slowly.
+	overloadSecondsMax = 120
 )
 
 var fixedRates = []int{1000, 5000}
@@ -150,7 +152,7 @@ func (contender *contender) overload(run runFunc) error {
 	if contender.Largest == nil || overloadFactor*contender.Largest.Offered > contender.options.rateMax {
 		return nil
 	}
-	rate, seconds := overloadFactor*contender.Largest.Offered, min(contender.options.seconds, fixedSecondsMax)
+	rate, seconds := overloadFactor*contender.Largest.Offered, min(contender.options.seconds, overloadSecondsMax)
 	row, err := contender.measureRounds(run, trial{rate: rate, seconds: seconds})
 	contender.Overload = &row
 	return err

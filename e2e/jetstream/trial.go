@@ -18,8 +18,8 @@ const (
 	warmUp = time.Second
 	// drainMax is how long after the last arrival a message counts as missing.
 	drainMax = 3 * time.Second
-	// diskBytesPerMessage is the room that a message may take at all servers. A store takes about 1.5 times the body.
-	diskBytesPerMessage = 2 * bodyBytes * serverCount
+	// diskBytesPerMessage is the room that a message may take at all servers. A growing store takes about 2.2 times the body.
+	diskBytesPerMessage = 12 * bodyBytes * serverCount / 5
 )
 
 type trial struct {

@@ -46,7 +46,7 @@ const COLUMNS: [(&str, &str); 13] = [
 /// Options of this measurement alone.
 #[derive(Debug, Default, PartialEq, Eq, clap::Args)]
 pub(super) struct Options {
-    /// `jetstream` alone: length of a run at the largest rate (300 by default); the other runs take 30 s at most
+    /// `jetstream` alone: length of a run at the largest rate (300 by default); the other runs take 120 s at most
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_800))]
     seconds: Option<u32>,
     /// `jetstream` alone: runs of which the median counts (3 by default)
