@@ -12,6 +12,11 @@ use std::time::{Duration, Instant};
 const FULL_RATE: f64 = 200.0;
 /// Time constant of the exponential mean of the rate (guess: long enough to span many groups).
 const RATE_WINDOW: Duration = Duration::from_millis(250);
+/// Requests have stopped arriving after a pause of this many times their mean distance. Independent arrivals pause so long at the end of
+/// about one group in fifteen.
+const PAUSE_DISTANCES: u32 = 4;
+/// Fewer requests say too little about their mean distance (guess).
+const STEADY_SIZE_MIN: usize = 4;
 
 /// Paces the groups of one queue.
 #[derive(Debug)]
@@ -24,12 +29,14 @@ pub(crate) struct GroupPacer {
     /// Requests per second.
     rate: f64,
     last_start: Option<Instant>,
+    /// The first and the last arrival since then.
+    arrivals: Option<(Instant, Instant)>,
 }
 
 impl GroupPacer {
     /// A group waits at most until `interval_max` after the start of the previous one, and not at all with `size_enough` requests.
     pub(crate) fn new(interval_max: Duration, size_enough: usize) -> Self {
-        Self { interval_max, size_enough, concurrency: 1, rate: 0.0, last_start: None }
+        Self { interval_max, size_enough, concurrency: 1, rate: 0.0, last_start: None, arrivals: None }
     }
 
     /// Changes with how many requests a group always starts.
@@ -37,9 +44,10 @@ impl GroupPacer {
         (self.size_enough, self.concurrency) = (size_enough, self.concurrency.min(size_enough));
     }
 
-    /// Notes how many requests are unanswered now, those of groups that have started included.
-    pub(crate) fn note_in_progress(&mut self, requests: usize) {
-        self.concurrency = self.concurrency.max(requests.min(self.size_enough));
+    /// Notes a new request, and how many are unanswered now, those of groups that have started included.
+    pub(crate) fn note_arrival(&mut self, in_progress: usize, now: Instant) {
+        self.arrivals = Some((self.arrivals.map_or(now, |(first, _)| first), now));
+        self.concurrency = self.concurrency.max(in_progress.min(self.size_enough));
     }
 
     /// Until when a group of this many requests waits for more; `None`: it starts now.
@@ -54,16 +62,24 @@ impl GroupPacer {
         Some(self.last_start? + interval.min(time_to_fill))
     }
 
+    /// Whether requests kept arriving until now. If so, the wait has held no caller back, and the group is small only by chance.
+    fn is_steady(&self, size: usize, now: Instant) -> bool {
+        size >= STEADY_SIZE_MIN
+            && self
+                .arrivals
+                .is_some_and(|(first, last)| now < last + (last - first) * PAUSE_DISTANCES / size as u32)
+    }
+
     /// Notes that a group of this size starts.
     pub(crate) fn start_group(&mut self, size: usize, now: Instant) {
-        if self.deadline().is_some_and(|deadline| deadline <= now) {
+        if self.deadline().is_some_and(|deadline| deadline <= now) && !self.is_steady(size, now) {
             // Some callers may have gone. Sizes vary by chance, so move the estimate only a quarter of the way down to this one.
             self.concurrency -= self.concurrency.saturating_sub(size.max(1)).div_ceil(4);
         }
         let since = self.last_start.map_or(RATE_WINDOW, |last| now.saturating_duration_since(last));
         let decay = (-since.as_secs_f64() / RATE_WINDOW.as_secs_f64()).exp();
         self.rate = self.rate * decay + size as f64 / RATE_WINDOW.as_secs_f64();
-        self.last_start = Some(now);
+        (self.last_start, self.arrivals) = (Some(now), None);
     }
 }
 
@@ -107,7 +123,7 @@ mod tests {
                 }
                 while self.arrivals.pop_front_if(|at| *at <= tick).is_some() {
                     self.waiting += 1;
-                    self.pacer.note_in_progress(self.waiting + self.running.map_or(0, |(size, _)| size));
+                    self.pacer.note_arrival(self.waiting + self.running.map_or(0, |(size, _)| size), now);
                 }
                 let is_due = self.waiting > 0 && self.pacer.wait_until(self.waiting, now).is_none();
                 if is_due && self.running.is_none() {
@@ -144,6 +160,24 @@ mod tests {
         model.run_second(0);
         let sizes = model.run_second(0);
         assert!((25..=32).contains(&sizes.len()), "1,000 requests a second in groups of {sizes:?}");
+    }
+
+    #[test]
+    fn requests_at_random_times_use_most_of_the_interval() {
+        // 200 a second; a hash of the tick decides.
+        let arrives = |tick: &u32| sorcha_peer_core::sha256::sha256(&[&tick.to_le_bytes()])[0] < 5;
+        let mut model = Model::new((0..210_000).filter(arrives));
+        model.run_second(0);
+        let groups: usize = (0..20).map(|_| model.run_second(0).len()).sum();
+        assert!(groups <= 20 * 31, "{groups} groups in 20 s");
+    }
+
+    #[test]
+    fn callers_that_remain_of_many_soon_wait_only_for_each_other() {
+        let mut model = Model::new(0..32);
+        model.run_second(usize::MAX);
+        model.run_second(8);
+        assert!(model.run_second(8).len() as u32 >= 10_000 / (COMMIT_TICKS + 8));
     }
 
     #[test]

@@ -189,7 +189,7 @@ impl State {
         self.bytes += operation.bytes();
         if reply.is_some() {
             self.awaited += 1;
-            self.pacer.note_in_progress(self.awaited + self.committing);
+            self.pacer.note_arrival(self.awaited + self.committing, Instant::now());
         } else {
             self.unawaited_since.get_or_insert_with(Instant::now);
         }

@@ -58,9 +58,9 @@ impl HeaderSigner {
         self.waiting.push((op, Unsigned { header, signed, again: Some(at) }));
     }
 
-    /// Notes how many submissions are unanswered now. A batch does not wait for more than that.
+    /// Notes a new submission, and how many are unanswered now. A batch does not wait for more than that.
     pub fn note_submissions(&mut self, unanswered: usize) {
-        self.pacer.note_in_progress(unanswered);
+        self.pacer.note_arrival(unanswered, Instant::now());
     }
 
     /// When to call [`Self::sign_waiting`]; `None` while no header waits.
