@@ -358,3 +358,17 @@ fn the_same_inputs_give_the_same_trace() {
     };
     assert_eq!(run(), run());
 }
+
+#[test]
+fn many_waiting_announcements_leave_with_the_next_push_and_few_wait_for_more() {
+    for (received, are_sent) in [(3, false), (20, true)] {
+        let mut network = linked(3);
+        (0..received).for_each(|token| network.submit(1, token, vec![1]));
+        network.run_for(network.delay + Duration::from_millis(1));
+        network.trace.clear();
+        network.submit(0, 0, vec![2]);
+        network.run_for(Duration::from_millis(1));
+        let mut sent = network.trace.iter().filter(|(from, ..)| *from == 0);
+        assert_eq!(sent.any(|(.., message)| matches!(message, Message::Announce { .. })), are_sent);
+    }
+}

@@ -23,6 +23,8 @@ pub(super) const BATCH: Duration = Duration::from_millis(5);
 /// The batching delay in a network too small for a grid, while few pushes are missed. There the origin pushes to every peer and retries
 /// until acknowledged, so announcements only cover for an origin that died or lacks a link. Guess.
 pub(super) const BATCH_DIRECT: Duration = Duration::from_millis(25);
+/// With this many ids a frame is worth sending early, beside a push. Guess: they then outweigh its header.
+const IDS_ENOUGH: usize = 12;
 /// The batching delay of announcements to the successors (the peers of this row with the next ids), which only cover for a single lost
 /// push. With this delay a fetch still ends within the 3 s of docs/internals/benchmarks.md.
 pub(super) const BATCH_SUCCESSORS: Duration = Duration::from_secs(1);
@@ -138,6 +140,15 @@ impl Announcements {
     pub(crate) fn take_sparse(&mut self, by: Time) -> Frames {
         let is_due = self.sparse.due.is_some_and(|due| due <= by);
         if is_due { std::mem::take(&mut self.sparse).waiting } else { Frames::new() }
+    }
+
+    /// Ends the batching delay if enough ids wait for one link. Returns whether it did.
+    pub(crate) fn make_due_if_many(&mut self, now: Time) -> bool {
+        let are_many = self.usual.waiting.values().any(|ids| ids.len() >= IDS_ENOUGH);
+        if are_many {
+            self.usual.due = Some(now);
+        }
+        are_many
     }
 
     /// When the next announcement is due.

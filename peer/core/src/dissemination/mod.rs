@@ -151,9 +151,14 @@ impl Dissemination {
             Some(_) => private::targets(header, net),
             None => push::from_origin(&origin, &id, &send::neighbours(header, net.links, net.ctx)),
         };
+        let goes_to_all = header.private.is_none() && net.directory.in_use.rows <= 1;
         self.start_seeding(&push.envelope, &mut targets, net);
         self.push_to(&targets, push, net);
         self.hand_out_first(id, net);
+        // Announcements can share the packets of the push.
+        if goes_to_all && self.announcements.make_due_if_many(net.ctx.now.time) {
+            self.wake_for_announcements(net.ctx);
+        }
     }
 
     /// Forgets transactions that were corrupted on disk and are no longer stored.

@@ -136,7 +136,7 @@ impl Dissemination {
         links.mean_delay().mul_f64(if self.misses.is_lossy() { WAVE_DELAYS_LOSSY } else { WAVE_DELAYS })
     }
 
-    fn wake_for_announcements(&self, ctx: &mut Context) {
+    pub(super) fn wake_for_announcements(&self, ctx: &mut Context) {
         ctx.reset_timer(Timer::Announce, self.announcements.next());
     }
 
