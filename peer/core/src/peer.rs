@@ -24,7 +24,7 @@ use crate::message::{Frame, Message, Sync};
 use crate::register::Scope;
 use crate::register_table::RegisterTable;
 use crate::registers::{self, Registers, Source};
-use crate::submission::{self, Submissions};
+use crate::submission::Submissions;
 use crate::sync::{self, Reconciliation};
 use crate::timers::Timer;
 use crate::trust::{self, Trust};
@@ -106,10 +106,7 @@ impl Peer {
         } = self;
         match input {
             Input::Tick => self.tick(),
-            Input::Submit(submit) => match durability.overload(&submit, submissions.queue(ctx), links, ctx) {
-                Some(waiting) => submission::refuse_as_busy(&submit, waiting, ctx),
-                None => submissions.submit(submit, links, ctx),
-            },
+            Input::Submit(submit) => self.submit(submit),
             Input::AwaitHolders { token, id, wanted, wait } => {
                 durability.await_holders(token, id, wanted, wait, links, ctx);
             }
@@ -250,7 +247,7 @@ impl Peer {
             Timer::Drain => self.go_on_draining(),
             Timer::Holders => durability.ask_for_holders(links, ctx),
             Timer::Holds => dissemination.confirm_stored(links, ctx),
-            Timer::FlowControl => submissions.start_delayed(links, ctx),
+            Timer::FlowControl => submissions.start_delayed(links.count_backlog(ctx), ctx),
             Timer::Quarantine => self.release_quarantine(),
             Timer::Forget => membership.forget_unreachable(links, ctx),
             Timer::Retention => durability.retention.expire(links, ctx),

@@ -7,9 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use super::overload::{Overload, WAITS_MAX};
+use super::overload::{Overload, SubmissionQueue, WAITS_MAX};
 use crate::register::{Presence, RegisterId};
-use crate::submission::SubmissionQueue;
 use crate::types::{PeerId, Time, TxId};
 
 /// Transactions whose holders are remembered, about 2 MB with `HOLDERS_MAX` each. The oldest that no caller waits for is evicted.

@@ -25,6 +25,7 @@ use self::drain::Drain;
 use self::hand_over::holds_all_open;
 use self::holders::{Holders, HoldersAnswer};
 use self::outbox::{DELIVERED_MANY, FOLLOWED_MAX, Outbox};
+pub(crate) use self::overload::SubmissionQueue;
 use self::retention::Retention;
 use crate::context::{Context, Operations, Signal};
 use crate::envelope::Envelope;
@@ -33,7 +34,6 @@ use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
 use crate::register::{Presence, RegisterId, Scope};
-use crate::submission::SubmissionQueue;
 use crate::timers::Timer;
 use crate::types::bounds::{IDS_PER_FRAME_MAX, PUSH_BODY_BYTES_MAX};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
@@ -170,7 +170,6 @@ impl Durability {
         ctx: &Context,
     ) -> Option<usize> {
         // Round trips under load include the queues that are to be limited, so the limit would grow with them.
-
         self.holders
             .overload(queue, links.idle_round_trip(), ctx.now.time)
             .filter(|_| submit.holders_wanted > 0)

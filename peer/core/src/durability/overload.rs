@@ -27,6 +27,15 @@ const LONG_QUEUE_WAITS: usize = 2048;
 /// An overload ends after this time without a slow confirmation or a refusal. Guess: the time in which a queue drains and fills again.
 const ENDS_AFTER: Duration = Duration::from_secs(2);
 
+/// What is ahead of a new submission within this peer.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SubmissionQueue {
+    /// Submissions that are not durable yet, and will then wait for holders.
+    pub(crate) wanting_holders: usize,
+    /// How long flow control delays submissions.
+    pub(crate) delay: Duration,
+}
+
 /// The recent confirmations, and whether they show an overload.
 #[derive(Debug, Default)]
 pub(super) struct Overload {

@@ -18,6 +18,7 @@ use super::pings::PendingPings;
 use super::quiet::QuietLimits;
 use super::session::{AckTiming, LinkPhase, Session};
 use super::window::BulkWindow;
+use crate::context::Context;
 use crate::message::Frame;
 use crate::types::{LinkId, PeerId, Time, WallTime};
 
@@ -349,6 +350,15 @@ impl Links {
             }
         }
         session.bulk.ponged(sent, clock, &mut self.window.0, now);
+    }
+
+    /// The number of pushes that more than half of the answering peers have yet to acknowledge.
+    pub(crate) fn count_backlog(&self, ctx: &Context) -> usize {
+        let answering = self
+            .standing()
+            .filter(|session| !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval));
+        let mut backlogs: Vec<usize> = answering.map(Session::count_unacknowledged_pushes).collect();
+        backlogs.len().checked_sub(1).map_or(0, |last| *backlogs.select_nth_unstable(last / 2).1)
     }
 
     /// Mean round trip over all links without the time in queues; zero while nothing is measured.

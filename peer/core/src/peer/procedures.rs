@@ -1,5 +1,5 @@
 //! The methods of `Peer` that coordinate several subsystems, each with its steps in order: opening and ending links, results of store
-//! writes, reconciliation, bans, draining and shutdown. `peer.rs` calls them when it dispatches inputs and timers.
+//! writes, submissions, reconciliation, bans, draining and shutdown. `peer.rs` calls them when it dispatches inputs and timers.
 //!
 //! In a *round* of reconciliation two peers compare their transactions and exchange the difference. A *drain* hands all transactions over
 //! to other peers.
@@ -8,18 +8,29 @@ use super::Peer;
 use crate::ban::{Ban, Subject};
 use crate::context::Phase;
 use crate::dissemination;
-use crate::durability::Coverage;
+use crate::durability::{Coverage, SubmissionQueue};
 use crate::envelope::SyncKey;
-use crate::event::{Event, LinkOrigin, LinkUp, SendPriority, StoreFault};
+use crate::event::{Event, LinkOrigin, LinkUp, SendPriority, StoreFault, Submit};
 use crate::links::{LinkChoice, Session};
 use crate::message::{GoodbyeReason, Hello, Message};
-
 use crate::registers;
+use crate::submission::refuse_as_busy;
 use crate::sync::{self, Round, Side};
 use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId, TxId};
 
 impl Peer {
+    /// Takes a submission, unless it would wait for other peers that are overloaded.
+    pub(super) fn submit(&mut self, submit: Submit) {
+        let Self { context: ctx, links, durability, submissions, .. } = self;
+        let queue =
+            SubmissionQueue { wanting_holders: submissions.wanting_holders, delay: submissions.delay(ctx) };
+        match durability.overload(&submit, queue, links, ctx) {
+            Some(waiting) => refuse_as_busy(&submit, waiting, ctx),
+            None => submissions.submit(submit, links.count_backlog(ctx), ctx),
+        }
+    }
+
     /// The transport has opened a link.
     pub(super) fn open_link(&mut self, up: LinkUp) {
         let Self { context: ctx, links, membership, trust, .. } = self;

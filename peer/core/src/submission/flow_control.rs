@@ -1,18 +1,17 @@
 //! Delays submissions while most linked peers are behind with this peer's pushes. Without that, the send queues would overflow, and
 //! their links would be closed just when they are needed most.
 //!
-//! A few slow peers delay nothing, nor do peers that have stopped answering. Submissions always start at a minimum rate, so that a slow
-//! network cannot stop an application that only needs its own peer's disk.
+//! The backlog is the number of pushes that most peers have yet to acknowledge. However long it is, submissions start at a minimum rate,
+//! so that a slow network cannot stop an application that only needs its own peer's disk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::context::Context;
-use crate::links::Links;
 use crate::timers::Timer;
 use crate::types::{OpId, Time};
 
-/// Unacknowledged pushes on a link from which its peer is behind. With the largest pushes that is half of a link's send queue.
+/// The backlog from which submissions are delayed. With the largest pushes that is half of a link's send queue.
 const WINDOW_PUSHES: usize = 1024;
 /// How often delayed submissions are started. Guess: several times in one group commit.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(10);
@@ -35,8 +34,8 @@ impl FlowControl {
     }
 
     /// Whether a new submission must be delayed. It never overtakes a delayed one.
-    pub(super) fn must_delay(&self, links: &Links, ctx: &Context) -> bool {
-        !self.0.is_empty() || count_backlog(links, ctx) >= WINDOW_PUSHES
+    pub(super) fn must_delay(&self, backlog: usize) -> bool {
+        !self.0.is_empty() || backlog >= WINDOW_PUSHES
     }
 
     pub(super) fn delay(&mut self, op: OpId, ctx: &mut Context) {
@@ -45,19 +44,11 @@ impl FlowControl {
     }
 
     /// Takes the submissions that may start now. `started` submissions have started before, and are not pushed yet.
-    pub(super) fn release(&mut self, started: usize, links: &Links, ctx: &mut Context) -> Vec<OpId> {
-        let room = WINDOW_PUSHES.saturating_sub(count_backlog(links, ctx) + started).max(RELEASED_MIN);
+    pub(super) fn release(&mut self, started: usize, backlog: usize, ctx: &mut Context) -> Vec<OpId> {
+        let room = WINDOW_PUSHES.saturating_sub(backlog + started).max(RELEASED_MIN);
         if room < self.0.len() {
             ctx.wake_in(Timer::FlowControl, RELEASE_INTERVAL);
         }
         self.0.drain(..room.min(self.0.len())).map(|(op, _)| op).collect()
     }
-}
-
-/// The number of pushes that more than half of the answering peers have yet to acknowledge.
-fn count_backlog(links: &Links, ctx: &Context) -> usize {
-    let answering =
-        links.standing().filter(|session| !session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval));
-    let mut backlogs: Vec<usize> = answering.map(|session| session.count_unacknowledged_pushes()).collect();
-    backlogs.len().checked_sub(1).map_or(0, |last| *backlogs.select_nth_unstable(last / 2).1)
 }

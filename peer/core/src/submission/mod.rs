@@ -18,7 +18,6 @@ use self::numbers::{Numbering, Numbers};
 use crate::context::{Context, Operations, Phase};
 use crate::envelope::{Envelope, Header, SyncKey};
 use crate::event::{Accepted, Output, StoreFault, Submit, SubmitRefused};
-use crate::links::Links;
 use crate::types::bounds::{BODY_BYTES_MAX, IDEMPOTENCY_KEY_BYTES_MAX, REGISTER_BYTES_MAX};
 use crate::types::{OpId, TxId};
 
@@ -39,34 +38,26 @@ pub(crate) struct Submission {
     followers: Vec<u64>,
 }
 
-/// What is ahead of a new submission within this peer.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct SubmissionQueue {
-    /// Submissions that are not durable yet, and will then wait for holders.
-    pub(crate) wanting_holders: usize,
-    /// How long flow control delays submissions at present.
-    pub(crate) delay: Duration,
-}
-
 /// State of the submission subsystem.
 #[derive(Debug, Default)]
 pub(crate) struct Submissions {
     /// All submissions under way, each with the effect that it waits for, or its place in `flow_control`.
     pub(crate) waiting: Operations<Box<Submission>>,
     /// How many of them will wait for holders.
-    wanting_holders: usize,
+    pub(crate) wanting_holders: usize,
     flow_control: FlowControl,
     keys: BTreeMap<String, OpId>,
     numbering: Numbering,
 }
 
 impl Submissions {
-    pub(crate) fn submit(&mut self, submit: Submit, links: &Links, ctx: &mut Context) {
+    /// Starts, delays or refuses a submission. `backlog`: the pushes that most linked peers have yet to acknowledge.
+    pub(crate) fn submit(&mut self, submit: Submit, backlog: usize, ctx: &mut Context) {
         let token = submit.token;
         match self.admit(submit, ctx) {
             Err(refused) => ctx.output(Output::SubmitReply { token, result: Err(refused) }),
             Ok(None) => {}
-            Ok(Some(new)) if self.flow_control.must_delay(links, ctx) => {
+            Ok(Some(new)) if self.flow_control.must_delay(backlog) => {
                 let op = self.wait(new, ctx);
                 self.flow_control.delay(op, ctx);
             }
@@ -74,15 +65,15 @@ impl Submissions {
         }
     }
 
-    pub(crate) fn queue(&self, ctx: &Context) -> SubmissionQueue {
-        let delay = self.flow_control.longest_delay(ctx.now.time);
-        SubmissionQueue { wanting_holders: self.wanting_holders, delay }
+    /// How long flow control delays submissions at present.
+    pub(crate) fn delay(&self, ctx: &Context) -> Duration {
+        self.flow_control.longest_delay(ctx.now.time)
     }
 
     /// Starts the delayed submissions for which the links have room. Runs on `Timer::FlowControl`.
-    pub(crate) fn start_delayed(&mut self, links: &Links, ctx: &mut Context) {
+    pub(crate) fn start_delayed(&mut self, backlog: usize, ctx: &mut Context) {
         let started = self.waiting.len().saturating_sub(self.flow_control.len());
-        for op in self.flow_control.release(started, links, ctx) {
+        for op in self.flow_control.release(started, backlog, ctx) {
             if let Some(submission) = self.take(op) {
                 self.start(submission, ctx);
             }
@@ -293,7 +284,7 @@ mod tests {
         assert_eq!(register, SubmitRefused::BadRegister { register: "a\\nb".into() });
         let key = refused(submit(1, "", 1, &"k".repeat(65)), &ctx);
         assert_eq!(key, SubmitRefused::BadKey { bytes: 65 });
-        submissions.submit(submit(1, "r", 10, ""), &Links::default(), &mut ctx);
+        submissions.submit(submit(1, "r", 10, ""), 0, &mut ctx);
         let busy = submissions.admit(submit(2, "", 1, ""), &ctx).expect_err("refused");
         assert!(matches!(busy, SubmitRefused::Busy { pending: 1, .. }));
     }
@@ -301,7 +292,7 @@ mod tests {
     #[test]
     fn a_second_submission_with_the_key_follows_the_first() {
         let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
-        submissions.submit(submit(1, "", 1, "key"), &Links::default(), &mut ctx);
+        submissions.submit(submit(1, "", 1, "key"), 0, &mut ctx);
         assert!(matches!(submissions.admit(submit(2, "", 1, "key"), &ctx), Ok(None)));
         let first = submissions.take(OpId(1)).expect("it waits");
         assert_eq!(first.followers, [2]);
@@ -312,7 +303,7 @@ mod tests {
     fn a_number_that_was_not_used_is_given_again() {
         let (mut submissions, mut ctx) = (Submissions::default(), context(10, 9));
         let numbers = |submissions: &mut Submissions, ctx: &mut Context| {
-            (0..2).for_each(|token| submissions.submit(submit(token, "", 1, ""), &Links::default(), ctx));
+            (0..2).for_each(|token| submissions.submit(submit(token, "", 1, ""), 0, ctx));
             let signed = ctx.outputs.drain(..).filter_map(|output| match output {
                 Output::Sign { header, .. } => Some(header.sequence),
                 _ => None,
