@@ -23,8 +23,10 @@ impl Peer {
     /// Takes a submission, unless it would wait for other peers that are overloaded.
     pub(super) fn submit(&mut self, submit: Submit) {
         let Self { context: ctx, links, durability, submissions, .. } = self;
-        let queue =
-            SubmissionQueue { wanting_holders: submissions.wanting_holders, delay: submissions.delay(ctx) };
+        let queue = SubmissionQueue {
+            wanting_holders: submissions.wanting_holders,
+            delay: submissions.longest_delay(ctx),
+        };
         match durability.overload(&submit, queue, links, ctx) {
             Some(waiting) => refuse_as_busy(&submit, waiting, ctx),
             None => submissions.submit(submit, links.count_backlog(ctx), ctx),

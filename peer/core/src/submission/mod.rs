@@ -66,7 +66,7 @@ impl Submissions {
     }
 
     /// How long flow control delays submissions at present.
-    pub(crate) fn delay(&self, ctx: &Context) -> Duration {
+    pub(crate) fn longest_delay(&self, ctx: &Context) -> Duration {
         self.flow_control.longest_delay(ctx.now.time)
     }
 
