@@ -110,7 +110,7 @@ func (contender *contender) search(run runFunc) error {
 		case holds == 0:
 			rate = fails / 2
 		default:
-			rate = int(math.Sqrt(float64(holds) * float64(fails)))
+			rate = bisect(holds, fails)
 		}
 		probe := trial{rate: rate, seconds: min(contender.options.seconds, probeSecondsMax), stopsEarly: true}
 		result, err := run(probe)
@@ -131,17 +131,31 @@ func (contender *contender) search(run runFunc) error {
 	return nil
 }
 
-// confirm runs the rate of the search at full length, and lowers it in growing steps until it holds.
+// bisect returns the geometric mean of two rates.
+func bisect(holds, fails int) int {
+	return int(math.Sqrt(float64(holds) * float64(fails)))
+}
+
+// confirm runs the rate of the search at full length. It lowers the rate in growing steps until it holds, and then bisects the last step.
 func (contender *contender) confirm(run runFunc) error {
-	step := precision
-	for rate := contender.candidate; rate >= rateMin; rate, step = int(float64(rate)/step), step*precision {
+	rate, fails := contender.candidate, 0
+	for step := precision; rate >= rateMin; step *= precision {
 		row, err := contender.measureRounds(run, trial{rate: rate, seconds: contender.options.seconds, stopsEarly: true})
 		if err != nil {
 			return err
 		}
 		if row.Holds {
 			contender.Largest = &row
-			break
+		} else {
+			fails = rate
+		}
+		switch {
+		case contender.Largest == nil:
+			rate = int(math.Ceil(float64(rate) / step))
+		case float64(fails) > math.Ceil(precision*float64(contender.Largest.Offered)):
+			rate = bisect(contender.Largest.Offered, fails)
+		default:
+			return nil
 		}
 	}
 	return nil

@@ -37,6 +37,20 @@ func TestARateThatHoldsOnlyBrieflyIsNotTheLargest(t *testing.T) {
 	}
 }
 
+func TestTheSustainedRateIsFoundWithinATenthFarBelowTheBriefOne(t *testing.T) {
+	for capacity := 2000; capacity < 12_000; capacity += 700 {
+		system := &contender{options: testOptions, run: func(trial trial) (result, error) {
+			return result{Holds: trial.rate <= capacity || trial.rate <= 12_000 && trial.seconds < 300}, nil
+		}}
+		if err := compare(system); err != nil {
+			t.Fatal(err)
+		}
+		if found := system.Largest.Offered; found > capacity || float64(found)*precision < float64(capacity) {
+			t.Errorf("found %d for a capacity of %d", found, capacity)
+		}
+	}
+}
+
 func TestSystemsAlternateUntilOneCannotRun(t *testing.T) {
 	var order strings.Builder
 	failure := errors.New("no start")
