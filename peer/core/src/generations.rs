@@ -1,24 +1,24 @@
 //! A bounded map that forgets its oldest entries, a whole generation at a time. Removing them one by one would cost a cache miss each.
 //!
 //! New keys go into `young`. When that has `N` keys it becomes `old`, and the previous `old` is dropped.
+//!
+//! An `IndexMap` stores its entries in the order of insertion. Most lookups are for the newest keys, which thus share a few pages of memory.
 
-use std::collections::HashMap;
 use std::hash::Hash;
+
+use indexmap::IndexMap;
 
 /// Keeps the last `N` new keys, and at most twice as many. A hash table grows when it is seven eighths full, so an `N` of seven eighths of
 /// a power of two wastes least memory.
 #[derive(Debug)]
 pub(crate) struct Generations<K, V, const N: usize> {
-    // tidy: never iterated
-    young: HashMap<K, V>,
-    // tidy: never iterated
-    old: HashMap<K, V>,
+    young: IndexMap<K, V>,
+    old: IndexMap<K, V>,
 }
 
 impl<K, V, const N: usize> Default for Generations<K, V, N> {
     fn default() -> Self {
-        // tidy: never iterated
-        Self { young: HashMap::new(), old: HashMap::new() }
+        Self { young: IndexMap::new(), old: IndexMap::new() }
     }
 }
 
@@ -47,8 +47,8 @@ impl<K: Eq + Hash, V, const N: usize> Generations<K, V, N> {
     }
 
     pub(crate) fn remove(&mut self, key: &K) {
-        self.young.remove(key);
-        self.old.remove(key);
+        self.young.swap_remove(key);
+        self.old.swap_remove(key);
     }
 }
 

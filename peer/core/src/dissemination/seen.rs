@@ -12,7 +12,7 @@ use crate::message::short_id;
 use crate::types::{Time, TxId, WallTime};
 use crate::view::Size;
 
-/// How many of the newest ids are always remembered: 57 s at 1,000 tx/s. The cache holds at most twice as many, in 8 MB.
+/// How many of the newest ids are always remembered: 57 s at 1,000 tx/s. The cache holds at most twice as many, in 9 MB.
 const IDS_KEPT: usize = 57_344;
 /// The same for the index of short forms: announcements arrive within seconds.
 const SHORT_KEPT: usize = 7_168;
@@ -59,6 +59,15 @@ pub(crate) enum TransactionStatus {
     Refused,
 }
 
+fn status_of(entry: Option<&Entry>, now: Time) -> TransactionStatus {
+    match entry.map(|entry| entry.state) {
+        Some(State::Pending) => TransactionStatus::Pending,
+        Some(State::Held(_)) => TransactionStatus::Held,
+        Some(State::Refused(until)) if until > now => TransactionStatus::Refused,
+        Some(State::Refused(_)) | None => TransactionStatus::New,
+    }
+}
+
 /// The cache of recent transactions.
 #[derive(Debug, Default)]
 pub(crate) struct RecentTransactions {
@@ -94,7 +103,7 @@ impl RecentTransactions {
     pub(crate) fn known(&self, id: &TxId, published: WallTime, now: Time) -> TransactionStatus {
         let entry = self.states.get(id);
         let is_again = entry.is_some_and(|entry| entry.published < published);
-        match self.remembered(id, now) {
+        match status_of(entry, now) {
             TransactionStatus::Held if is_again => TransactionStatus::MaybeHeld,
             TransactionStatus::Refused if is_again => TransactionStatus::New,
             TransactionStatus::New if entry.is_none() && published <= self.complete_since => {
@@ -106,12 +115,7 @@ impl RecentTransactions {
 
     /// The cached status of an id, regardless of its publication time: pending, held, refused, or new as far as the cache knows.
     pub(crate) fn remembered(&self, id: &TxId, now: Time) -> TransactionStatus {
-        match self.states.get(id).map(|entry| entry.state) {
-            Some(State::Pending) => TransactionStatus::Pending,
-            Some(State::Held(_)) => TransactionStatus::Held,
-            Some(State::Refused(until)) if until > now => TransactionStatus::Refused,
-            Some(State::Refused(_)) | None => TransactionStatus::New,
-        }
+        status_of(self.states.get(id), now)
     }
 
     /// Whether a transaction has been durable for so long that every store read includes it.
