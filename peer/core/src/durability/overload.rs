@@ -59,7 +59,12 @@ impl Overload {
 
     /// Whether to refuse a submission while `waits` callers are waiting, and flow control delays submissions by `delay`.
     pub(super) fn refuses(&mut self, waits: usize, delay: Duration, round_trip: Duration, now: Time) -> bool {
-        if waits < WAITS_MIN || self.confirmed.back().is_none_or(|last| now >= *last + ABSENT_AFTER) {
+        if waits < WAITS_MIN {
+            // The queue has drained before an overload began, so the next slow confirmation starts a new count.
+            self.signs.take_if(|(first, last)| *last < *first + BEGINS_AFTER);
+            return false;
+        }
+        if self.confirmed.back().is_none_or(|last| now >= *last + ABSENT_AFTER) {
             return false;
         }
         self.signs.take_if(|(_, last)| now >= *last + ENDS_AFTER);
@@ -96,6 +101,7 @@ mod tests {
         overload: Overload,
         waits: VecDeque<Time>,
         delay: Duration,
+        is_paused: bool,
         now: Time,
     }
 
@@ -105,7 +111,8 @@ mod tests {
             let (mut accepted, mut longest) = (0, Duration::ZERO);
             for _ in 0..ms {
                 self.now = self.now + Duration::from_millis(1);
-                for since in self.waits.drain(..CONFIRMED_PER_MS.min(self.waits.len())) {
+                let confirmed = if self.is_paused { 0 } else { CONFIRMED_PER_MS.min(self.waits.len()) };
+                for since in self.waits.drain(..confirmed) {
                     self.overload.note_confirmed(self.now.since(since), self.now);
                     longest = longest.max(self.now.since(since));
                 }
@@ -142,6 +149,17 @@ mod tests {
         assert_eq!(queue.offer(CONFIRMED_PER_MS, 2_000).0, 4_000);
         queue.delay = SLOW_FROM;
         assert!(queue.offer(CONFIRMED_PER_MS, 2_000).0 < 4_000);
+    }
+
+    #[test]
+    fn repeated_pauses_are_no_overload_if_the_queue_drains_between_them() {
+        let mut queue = Queue::default();
+        for _ in 0..5 {
+            for (is_paused, ms) in [(false, 1_000), (true, 500)] {
+                queue.is_paused = is_paused;
+                assert_eq!(queue.offer(1, ms).0, ms);
+            }
+        }
     }
 
     #[test]
