@@ -182,7 +182,8 @@ impl Acceptor {
         stream.permits = permits;
         stream.set_rates(self.inner.upload.clone(), self.inner.download.clone());
         if self.accepted.send(Ok(stream)).await.is_ok() {
-            close_when_unused(side.connection(), first_wait, unused).await;
+            // In a task of its own, which frees the memory of the handshake.
+            tokio::spawn(async move { close_when_unused(side.connection(), first_wait, unused).await });
         }
     }
 

@@ -202,7 +202,8 @@ impl Transport {
             let _permit = inner.dials.acquire().await;
             let dial = Dial { inner: &inner, opened: LinkOrigin::Dialled(op), address: &address, expected };
             let dialled = tokio::select! {
-                dialled = dial.open() => dialled,
+                // Boxed, so that the dials that wait for a permit stay small.
+                dialled = Box::pin(dial.open()) => dialled,
                 () = inner.stopping.cancelled() => Err(DialError::Unreachable("the peer is shutting down".into())),
             };
             match dialled {
@@ -221,7 +222,8 @@ impl Transport {
             let dialled = tokio::select! {
                 biased;
                 () = inner.stopping.cancelled() => Err(DialError::Unreachable("the peer is shutting down".into())),
-                dialled = dial_through::open_link(&inner, op, relay, peer) => dialled,
+                // Boxed, because this task lasts as long as the link.
+                dialled = Box::pin(dial_through::open_link(&inner, op, relay, peer)) => dialled,
             };
             match dialled {
                 Ok(link) => dial_through::run_link(&inner, link).await,

@@ -4,6 +4,8 @@
 //! The new link opens first; the core (the protocol's state machine) closes the old one when the new one has exchanged hellos. The side
 //! that dialled opens the replacement, because the other side may be unable to dial. It learns of a new certificate of the remote peer from
 //! the core: the record of a peer carries its certificate.
+//!
+//! Two tasks wait beside each link, and most never dial. They box the future of a dial, so that it takes memory only while it runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,7 +58,7 @@ async fn promote(inner: Arc<Inner>, address: Address, peer: PeerId, from: Transp
         if inner.stopping.is_cancelled() {
             return;
         }
-        match try_better(&inner, &address, peer, from).await {
+        match Box::pin(try_better(&inner, &address, peer, from)).await {
             Ok(()) => return inner.selector.promoted(&address),
             Err(error) => {
                 tracing::debug!(%address, %error, "no better transport to a peer yet");
@@ -115,7 +117,7 @@ async fn replace_outdated(inner: Arc<Inner>, link: Arc<Link>, at: [Address; 2], 
         if inner.stopping.is_cancelled() {
             return;
         }
-        if dial_again(&inner, &at, peer).await {
+        if Box::pin(dial_again(&inner, &at, peer)).await {
             sleep(REPLACED_WITHIN).await;
         }
         spread = (2 * spread).min(BACKOFF_MAX);
@@ -140,4 +142,19 @@ async fn dial_again(inner: &Arc<Inner>, at: &[Address; 2], peer: PeerId) -> bool
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn future_bytes<A, B, C, D, F>(_function: fn(A, B, C, D) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn the_tasks_that_wait_beside_each_link_are_small() {
+        let bytes = future_bytes(promote) + future_bytes(replace_outdated);
+        assert!(bytes <= 2048, "{bytes} bytes");
+    }
 }

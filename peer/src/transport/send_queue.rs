@@ -22,6 +22,8 @@ pub(super) const fn bytes_max(class: SendPriority) -> usize {
 
 /// Memory of a queued frame beside its encoded bytes, so that many small frames count with what they take.
 const FRAME_OVERHEAD_BYTES: usize = size_of::<(v1::Frame, usize)>();
+/// An empty queue keeps room for this many frames of each class, and frees what a burst has added. Guess: two usual groups of pushes.
+const IDLE_CAPACITY_FRAMES: usize = 128;
 
 /// Bytes queued on all links. Beyond it, a link with more than `LINK_BYTES_MIN` queued is closed as too slow when
 /// another frame is sent on it, so that links that keep up stay open. Guess: fits a small pod.
@@ -126,6 +128,9 @@ impl SendQueue {
             }
         }
         if !state.finished {
+            for queue in &mut state.classes {
+                queue.frames.shrink_to(IDLE_CAPACITY_FRAMES);
+            }
             return Poll::Pending;
         }
         self.drained.notify_one();
@@ -213,6 +218,18 @@ mod tests {
             .take_while(|&sequence| queue.push(SendPriority::Control, frame(sequence), 10).is_ok())
             .count();
         assert!(fit * size_of::<v1::Frame>() <= bytes_max(SendPriority::Control), "{fit} frames are queued");
+    }
+
+    #[test]
+    fn the_memory_of_a_burst_is_freed_once_it_is_sent() {
+        let queue = SendQueue::default();
+        for sequence in 0..5_000 {
+            queue.push(SendPriority::Push, frame(sequence), 10).unwrap();
+        }
+        while pop(&queue).is_ready() {}
+        assert!(
+            queue.state.lock().classes.iter().all(|class| class.frames.capacity() <= IDLE_CAPACITY_FRAMES)
+        );
     }
 
     #[test]
