@@ -23,8 +23,8 @@ use crate::api::error::{ApiError, ErrorKind, GrpcResult};
 use crate::api::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader};
 use crate::api::trace::IdPrefix;
 use crate::api::{
-    bans, cursors, members, operate, outbox, registers, returned, shared_cursor, submit_stream, subscription,
-    trace, view,
+    bans, cursors, members, operate, outbox, reflection, registers, returned, shared_cursor, submit_stream,
+    subscription, trace, view,
 };
 
 /// Bytes of a message besides its body: register, key, framing.
@@ -33,29 +33,16 @@ const OVERHEAD_BYTES: usize = 64 * 1024;
 const WHOLE_BODY_BYTES_MAX: u64 = (MESSAGE_BYTES_MAX - OVERHEAD_BYTES) as u64;
 /// The default limit of gRPC clients.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The name under which clients look for reflection.
-const REFLECTION: &str = "grpc.reflection.v1.ServerReflection";
 
 type Events<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// All gRPC services, as routes of the one port.
 pub(super) fn routes(local: &LocalApi, health: &HealthReporter) -> Router {
     let node = NodeServer::new(local.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let reflection = || {
-        tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(sorcha_proto::DESCRIPTORS)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-            // The descriptors also hold `PeerLink`, which is served to peers only.
-            .with_service_name(NodeServer::<LocalApi>::NAME)
-            .with_service_name(HealthServer::<HealthService>::NAME)
-            .with_service_name(REFLECTION)
-    };
-    let v1 = reflection().build_v1().expect("our own descriptors are complete");
-    let v1alpha = reflection().build_v1alpha().expect("our own descriptors are complete");
     let health = HealthServer::new(HealthService::from_health_reporter(health.clone()));
     let node = Routes::from(Router::new()).add_service(node).into_axum_router();
     let app = Routes::from(node.layer(map_response(explain_too_large)));
-    app.add_service(health).add_service(v1).add_service(v1alpha).into_axum_router()
+    reflection::add_routes(app.add_service(health).into_axum_router())
 }
 
 /// Replaces tonic's error for a message that is too large by one with advice. No handler returns its code, `OutOfRange`.

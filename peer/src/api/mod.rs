@@ -29,6 +29,7 @@ mod outbox;
 mod parameters;
 mod query;
 mod reference_page;
+mod reflection;
 mod register_filter;
 mod register_requests;
 mod registers;

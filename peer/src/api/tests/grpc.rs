@@ -254,12 +254,18 @@ async fn health_and_reflection_are_served() {
         host: String::new(),
         message_request: Some(MessageRequest::ListServices(String::new())),
     };
+    // Both versions have the same messages.
+    let mut older = tonic::client::Grpc::new(channel.clone());
+    older.ready().await.expect("connected");
+    let path = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo".parse().expect("a path");
+    let older = older.unary(tonic::Request::new(ask.clone()), path, tonic_prost::ProstCodec::default()).await;
     let mut reflected = ServerReflectionClient::new(channel)
         .server_reflection_info(tokio_stream::once(ask))
         .await
         .expect("served")
         .into_inner();
     let answer = reflected.message().await.expect("an answer").expect("one");
+    assert_eq!(answer, older.expect("served").into_inner());
     let Some(MessageResponse::ListServicesResponse(list)) = answer.message_response else { panic!("a list") };
     let names: Vec<_> = list.service.into_iter().map(|it| it.name).collect();
     assert!(names.iter().any(|name| name == "sorcha.peer.v1.Node"), "{names:?}");
