@@ -101,12 +101,23 @@ impl Crowd {
 
     /// Rewrites the configurations so that the peers advertise and bootstrap from these addresses.
     pub(crate) fn move_to(&self, addresses: &[String]) -> Result<()> {
-        for (peer, directory) in self.directories.iter().enumerate() {
-            let file = config_of(directory);
-            let mut config: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
+        self.reconfigure(0..self.directories.len(), |peer, config| {
             config["advertise"] = json!([addresses[peer]]);
             let others = addresses.iter().enumerate().filter(|(other, _)| *other != peer);
             config["bootstrap"]["addresses"] = others.map(|(_, address)| json!(address)).collect();
+        })
+    }
+
+    /// Changes the configurations of these peers, for their next start.
+    pub(crate) fn reconfigure(
+        &self,
+        peers: std::ops::Range<usize>,
+        change: impl Fn(usize, &mut Value),
+    ) -> Result<()> {
+        for peer in peers {
+            let file = config_of(&self.directories[peer]);
+            let mut config: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
+            change(peer, &mut config);
             std::fs::write(file, config.to_string())?;
         }
         Ok(())

@@ -52,6 +52,8 @@ const SAY_EVERY: Duration = Duration::from_secs(20);
 /// `discovery.heartbeatInterval` of all peers. With the default of 5 s, the heartbeats of 57,000 links alone use one of two cores here; a
 /// peer on its own machine has only 114 links, whose cost is negligible.
 const HEARTBEAT: &str = "20s";
+/// `state.cacheBytesMax` of the peers that share processes, so that they fit one machine. The measured peer has the default.
+const CROWD_CACHE: &str = "1Mi";
 
 pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let alone = args.peers - 1;
@@ -60,6 +62,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let bootstrap = |_| (0..alone).step_by(each).collect();
     let discovery = json!({ "discovery": { "heartbeatInterval": HEARTBEAT } });
     let crowd = Crowd::prepare_with(place, args.peers, bootstrap, &discovery)?;
+    crowd.reconfigure(0..alone, |_, config| config["state"]["cacheBytesMax"] = json!(CROWD_CACHE))?;
     let began = Instant::now();
     let mut hosts = Vec::new();
     let mut first = 0;
