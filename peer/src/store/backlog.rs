@@ -1,10 +1,10 @@
 //! The backlog: new transactions that are durable in the journal (write-ahead log) and answered, but not yet in the database's tables.
 //!
 //! Opening the tables and updating their indices costs about as much for one transaction as for dozens. So a group (batch of operations)
-//! that only adds small, new transactions waits here, and many groups are applied at once. Every read and every other write applies the
-//! backlog first. If that fails, the database is reopened, which replays the journal.
+//! that only adds small, new transactions waits here, and many groups are applied at once. Every other write, and every read that needs
+//! the database, applies the backlog first. If that fails, the database is reopened, which replays the journal.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use redb::WriteTransaction;
 use sorcha_peer_core::types::{TxId, WallTime};
@@ -16,6 +16,7 @@ use super::id_index::{IdBuffer, IdIndex};
 use super::log_entry::{LogEntry, check_readable};
 use super::operation::{Operation, Outcome};
 use super::schema::{BY_TIME, IDEMPOTENCY_KEYS, INDEX_BYTES, INLINE_BYTES_MAX, SET_ASIDE_IDS};
+use super::types::StoredTransaction;
 use super::{idempotency_keys, journal, set_aside};
 
 /// The writer applies the backlog after the group that brings it to this many transactions (guess: the next group waits about a
@@ -26,7 +27,10 @@ pub(super) const APPLY_FROM: usize = 128;
 pub(super) struct Backlog {
     /// Only `Operation::Persist`, each with the time of its group.
     transactions: Vec<(Operation, WallTime)>,
-    ids: HashSet<TxId>,
+    /// The index of each in `transactions`.
+    indices: HashMap<TxId, usize>,
+    /// The last position that was assigned before them.
+    head_before: u64,
     /// The journal's number of the last group.
     last_group: u64,
 }
@@ -51,7 +55,7 @@ impl Backlog {
             let Operation::Persist { envelope, .. } = operation else { return Ok(false) };
             let id = envelope.id();
             let is_new = in_group.insert(id)
-                && !self.ids.contains(&id)
+                && !self.indices.contains_key(&id)
                 && damage.position_of(&id).is_none()
                 && (index.is_absent_by_time(&by_time, envelope)? || index.get(&id)?.is_none())
                 && (envelope.header().private.is_none() || set_aside::find(&set_aside, &id)?.is_none());
@@ -62,15 +66,40 @@ impl Backlog {
         Ok(true)
     }
 
-    /// Adds a group of new transactions, which the journal has under this number.
-    pub(super) fn add_group(&mut self, operations: &[Operation], now: WallTime, number: u64) {
+    /// Adds a group of new transactions, which the journal has under this number. Their positions follow `head_before`.
+    pub(super) fn add_group(
+        &mut self,
+        operations: &[Operation],
+        now: WallTime,
+        number: u64,
+        head_before: u64,
+    ) {
+        if self.is_empty() {
+            self.head_before = head_before;
+        }
+        self.indices.reserve(operations.len());
+        self.transactions.reserve(operations.len());
         for operation in operations {
             if let Operation::Persist { envelope, .. } = operation {
-                self.ids.insert(envelope.id());
+                self.indices.insert(envelope.id(), self.transactions.len());
                 self.transactions.push((operation.clone(), now));
             }
         }
         self.last_group = number;
+    }
+
+    /// A transaction with its body, as the database will return it.
+    pub(super) fn get(&self, id: &TxId) -> Option<StoredTransaction> {
+        let index = *self.indices.get(id)?;
+        let (Operation::Persist { envelope, body, received, .. }, _) = &self.transactions[index] else {
+            return None;
+        };
+        Some(StoredTransaction {
+            position: self.head_before + 1 + index as u64,
+            envelope: envelope.clone(),
+            received: *received,
+            body: Some(body.bytes().clone()),
+        })
     }
 
     /// Writes all transactions into `txn`.

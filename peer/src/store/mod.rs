@@ -6,6 +6,7 @@
 //! or private to the members that its signed declarations list. A transaction that the declarations do not allow is set aside (hidden).
 //!
 //! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal`, and to `backlog` or database.
+//! - Reads: `by_id` and `recent_log` serve new transactions from memory, `transaction_reader` all from the database.
 //! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `id_index`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
 //!   `peer_records` and `positions` read and write them.
 //! - Private registers: `declarations`; `private_index` and `register_order` find their transactions; `validity` moves those that are not
@@ -13,6 +14,7 @@
 //! - Opening: `files`, `open`, `migrate`; offline commands: `check`, `stats`, `repair`.
 
 mod backlog;
+mod by_id;
 mod certificates;
 mod check;
 mod checksum;
@@ -342,7 +344,7 @@ impl Store {
 impl Store {
     /// One transaction, with its body where that is small.
     pub fn transaction(&self, id: &TxId) -> Result<Option<StoredTransaction>, StoreFault> {
-        self.read_transaction(id, |_, stored| Ok(stored))
+        by_id::read_transaction(&self.shared, id)
     }
 
     /// A whole body.
@@ -352,26 +354,7 @@ impl Store {
 
     /// At most `length` bytes of a body from `start`; empty beyond its end.
     pub fn body_part(&self, id: &TxId, start: u64, length: usize) -> Result<Option<Bytes>, StoreFault> {
-        self.read_transaction(id, |reader, stored| reader.body_part(&stored, start, length as u64))
-    }
-
-    fn read_transaction<T>(
-        &self,
-        id: &TxId,
-        work: impl Fn(&TransactionReader, StoredTransaction) -> Result<T, DbError>,
-    ) -> Result<Option<T>, StoreFault> {
-        let read =
-            |reader: &TransactionReader| reader.get(id, None)?.map(|stored| work(reader, stored)).transpose();
-        if let Some(found) = self.shared.try_read_committed(0, &[*id], read) {
-            return Ok(Some(found));
-        }
-        self.shared.read_by_id(&[*id], |_, reader| {
-            let Some(stored) = reader.get(id, None)? else {
-                self.shared.damage.check_id(id)?;
-                return Ok(None);
-            };
-            work(reader, stored).map(Some)
-        })
+        by_id::read_body_part(&self.shared, id, start, length)
     }
 
     /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`. Fails if one of them cannot be read.
@@ -380,16 +363,7 @@ impl Store {
         ids: &[TxId],
         body_bytes_max: u64,
     ) -> Result<Vec<Option<StoredTransaction>>, StoreFault> {
-        self.shared.read_by_id(ids, |_, reader| {
-            let read = |id| {
-                let Some(stored) = reader.get(id, Some(&self.shared.signatures))? else { return Ok(None) };
-                let length = stored.envelope.header().body_bytes;
-                let has_body = length <= body_bytes_max;
-                let body = has_body.then(|| reader.body_part(&stored, 0, length)).transpose()?;
-                Ok(Some(StoredTransaction { body, ..stored }))
-            };
-            ids.iter().map(read).collect()
-        })
+        by_id::read_for_peer(&self.shared, ids, body_bytes_max)
     }
 
     /// One chunk of a body with its proof, for another peer, and the transaction's register if that is private.
@@ -409,8 +383,7 @@ impl Store {
 
     /// Which of the transactions are in the store, and in which private register.
     pub fn presence(&self, ids: &[TxId]) -> Result<Vec<Presence>, StoreFault> {
-        self.shared
-            .read_by_id(ids, |snapshot, reader| transaction_reader::read_presence(snapshot, reader, ids))
+        by_id::read_presence(&self.shared, ids)
     }
 
     /// The highest valid transaction number of each origin (publishing peer) in a private register, also where retention has removed that

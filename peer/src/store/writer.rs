@@ -213,7 +213,7 @@ impl Writer {
         {
             let (now, number) = ((shared.clock)(), journal.next_number());
             journal.append(operations, now, group.head_before)?;
-            shared.backlog.lock().add_group(operations, now, number);
+            shared.backlog.lock().add_group(operations, now, number, group.head_before);
             self.backlog_len += operations.len();
             self.plan_checkpoint();
             return Ok(group);

@@ -3,11 +3,13 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use redb::{TableDefinition, TableHandle as _};
+use sorcha_peer_core::register::Presence;
 
 use super::super::backlog::APPLY_FROM;
 use super::super::schema::OUTBOX;
 use super::durability::eventually;
 use super::*;
+use crate::store::StoredTransaction;
 
 fn persist_with_key(store: &Store, number: u64) -> Result<u64, StoreFault> {
     submit(store, small(number), &format!("key {number}")).recv_timeout(TIMEOUT).expect("an answer")
@@ -37,6 +39,33 @@ fn idempotency_keys_are_found_without_applying_the_backlog() {
     assert_eq!(store.contains(&[small(3).0.id()]), Ok(vec![true]));
     assert!(!has_backlog(&store));
     assert_eq!(store.find_idempotency_keys(&keys), Ok(found));
+    store.close();
+}
+
+#[test]
+fn reads_by_id_leave_the_backlog_alone_and_return_what_the_database_will() {
+    let store = store_with_backlog(&FaultyDisk::default());
+    let ids = [3, 2].map(|number| small(number).0.id());
+    let read = || {
+        let fields = |stored: Option<StoredTransaction>| {
+            stored.map(|it| (it.position, it.envelope, it.received, it.body))
+        };
+        let for_peer =
+            |bytes_max| store.transactions(&ids, bytes_max).expect("readable").into_iter().map(fields);
+        (
+            ids.map(|id| store.transaction(&id).map(fields)),
+            for_peer(5).chain(for_peer(6)).collect::<Vec<_>>(),
+            [(0, usize::MAX), (2, 3), (6, 1), (99, 1)]
+                .map(|(start, length)| store.body_part(&ids[0], start, length)),
+            store.presence(&ids),
+        )
+    };
+    let from_backlog = read();
+    assert!(has_backlog(&store));
+    let mixed = store.presence(&[1, 3, 4].map(|number| small(number).0.id()));
+    assert_eq!(mixed, Ok(vec![Presence::Open, Presence::Open, Presence::Absent]));
+    assert!(!has_backlog(&store));
+    assert_eq!(from_backlog, read());
     store.close();
 }
 
@@ -111,6 +140,7 @@ fn every_answered_transaction_is_found_by_a_concurrent_reader_and_after_a_power_
         let id = small(number).0.id();
         assert_eq!(store.find_idempotency_key(&format!("key {number}")), Ok(Some(id)));
         assert_eq!(store.transaction(&id).map(|stored| Some(stored?.position)), Ok(Some(number)));
+        assert_eq!(store.contains(&[id]), Ok(vec![true]));
     };
     std::thread::scope(|scope| {
         let (answered, to_read) = mpsc::sync_channel(1);
