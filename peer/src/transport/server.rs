@@ -48,7 +48,8 @@ pub(super) async fn serve(
 ) {
     let (accepted, connections) = mpsc::channel(CONNECTIONS_WAITING_MAX);
     let (incoming, tunnels) = mpsc::channel(CONNECTIONS_WAITING_MAX);
-    let accepting = tokio::spawn(accept(Arc::clone(&inner), listener, tunnels, relayed, accepted));
+    // `accepted` outlives the listener. Once it is dropped the server takes no more calls, and tunnels need calls to close their links.
+    let accepting = tokio::spawn(accept(Arc::clone(&inner), listener, tunnels, relayed, accepted.clone()));
     let tunnels = Arc::new(TunnelServer::new(incoming, inner.links_max + CONNECTIONS_SPARE));
     let peer_link =
         PeerLinkServer::new(PeerLinkService { inner: Arc::clone(&inner), tunnels: Arc::clone(&tunnels) })
