@@ -434,9 +434,9 @@ mod tests {
         holders.confirmed(&peer(1), &id(4), at(7_000));
         assert_eq!(holders.overload(empty, near, at(7_000)), None, "it may be another pause");
         (5..7).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(8_000))));
-        assert_eq!(holders.overload(empty, near, at(8_000)), None, "few are left");
         let queue = SubmissionQueue { wanting_holders: 9, ..empty };
         assert_eq!(holders.overload(queue, near, at(8_000)), Some(WAITS_MIN + 8), "more are about to wait");
+        assert_eq!(holders.overload(empty, near, at(8_000)), None, "few are left");
     }
 
     #[test]
