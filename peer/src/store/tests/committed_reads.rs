@@ -1,6 +1,7 @@
 //! A reader that is behind does not wait for the writer, and still sees every change that was answered.
 
 use super::outbox::try_replace;
+use super::registers::{ALL, OTHER, private, save, update};
 use super::retention::expire;
 use super::*;
 use crate::store::LogItem;
@@ -42,6 +43,20 @@ fn a_removed_transaction_is_not_read_from_the_last_commit() {
     let store = store_with_uncommitted();
     assert_eq!(expire(&store, 1_000_003, u64::MAX, u64::MAX).0, 2);
     assert_eq!(positions_after(&store, 0, 2), [3, 4]);
+    store.close();
+}
+
+/// Unlike a step of retention, this removal goes through the journal and causes no commit.
+#[test]
+fn a_transaction_of_a_removed_writer_is_not_read_from_the_last_commit() {
+    let (store, _) = open_on(&FaultyDisk::default());
+    save(&store, update("test/orders", &[(OTHER, ALL)]));
+    let order = private("test/orders", OTHER, 2, 1);
+    let id = order.0.id();
+    assert_eq!(persist(&store, order), Ok(1));
+    assert_eq!(store.contains(&[id]), Ok(vec![true]), "this read commits");
+    save(&store, update("test/orders", &[(OTHER, 1)]));
+    assert_eq!(store.body(&id), Ok(None));
     store.close();
 }
 

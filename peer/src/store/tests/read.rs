@@ -99,6 +99,7 @@ fn bodies_of_every_size_are_read_back_whole_and_in_chunks() {
         let (envelope, body) = transaction(number, 1, bytes);
         persist(&store, (envelope.clone(), body.clone())).expect("stored");
         let id = envelope.id();
+        store.shared.apply_backlog().expect("small bodies reach the database");
         assert!(store.body(&id).expect("readable").as_ref() == Some(body.bytes()), "{size} bytes");
         let count = tree::chunk_count(size as u64);
         for index in (0..count).step_by(7).chain([count - 1]) {
