@@ -111,7 +111,7 @@ impl Links {
     pub(crate) fn hear(&mut self, link: LinkId, frame: &Frame, now: Now) -> Acknowledged {
         let Some(session) = self.get_mut(link) else { return Acknowledged::default() };
         session.heard_at(now.time, now.wall);
-        let landed = session.acknowledged(frame.ack, frame.ack_bits);
+        let landed = session.acknowledged(frame.ack, frame.ack_bits, now.time);
         if landed.bulk {
             self.count_bulk(link);
         }

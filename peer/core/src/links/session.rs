@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 pub(crate) use self::watch::{Acknowledged, HEAD_SENDS, SENDS_MAX};
-use self::watch::{WATCHED_MAX, Watched};
+use self::watch::{LateAck, WATCHED_MAX, Watched};
 use super::budget::{self, Bulk};
 use super::clock::peer_fault;
 use super::quiet::QuietLink;
@@ -231,6 +231,7 @@ pub(crate) struct Session {
     /// The time of this link's entry in `Links::acks_due`.
     pub(super) ack_listed: Option<Time>,
     watched: VecDeque<Watched>,
+    late_ack: Option<LateAck>,
     /// This peer's own transaction that was pushed last, with or without its body.
     pub(crate) last_own: Option<TxId>,
     /// Why this side ended the link.

@@ -43,6 +43,13 @@ pub(super) struct Watched {
     own: Option<TxId>,
 }
 
+/// The latest acknowledgement of a push that came after the usual timeout. It shows that the pushes behind it are in a queue that moves.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LateAck {
+    sequence: u64,
+    at: Time,
+}
+
 /// What [`Session::acknowledged`] found.
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledged {
@@ -94,8 +101,21 @@ impl Session {
         base.saturating_mul(1 << u32::from(sends.saturating_sub(3)).min(2))
     }
 
+    /// When the timeout of a frame starts. For a queued push it restarts whenever the queue moves, as in TCP (RFC 6298, section 5.3), unless
+    /// another head could deliver the push sooner.
+    fn timeout_start(&self, watched: &Watched) -> Time {
+        match (&watched.again, self.late_ack) {
+            (Some((push, sends)), Some(ack))
+                if ack.sequence < watched.sequence && !may_change_head(push, *sends) =>
+            {
+                watched.at.max(ack.at)
+            }
+            _ => watched.at,
+        }
+    }
+
     /// Processes the remote peer's acknowledgements.
-    pub(crate) fn acknowledged(&mut self, ack: u64, bits: u64) -> Acknowledged {
+    pub(crate) fn acknowledged(&mut self, ack: u64, bits: u64, now: Time) -> Acknowledged {
         let mut found = Acknowledged::default();
         // Frames are watched in the order of their numbers, and an acknowledgement covers the 65 up to `ack`.
         let mut at = self.watched.partition_point(|watched| watched.sequence < ack.saturating_sub(64));
@@ -108,6 +128,9 @@ impl Session {
             if watched.bulk_bytes > 0 {
                 self.bulk.landed(watched.bulk_bytes);
                 found.bulk = true;
+            }
+            if watched.again.is_some() && now > watched.at + self.resend_after(1) {
+                self.late_ack = Some(LateAck { sequence: watched.sequence, at: now });
             }
             found.own.extend(watched.own);
         }
@@ -131,8 +154,7 @@ impl Session {
         let is_silent = self.is_suspect(now, interval);
         let asked = self.pinged.filter(|pinged| *pinged > self.heard.time);
         let may_ask = asked.is_none_or(|asked| asked + self.resend_after(SENDS_MAX) <= now);
-        let can_wait =
-            |(push, sends): &(Box<Push>, u8)| *sends < SENDS_MAX && (!push.head || *sends > HEAD_SENDS);
+        let can_wait = |(push, sends): &(Box<Push>, u8)| *sends < SENDS_MAX && !may_change_head(push, *sends);
         let mut found = Overdue::default();
         let mut kept = VecDeque::new();
         let queued = self.watched.iter().filter(|watched| watched.again.is_some()).count();
@@ -145,7 +167,7 @@ impl Session {
                 found.ask = may_ask;
             }
             let queue_time = if watched.again.is_some() { queue_time } else { Duration::ZERO };
-            let due = watched.at + self.resend_after(sends) + queue_time;
+            let due = self.timeout_start(&watched) + self.resend_after(sends) + queue_time;
             if due > now {
                 found.next = Some(found.next.map_or(due, |next: Time| next.min(due)));
                 kept.push_back(watched);
@@ -170,6 +192,11 @@ impl Session {
     }
 }
 
+/// Whether another head has yet to take over this push if it stays unacknowledged.
+fn may_change_head(push: &Push, sends: u8) -> bool {
+    push.head && sends <= HEAD_SENDS
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::tests::{at, session};
@@ -185,7 +212,7 @@ mod tests {
             session.stamp(push.clone().into());
             session.watch(at(0), 0, Some((Box::new(push.clone()), 1)), Some(push.envelope.id()));
         }
-        assert_eq!(session.acknowledged(2, 0).own, [push.envelope.id()]);
+        assert_eq!(session.acknowledged(2, 0, at(10)).own, [push.envelope.id()]);
         let interval = Duration::from_secs(10);
         let overdue = session.overdue(at(5_000), interval);
         assert_eq!(overdue.again.len(), 1);
@@ -209,6 +236,40 @@ mod tests {
         assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE), resent_at(1));
         assert_eq!(resent_at(PUSHES_WITHOUT_QUEUE + 100), resent_at(1) + Duration::from_secs(1));
         assert_eq!(resent_at(WATCHED_MAX), resent_at(1) + QUEUE_TIME_MAX);
+    }
+
+    /// Sends 1,000 pushes at once over a line that carries 100 a second. Returns how many are due for a resend within 15 s.
+    fn count_resends(head: bool, is_acknowledged: impl Fn(u64) -> bool) -> usize {
+        let (mut session, push) = (session(), Push { head, ..crate::testing::push(1, 10) });
+        for _ in 0..1_000 {
+            session.stamp(push.clone().into());
+            session.watch(at(0), 0, Some((Box::new(push.clone()), 1)), None);
+        }
+        let step = |sequence| {
+            let now = at(10 * sequence);
+            session.heard_at(now, WallTime::default());
+            if is_acknowledged(sequence) {
+                session.acknowledged(sequence, 0, now);
+            }
+            session.overdue(now, Duration::from_secs(10)).again.len()
+        };
+        (1..=1_500).map(step).sum()
+    }
+
+    #[test]
+    fn pushes_in_a_queue_that_moves_are_not_sent_again() {
+        assert_eq!(count_resends(false, |_| true), 0);
+    }
+
+    #[test]
+    fn a_queued_push_is_sent_again_if_it_is_lost_or_the_queue_stops() {
+        assert_eq!(count_resends(false, |sequence| sequence != 500), 1);
+        assert_eq!(count_resends(false, |sequence| sequence <= 700), 300);
+    }
+
+    #[test]
+    fn a_head_with_a_long_queue_is_still_replaced() {
+        assert!(count_resends(true, |_| true) > 500);
     }
 
     #[test]
