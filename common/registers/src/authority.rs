@@ -4,7 +4,7 @@
 //! Authority passes along a *chain* of grants of the role owner. It begins with the founder, or with the earliest owner that this peer has
 //! a declaration of. A removed owner passes it on only to the owners that its removers knew.
 
-use crate::declaration::{Declaration, Role, Term};
+use crate::declaration::{Change, Declaration, Role, Term};
 use crate::signed::{Basis, KeptDeclaration};
 
 /// What counts of a declaration.
@@ -92,12 +92,25 @@ fn removes_signer(later: &Declaration, one: &Declaration) -> bool {
     later.recoveries == one.recoveries && later.end_of(term).is_some() && !is_resignation
 }
 
+/// Whether the chain begins with an owner that another one has appointed, and no declaration of that one proves it.
+pub(crate) fn begins_without_proof(all: &[&Declaration]) -> bool {
+    let root = find_root(all);
+    let grant = all.iter().find(|one| one.term() == root).and_then(|one| grant_of_term(one));
+    grant.is_some_and(|grant| &*grant.by != root.owner)
+}
+
+/// The grant that made the signer of a declaration an owner.
+fn grant_of_term(one: &Declaration) -> Option<&Change> {
+    let term = one.term();
+    one.changes(term.owner, Role::Owner).get(term.grant)
+}
+
 /// The term with which the chain begins: back from the first declaration, as far as declarations of the granting owners are kept.
 fn find_root<'a>(all: &[&'a Declaration]) -> Term<'a> {
     let (mut root, mut visited) = (all[0], vec![all[0].term()]);
     loop {
         let term = root.term();
-        let granter = root.changes(term.owner, Role::Owner).get(term.grant).map(|grant| &*grant.by);
+        let granter = grant_of_term(root).map(|grant| &*grant.by);
         let made_grant = |one: &&&Declaration| {
             Some(&*one.signer) == granter
                 && &*one.signer != term.owner

@@ -7,6 +7,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use crate::authority::begins_without_proof;
 use crate::declaration::{Declaration, Role};
 use crate::migration::assign_bases;
 use crate::resolve::{Resolution, resolve};
@@ -119,6 +120,12 @@ impl Declarations {
         let Resolution { merged, of_owners } = &self.resolution;
         let differs = |signed: &Arc<Declaration>, role| !signed.with_role(role).eq(merged.with_role(role));
         of_owners.as_ref().is_none_or(|signed| Role::ALL.into_iter().any(|role| differs(signed, role)))
+    }
+
+    /// Whether this peer trusts an owner without the declaration that appointed it. Members that do not know that owner refuse what this
+    /// peer passes on, so it asks for the declarations even of a member whose digest is equal.
+    pub fn lacks_proof(&self) -> bool {
+        begins_without_proof(&current(&self.kept).map(KeptDeclaration::declaration).collect::<Vec<_>>())
     }
 
     /// The declarations that another member needs, oldest first. Those with changes that do not count come last, so that the member does

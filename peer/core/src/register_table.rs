@@ -92,6 +92,8 @@ pub(crate) struct Register {
     pub(crate) is_owner: bool,
     /// False after owners have removed each other.
     pub(crate) has_owner: bool,
+    /// See [`Declarations::lacks_proof`].
+    pub(crate) lacks_proof: bool,
     pub(crate) digest: u64,
     pub(crate) members: HolderSet,
     /// See [`RegisterUpdate::last_valid`].
@@ -441,6 +443,7 @@ impl RegisterTable {
             is_of_operator: declaration.is_of_operator(),
             is_owner: declaration.has(me, Role::Owner),
             has_owner: declaration.is_of_operator() || declaration.with_role(Role::Owner).next().is_some(),
+            lacks_proof: declarations.lacks_proof(),
             digest: declaration.digest(),
             members,
             last_valid: self.writers.share(last_valid_by(declaration).into()),

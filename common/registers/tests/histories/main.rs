@@ -14,7 +14,7 @@ fn from_environment(name: &str, default: u64) -> u64 {
 
 #[test]
 fn seeds_that_once_failed_hold() {
-    for seed in [70_226_766, 70_229_083, 83_007_453, 83_009_697, 88_005_577] {
+    for seed in [70_226_766, 70_229_083, 83_007_453, 83_009_697, 88_005_577, 92_002_840, 92_004_857] {
         play::run(seed).unwrap_or_else(|story| panic!("seed {seed}:\n{story}"));
     }
 }

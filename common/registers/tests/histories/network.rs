@@ -150,8 +150,10 @@ impl Network {
         let Some(ours) = &self.machines[from].disk.declarations else { return Vec::new() };
         let theirs = self.machines[to].disk.declarations.as_ref().filter(|_| self.shares(to, from));
         if self.shares(from, to) {
-            let is_equal = theirs.is_some_and(|theirs| theirs.merged().digest() == ours.merged().digest());
-            return if is_equal { Vec::new() } else { ours.current() };
+            let is_complete = theirs.is_some_and(|theirs| {
+                theirs.merged().digest() == ours.merged().digest() && !theirs.lacks_proof()
+            });
+            return if is_complete { Vec::new() } else { ours.current() };
         }
         let Some(theirs) = theirs else { return Vec::new() };
         if self.has(from, to, Role::Member) {
@@ -164,8 +166,13 @@ impl Network {
 
     /// Sends at most `limit` declarations, after which the link breaks. Returns whether any was new.
     pub(crate) fn send(&mut self, from: usize, to: usize, limit: usize) -> bool {
-        let offers = self.offers(from, to);
-        offers.iter().take(limit).filter(|one| self.deliver(from, to, one)).count() > 0
+        let (offers, is_new_member) = (self.offers(from, to), self.view(to).is_none());
+        let kept = offers.iter().take(limit).filter(|one| self.deliver(from, to, one)).count();
+        let lacks_proof = self.machines[to].disk.declarations.as_ref().is_some_and(Declarations::lacks_proof);
+        if is_new_member && lacks_proof {
+            self.send(from, to, limit.saturating_sub(offers.len()));
+        }
+        kept > 0
     }
 
     /// Lets all machines that are there compare until nothing changes.

@@ -178,6 +178,29 @@ pub(crate) fn send_digest(peer: &PeerId, links: &mut Links, ctx: &mut Context) {
     }
 }
 
+/// Asks the remote peer of a new link to compare declarations, and for those that prove an owner which this peer merely trusts.
+pub(crate) fn link_ready(link: LinkId, peer: &PeerId, links: &mut Links, ctx: &mut Context) {
+    send_digest(peer, links, ctx);
+    let shared = links.get(link).map(|session| session.shared_registers(ctx)).unwrap_or_default();
+    request_proofs(link, shared, links, ctx);
+}
+
+/// Asks for the declarations of those of these registers that lack a proof. A new member refuses all that were signed before its grant,
+/// if they arrive first, and equal digests would not bring them again.
+pub(super) fn request_proofs(
+    link: LinkId,
+    ids: impl IntoIterator<Item = RegisterId>,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    let Some(peer) = links.get(link).map(|session| session.peer.id) else { return };
+    let is_wanted = |id: &RegisterId| {
+        ctx.registers.get(id).is_some_and(|register| register.lacks_proof && register.is_shared_with(&peer))
+    };
+    let wanted = ids.into_iter().filter(is_wanted).take(ANSWER_REGISTERS_MAX).collect();
+    Outgoing { wanted, ..Outgoing::default() }.send(link, links, ctx);
+}
+
 /// Lists the shared registers from a random part that differs, so that a difference that remains does not hide others.
 pub(crate) fn answer_digest(link: LinkId, theirs: &[u64], links: &mut Links, ctx: &mut Context) {
     let (mut entries, parts) = (entries(link, links, ctx), theirs.len());

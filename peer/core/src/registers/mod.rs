@@ -22,7 +22,7 @@ use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 
-pub(crate) use self::exchange::{answer_digest, answer_list, answer_requests, send_digest};
+pub(crate) use self::exchange::{answer_digest, answer_list, answer_requests, link_ready, send_digest};
 
 /// Declarations being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
 const PENDING_MAX: usize = 2048;
@@ -171,6 +171,9 @@ impl Registers {
             Ok(None) => return,
             Ok(Some(admitted)) => admitted,
         };
+        if let (None, Source::Link { link, .. }) = (&known, source) {
+            exchange::request_proofs(link, [id], links, ctx);
+        }
         if let Some(replaced) = admitted.replaced {
             self.save(replaced, None, ctx);
             ctx.signal(Signal::RegisterChanged { id: replaced, removed: Vec::new() });
