@@ -57,11 +57,19 @@ pub(crate) struct StoreStatus {
     /// Transactions published before this are not accepted. They are kept only if they are in the outbox, that is, if they were submitted
     /// at this peer and no other peer is known to hold them.
     pub(crate) floor: WallTime,
+    /// The highest floor of any register since the start. A floor falls when the clock is set back or a declaration retains for longer,
+    /// so a transaction published before this may be acceptable and yet have been removed.
+    pub(crate) removed_before: WallTime,
     /// Why nothing can be written.
     pub(crate) fault: Option<StoreFault>,
 }
 
 impl StoreStatus {
+    /// The status of a store that was just opened.
+    pub(crate) fn new(held: u64, floor: WallTime) -> Self {
+        Self { held, open_changes: 0, floor, removed_before: WallTime::default(), fault: None }
+    }
+
     /// Records that a transaction was written. `private`: the id of its register, if that is private.
     pub(crate) fn note_transaction(&mut self, private: Option<RegisterId>) {
         self.open_changes += u64::from(private.is_none());
@@ -92,7 +100,7 @@ pub(crate) enum Signal {
     /// The outbox has changed, and one round of reconciliation confirms more of it than many single queries.
     CompareOutbox,
     /// The members, writers or retention of a private register have changed, or it is new or gone. `removed`: the peers that a
-    /// declaration has just made no members.
+    /// declaration has just removed.
     RegisterChanged { id: RegisterId, removed: Vec<PeerId> },
 }
 

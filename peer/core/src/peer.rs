@@ -65,7 +65,7 @@ impl Peer {
     /// A peer that has just started; its first outputs wait in `poll_output`.
     pub fn new(config: Config, identity: Identity, start: Start, now: Now) -> Self {
         let Start { incarnation, seed, known, held, outbox, floor, bans, registers } = start;
-        let store = StoreStatus { held, open_changes: 0, floor, fault: None };
+        let store = StoreStatus::new(held, floor);
         let mut peer = Self {
             links: Links::default(),
             heartbeats: Heartbeats::default(),

@@ -87,8 +87,10 @@ fn all_properties_hold_while_members_change() {
 
 #[test]
 fn seeds_that_once_failed_hold() {
-    for seed in [6_622_436, 6_623_299, 33_576_700, 43_621_350, 52_274_440, 52_274_548, 84_002_317, 86_001_456]
-    {
+    for seed in [
+        6_622_436, 6_623_299, 33_576_700, 43_621_350, 52_274_440, 52_274_548, 84_002_317, 86_001_456,
+        93_000_451,
+    ] {
         let report = Soak { seconds: 30, ..soak(seed, 1, None) }.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
     }

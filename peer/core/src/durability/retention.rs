@@ -56,8 +56,8 @@ impl Retention {
     /// Asks the store to remove the transactions beyond the retention limits.
     pub(crate) fn expire(&mut self, links: &mut Links, ctx: &mut Context) {
         let (age, wall) = (ctx.config.retention_age, ctx.now.wall);
-        let even_for = self.check_clock(ctx.now);
-        let is_believed = even_for >= age.unwrap_or(CLOCK_STABLE_FOR).min(CLOCK_STABLE_FOR);
+        let stable_for = self.check_clock(ctx.now);
+        let is_trusted = stable_for >= age.unwrap_or(CLOCK_STABLE_FOR).min(CLOCK_STABLE_FOR);
         let floor_of = |(id, register): (&RegisterId, &Register)| {
             let (age, floor) = (
                 register.retention_age_ms.map_or(Duration::MAX, Duration::from_millis),
@@ -65,16 +65,16 @@ impl Retention {
             );
             // A floor above that of the age is what had expired under an earlier retention. A clock that is ahead does not add to it.
             let is_due = floor > before(wall, age)
-                || register.retention_age_ms.is_some() && even_for >= age.min(CLOCK_STABLE_FOR);
+                || register.retention_age_ms.is_some() && stable_for >= age.min(CLOCK_STABLE_FOR);
             (register.has_transactions && is_due).then_some((*id, floor))
         };
-        let private = ctx.registers.iter().filter_map(floor_of).collect();
+        let private: Vec<(RegisterId, WallTime)> = ctx.registers.iter().filter_map(floor_of).collect();
         let mut limits = RetentionLimits {
             bytes_max: ctx.config.retention_bytes.unwrap_or(u64::MAX),
             keep_from: before(wall, RETAINED_AGE_MIN),
             ..RetentionLimits::default()
         };
-        if is_believed {
+        if is_trusted {
             limits.before = age.map_or(limits.before, |age| before(wall, age));
             limits.floor_max = wall;
         }
@@ -84,6 +84,8 @@ impl Retention {
         // A clock that was ahead may have left the floor in the future; this is the only place that lowers it.
         let floor = ctx.store.floor.min(limits.floor_max);
         ctx.store.floor = floor.max(limits.floor(floor));
+        let floors = private.iter().map(|(_, floor)| *floor).chain([ctx.store.floor]);
+        ctx.store.removed_before = floors.fold(ctx.store.removed_before, WallTime::max);
         let op = self.operations.begin((), ctx);
         ctx.output(Output::Expire { op, limits, private });
     }

@@ -357,7 +357,7 @@ mod tests {
 
     fn context(body_bytes_max: u64, submissions_max: usize) -> Context {
         let config = Config { body_bytes_max, submissions_max, ..Config::default() };
-        let store = StoreStatus { held: 0, open_changes: 0, floor: WallTime::default(), fault: None };
+        let store = StoreStatus::new(0, WallTime::default());
         Context::new(config, Identity { uri: "me".into() }, 1, 1, store, Now::default())
     }
 

@@ -84,8 +84,8 @@ impl Receiver {
             return;
         }
         let known = match tables.seen.known(&id, published, now) {
-            // The cache says held, but reconciliation found it missing: retention removed it, and a later declaration retains for longer.
-            TransactionStatus::Held if push.envelope.header().private.is_some() && is_wanted(&id) => {
+            // The cache does not learn what retention removes.
+            TransactionStatus::Held if published < net.ctx.store.removed_before => {
                 TransactionStatus::MaybeHeld
             }
             known => known,

@@ -165,7 +165,7 @@ fn a_transaction_that_peers_keep_denying_is_undeliverable_until_it_is_retried() 
         outbox.denied(&peer, &[]);
         outbox.denied(&peer, &[]);
     }
-    let store = StoreStatus { held: 0, open_changes: 0, floor: wall(0), fault: None };
+    let store = StoreStatus::new(0, wall(0));
     let ctx = Context::new(Config::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
     let stuck = |outbox: &Outbox, ms: u64| -> Vec<bool> {
         let mut views = outbox.views(9, Now { time: at(ms), wall: wall(ms) }, &ctx);

@@ -159,7 +159,7 @@ impl Register {
     pub(super) fn remove_member(self, world: &mut World) -> Option<(RegisterId, usize, Vec<usize>)> {
         let (at, known) = self.editors(world).pop()?;
         let (machines, id) = (&world.state.machines, known.id());
-        // A peer that has removed this owner does not follow it. `converge` has checked that such a split is a documented one.
+        // An owner that was never told of its own removal still signs, and the members do not follow it.
         let follows = |machine: &Machine| {
             self.founder.is_none()
                 || self.known_to(machine).is_none_or(|own| own.has(&machines[at].identity.uri, Role::Owner))
