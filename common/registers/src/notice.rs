@@ -15,9 +15,12 @@ pub fn notice_of_removal(declarations: &Declarations, peer: &str) -> Vec<KeptDec
 /// owner that signed it. Empty if the peer is a member, or was removed.
 pub fn correction(declarations: &Declarations, believed: &Declaration, peer: &str) -> Vec<KeptDeclaration> {
     let merged = declarations.merged();
+    let changes = merged.changes(peer, Role::Member);
+    // Another owner may have added the peer too, without knowing of a removal that only the void grant had answered.
+    let has_lost_answer = changes.last().is_some_and(|removal| believed.lists(removal));
     let is_void = believed.has(peer, Role::Member)
         && !merged.has(peer, Role::Member)
-        && believed.changes(peer, Role::Member).len() > merged.changes(peer, Role::Member).len();
+        && (believed.changes(peer, Role::Member).len() > changes.len() || has_lost_answer);
     find_with_proof(declarations.kept(), merged.end_of(believed.term()).filter(|_| is_void), peer)
 }
 
