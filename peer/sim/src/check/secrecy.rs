@@ -10,7 +10,7 @@ use sorcha_peer_core::message::{Message, Sync, SyncContent, short_id};
 use sorcha_peer_core::register::{Declaration, RegisterId, Role, Scope, Selection};
 use sorcha_peer_core::types::{LinkId, OpId, TxId};
 
-use super::registers::{has_made, removal_of_signer};
+use super::registers::{answers, describe, has_made, removal_of_signer};
 use crate::peers::Machine;
 
 /// Something of a private register that a frame can name.
@@ -132,7 +132,9 @@ impl Secrecy {
                 };
                 let sent =
                     declarations.iter().map(|signed| &signed.declaration).find(|sent| !is_allowed(sent));
-                sent.map(|sent| format!("declaration {} of {}", sent.number, sent.name))
+                sent.map(|sent| {
+                    format!("declaration {} of {}: {}", sent.number, sent.name, describe(from, &sent.id()))
+                })
             }
             Message::Sync(sync) if !sync.ranges.is_empty() => self
                 .summarizing
@@ -253,9 +255,14 @@ fn is_removal_notice(
 ) -> bool {
     let changes = known.changes(uri, Role::Member);
     let removal = changes.last().filter(|last| !last.is_grant);
-    let void_grants = believed.iter().filter(|one| one.changes(uri, Role::Member).len() > changes.len());
+    let void_grants = believed.iter().filter(|one| {
+        one.changes(uri, Role::Member).len() > changes.len()
+            || removal.is_some_and(|removal| answers(one, removal))
+    });
     let removals_of_granters = void_grants.filter_map(|one| removal_of_signer(one, known));
-    let makes_owner = sent.with_role(Role::Owner).any(|owner| owner != &*sent.signer);
+    // The grant proves the signer of the removal also if that owner has been removed since.
+    let makes_owner =
+        sent.peers().any(|peer| peer != &*sent.signer && !sent.changes(peer, Role::Owner).is_empty());
     removal.into_iter().chain(removals_of_granters).any(|removal| {
         has_made(sent, removal) || sent.number < removal.number && makes_owner && sent.has(uri, Role::Member)
     })
