@@ -73,6 +73,22 @@ impl Office {
             .with_context(|| format!("{:?}\n{}", self.json("members"), self.output("err")))
     }
 
+    /// Submits a transaction, with these further arguments. Returns its id.
+    pub fn submit(&self, arguments: &[&str]) -> anyhow::Result<String> {
+        Ok(self.cli(&[&["submit", "--text", "sale"], arguments].concat())?.ok()?.text().trim().to_owned())
+    }
+
+    /// Whether the peer serves a transaction.
+    pub fn holds(&self, id: &str) -> bool {
+        self.cli(&["get", id]).is_ok_and(|said| said.code == Some(0))
+    }
+
+    /// Waits until the peer serves a transaction.
+    pub fn await_held(&self, id: &str) -> anyhow::Result<()> {
+        wait::until(&format!("{} holds {id}", self.name), SOON, || self.holds(id).then_some(()))
+            .with_context(|| self.output("err"))
+    }
+
     /// The line that `invite` prints.
     pub fn invite(&self, name: &str) -> anyhow::Result<String> {
         Ok(self.manage(&["invite", name])?.ok()?.text().trim().to_owned())
@@ -178,12 +194,5 @@ pub fn await_everywhere(offices: &[&Office], text: &str) -> anyhow::Result<()> {
         let submitted = from.cli(&["submit", "--text", &format!("{text} from {}", from.name)])?.ok()?;
         ids.push(submitted.text().trim().to_owned());
     }
-    for office in offices {
-        for id in &ids {
-            let held = || office.cli(&["get", id]).ok()?.ok().ok().map(drop);
-            wait::until(&format!("{} holds {id}", office.name), SOON, held)
-                .with_context(|| office.output("err"))?;
-        }
-    }
-    Ok(())
+    offices.iter().try_for_each(|office| ids.iter().try_for_each(|id| office.await_held(id)))
 }

@@ -21,19 +21,6 @@ macro_rules! lab {
     };
 }
 
-fn submit(office: &Office, arguments: &[&str]) -> anyhow::Result<String> {
-    Ok(office.cli(&[&["submit", "--text", "sale"], arguments].concat())?.ok()?.text().trim().to_owned())
-}
-
-fn holds(office: &Office, id: &str) -> bool {
-    office.cli(&["get", id]).is_ok_and(|said| said.code == Some(0))
-}
-
-fn await_held(office: &Office, id: &str) -> anyhow::Result<()> {
-    wait::until(&format!("{} holds {id}", office.name), SOON, || holds(office, id).then_some(()))
-        .with_context(|| office.output("err"))
-}
-
 fn is_quarantined(office: &Office, id: &str) -> Option<bool> {
     Some(office.json("quarantine")?.to_string().contains(id))
 }
@@ -95,9 +82,9 @@ fn an_old_backup_of_the_only_issuer_undoes_no_removal_admission_or_cancellation(
     // The restored office closes a link only some time after it lists the removal again.
     wait::until("the laptop has no link", SOON, || (laptop.links() == 0).then_some(()))
         .with_context(|| laptop.output("err"))?;
-    let last = submit(&office, &[])?;
-    await_held(&newshop, &last)?;
-    ensure!(!holds(&laptop, &last), "{}", laptop.output("err"));
+    let last = office.submit(&[])?;
+    newshop.await_held(&last)?;
+    ensure!(!laptop.holds(&last), "{}", laptop.output("err"));
     Ok(())
 }
 
@@ -108,13 +95,13 @@ fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let (shop, mut oslo) =
         (office.admit("shop", first.lan.host()?)?, office.admit("oslo", second.lan.host()?)?);
-    let (code, before) = (office.recovery_code()?, submit(&office, &["--ack", "2", "--wait", "100s"])?);
+    let (code, before) = (office.recovery_code()?, office.submit(&["--ack", "2", "--wait", "100s"])?);
 
     office.stop()?;
     shop.manage(&["promote", "--code-file", &code])?.ok()?;
     office.install(&["join", &shop.invite("office")?])?;
-    await_held(&office, &before)?;
-    await_held(&oslo, &submit(&shop, &[])?)?;
+    office.await_held(&before)?;
+    oslo.await_held(&shop.submit(&[])?)?;
     for member in [&office, &shop, &oslo] {
         let listed = member.json("members").context("members")?;
         let issuers =
@@ -130,9 +117,9 @@ fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<
         let said = member.manage(&["connect", &address])?.ok()?.text();
         ensure!(said.contains("office answers"), "{said}");
     }
-    await_held(&oslo, &submit(&shop, &[])?)?;
+    oslo.await_held(&shop.submit(&[])?)?;
     oslo.restart()?;
-    await_held(&oslo, &submit(&office, &[])?)
+    oslo.await_held(&office.submit(&[])?)
 }
 
 #[test]
@@ -144,15 +131,15 @@ fn what_a_member_signs_after_its_removal_is_quarantined_and_what_it_signed_befor
         (office.admit("shop", lab.public.host()?)?, office.admit("laptop", lab.public.host()?)?);
     await_mesh(&[&office, &shop, &laptop])?;
     office.stop()?;
-    let early = submit(&laptop, &[])?;
+    let early = laptop.submit(&[])?;
     office.manage(&["remove", "laptop"])?.ok()?;
-    let late = submit(&laptop, &[])?;
-    await_held(&shop, &early)?;
-    await_held(&shop, &late)?;
+    let late = laptop.submit(&[])?;
+    shop.await_held(&early)?;
+    shop.await_held(&late)?;
     office.restart()?;
-    await_held(&office, &early)?;
+    office.await_held(&early)?;
     wait::until("the late one is in quarantine", SOON, || is_quarantined(&office, &late)?.then_some(()))?;
-    ensure!(!holds(&office, &late));
+    ensure!(!office.holds(&late));
     Ok(())
 }
 
@@ -177,9 +164,9 @@ fn an_absent_member_stays_away_over_restarts_and_its_offline_sale_leaves_the_qua
     office.stop()?;
     clock.set(32 * DAY_SECONDS)?;
     laptop.restart()?;
-    let sale = submit(&laptop, &[])?;
+    let sale = laptop.submit(&[])?;
     office.restart()?;
-    await_held(&office, &sale)?;
+    office.await_held(&sale)?;
     ensure!(is_quarantined(&office, &sale) == Some(false));
     Ok(())
 }
@@ -194,15 +181,15 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
     let mut laptop = office.admit("laptop", lab.public.host()?)?;
     await_mesh(&[&office, &owner, &shop, &laptop])?;
     owner.cli(&["register", "create", "wages", "--members", "office,shop,laptop"])?.ok()?;
-    let secret = submit(&owner, &["--register", "acme/wages", "--ack", "3", "--wait", "100s"])?;
+    let secret = owner.submit(&["--register", "acme/wages", "--ack", "3", "--wait", "100s"])?;
 
     owner.stop()?;
     office.manage(&["remove", "laptop"])?.ok()?;
     laptop.install(&["join", &office.invite("laptop")?])?;
     shop.install(&["join", &office.invite("shop")?])?;
-    await_held(&shop, &secret)?;
-    await_held(&laptop, &submit(&shop, &[])?)?;
-    ensure!(!holds(&laptop, &secret), "it is served while no owner runs");
+    shop.await_held(&secret)?;
+    laptop.await_held(&shop.submit(&[])?)?;
+    ensure!(!laptop.holds(&secret), "it is served while no owner runs");
 
     owner.restart()?;
     let members = || {
@@ -215,9 +202,9 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
     };
     let left =
         wait::until("the owner removes the laptop", SOON, || members().filter(|it| !it.contains("laptop")))?;
-    ensure!(left.contains("shop") && !holds(&laptop, &secret), "{left}");
+    ensure!(left.contains("shop") && !laptop.holds(&secret), "{left}");
     owner.cli(&["register", "add", "wages", "laptop"])?.ok()?;
-    await_held(&laptop, &secret)
+    laptop.await_held(&secret)
 }
 
 #[test]
@@ -230,7 +217,7 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
     let mut kiosk = office.admit("kiosk", lab.public.host()?)?;
     await_mesh(&[&office, &owner, &shop, &kiosk])?;
     owner.cli(&["register", "create", "wages", "--members", "shop,kiosk"])?.ok()?;
-    let secret = submit(&owner, &["--register", "acme/wages", "--ack", "2", "--wait", "100s"])?;
+    let secret = owner.submit(&["--register", "acme/wages", "--ack", "2", "--wait", "100s"])?;
 
     // Without another member the shop cannot remove the earlier machine by itself.
     kiosk.stop()?;
@@ -239,7 +226,7 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
     let removed = office.manage(&["remove", "owner"])?.ok()?;
     ensure!(removed.err.contains("Its invitation has ended"), "{removed:?}");
     owner.install(&["join", &office.invite("owner")?])?;
-    await_held(&shop, &submit(&owner, &[])?)?;
+    shop.await_held(&owner.submit(&[])?)?;
     // The shop links to the new machine only once it has applied the removal and the admission.
     await_mesh(&[&office, &owner, &shop])?;
     let shown = shop.cli(&["register", "show", "wages"])?.ok()?.text();
@@ -252,7 +239,7 @@ fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_repl
         shop.cli(&["register", "remove", "wages", "owner", "--force"])?.ok()?;
         shop.cli(&["register", "add", "wages", "owner"])?.ok()?;
     }
-    await_held(&owner, &secret)
+    owner.await_held(&secret)
 }
 
 #[test]
@@ -287,9 +274,9 @@ fn the_unseen_removal_by_a_stolen_issuer_holds_until_one_command_undoes_it() -> 
     paris.manage(&["remove", "shop"])?.ok()?;
     paris.restart()?;
     await_fault(&paris, "was removed")?;
-    let meanwhile = submit(&laptop, &[])?;
+    let meanwhile = laptop.submit(&[])?;
     office.manage(&["readmit", "laptop"])?.ok()?;
-    await_held(&shop, &meanwhile)?;
+    shop.await_held(&meanwhile)?;
     office.await_state("shop", "connected")
 }
 
@@ -305,7 +292,7 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
         lab.public.host()?,
         &["join", &office.invite("slow")?],
     )?;
-    await_held(&office, &submit(&slow, &[])?)?;
+    office.await_held(&slow.submit(&[])?)?;
     drop(slow);
     clock.set(-3 * DAY_SECONDS)?;
     let shop = Office::start_program(
@@ -316,7 +303,7 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
     )?;
     await_fault(&shop, "the clock of this machine says")?;
     clock.set(0)?;
-    await_held(&office, &submit(&shop, &[])?)?;
+    office.await_held(&shop.submit(&[])?)?;
 
     let other_folder = tempfile::tempdir()?;
     let unset = Clock::make(other_folder.path())?;
@@ -337,7 +324,7 @@ fn wrong_clocks_harm_no_other_member_and_are_named() -> anyhow::Result<()> {
     ])?;
     ensure!(refused.code == Some(1) && refused.err.contains("set the clock"), "{refused:?}");
     unset.set(0)?;
-    await_held(&shop, &submit(&office, &[])?)
+    shop.await_held(&office.submit(&[])?)
 }
 
 #[test]
@@ -371,12 +358,12 @@ fn a_released_network_goes_on_while_its_machines_are_upgraded_one_at_a_time() ->
             offices.iter().try_for_each(|office| office.await_state(&name, "removed"))?;
             laptop.install(&["join", &admitting.invite(&name)?])?;
             offices.iter().try_for_each(|office| office.await_state(&name, "connected"))?;
-            let private = submit(&offices[upgraded], &["--register", "acme/wages"])?;
-            offices.iter().try_for_each(|office| await_held(office, &private))?;
-            await_held(&laptop, &submit(&offices[upgraded], &[])?)?;
+            let private = offices[upgraded].submit(&["--register", "acme/wages"])?;
+            offices.iter().try_for_each(|office| office.await_held(&private))?;
+            laptop.await_held(&offices[upgraded].submit(&[])?)?;
         }
         let oslo = Office::start("oslo", lab.public.host()?, &["join", &unused])?;
-        await_held(&oslo, &submit(&offices[2], &[])?)?;
+        oslo.await_held(&offices[2].submit(&[])?)?;
         for issuer in ["office", "paris"] {
             ensure!(oslo.member(issuer).is_some_and(|it| it["issuer"] == true), "{:?}", oslo.json("members"));
         }
