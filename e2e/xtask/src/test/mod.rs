@@ -2,6 +2,7 @@
 
 mod install;
 mod programs;
+mod schedule;
 mod summary;
 
 use std::time::Instant;

@@ -1,15 +1,15 @@
-//! Builds the test binaries for `cargo xtask test` and runs several in parallel, because many of them wait more than they work.
+//! Builds the test binaries for `cargo xtask test` and runs them.
 
 use std::io::{BufRead as _, BufReader, PipeReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use serde_json::Value;
 
+use super::schedule;
 use crate::processes;
 use crate::shell::{Workspace, human, output, remove_package_variables};
 
@@ -53,8 +53,11 @@ pub(super) fn build(workspace: &Workspace, packages: &[&str]) -> Result<Vec<Prog
     let messages = output(cargo.args(packages))?;
     let programs = messages.lines().filter_map(|line| program(&serde_json::from_str(line).ok()?));
     let mut programs: Vec<Program> = programs.collect();
-    // Start the slowest programs, those under `tests/`, first, so that none runs alone at the end.
-    programs.sort_by_key(|program| (program.name != SLOWEST_PROGRAM, !program.name.ends_with("(tests/)")));
+    // End-to-end tests first: they wait most, so they would leave processors idle at the end.
+    let e2e = workspace.root().join("e2e");
+    programs.sort_by_key(|program| {
+        (program.name != SLOWEST_PROGRAM, program.directory != e2e, !program.name.ends_with("(tests/)"))
+    });
     Ok(programs)
 }
 
@@ -69,40 +72,26 @@ fn program(message: &Value) -> Option<Program> {
     is_test.then(|| Program { name, path: path.into(), directory })
 }
 
-fn processors() -> usize {
-    std::thread::available_parallelism().map_or(2, usize::from)
-}
-
-/// Runs one program per processor at a time, and passes the output of each to `report` when it has ended. The tests find the
-/// workspace's programs in `built`.
+/// Runs the programs, and passes the output of each to `report` when it has ended. The tests find the workspace's programs in `built`.
 pub(super) fn run(
     programs: Vec<Program>,
     filter: Option<&str>,
     built: &Path,
-    report: &mut (dyn FnMut(Run) + Send),
+    report: impl FnMut(Run),
 ) -> Result<()> {
-    let (waiting, report) = (Mutex::new(programs.into_iter()), Mutex::new(report));
-    let work = || -> Result<()> {
-        loop {
-            let next = waiting.lock().expect("no thread panics").next();
-            let Some(program) = next else { return Ok(()) };
-            let mut command = Command::new(&program.path);
-            remove_package_variables(&mut command);
-            command.args(filter).current_dir(&program.directory);
-            command.env("CARGO_MANIFEST_DIR", &program.directory).env("SORCHA_BIN_DIR", built);
-            command.env("GOGC", GO_HEAP_GROWTH_PERCENT);
-            if WAITING_PROGRAMS.contains(&program.name.as_str()) {
-                let threads = WAITING_TESTS_PER_PROCESSOR * processors();
-                command.env("RUST_TEST_THREADS", threads.to_string());
-            }
-            let run = run_to_end(program.name, command)?;
-            (report.lock().expect("no thread panics"))(run);
+    let work = |program: Program| {
+        let mut command = Command::new(&program.path);
+        remove_package_variables(&mut command);
+        command.args(filter).current_dir(&program.directory);
+        command.env("CARGO_MANIFEST_DIR", &program.directory).env("SORCHA_BIN_DIR", built);
+        command.env("GOGC", GO_HEAP_GROWTH_PERCENT);
+        if WAITING_PROGRAMS.contains(&program.name.as_str()) {
+            let threads = WAITING_TESTS_PER_PROCESSOR * schedule::processors();
+            command.env("RUST_TEST_THREADS", threads.to_string());
         }
+        run_to_end(program.name, command)
     };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..processors()).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().try_for_each(|thread| thread.join().expect("no thread panics"))
-    })
+    schedule::run(programs, schedule::read_idle_seconds, work, report)
 }
 
 /// Runs one command to its end; kills it where it prints nothing for too long.
