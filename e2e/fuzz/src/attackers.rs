@@ -91,7 +91,7 @@ pub(crate) fn core(input: &[u8]) {
     network.run_for(Duration::from_secs(1));
     let now = network.now();
     let peer = network.nodes[VICTIM].peer();
-    let _shown = (peer.status(), peer.peers(now));
+    let _shown = (peer.view().status(), peer.view().peers(now));
     let token = u64::MAX;
     network.submit(VICTIM, token, b"afterwards".to_vec());
     let id = network.accepted(VICTIM, token);

@@ -33,6 +33,7 @@ mod membership;
 pub mod message;
 pub mod payload;
 pub mod peer;
+pub mod presence;
 mod refused_registers;
 pub mod register;
 mod register_table;

@@ -29,6 +29,7 @@ mod writes;
 use self::bans::BanEnforcer;
 use self::rounds::Rounds;
 pub use self::start::Start;
+pub use self::views::Views;
 use crate::config::{Config, Identity};
 use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::{self, Dissemination};
@@ -113,6 +114,11 @@ impl Peer {
     /// When `handle` wants to be called with [`Input::Tick`] at the latest, and why.
     pub fn poll_deadline(&self) -> Option<(Time, Wake)> {
         self.context.timers.next()
+    }
+
+    /// Read-only views of the state.
+    pub fn view(&self) -> Views<'_> {
+        Views { peer: self }
     }
 
     fn dispatch_input(&mut self, input: Input) {

@@ -62,7 +62,7 @@ fn a_misbehaving_peer_is_banned_temporarily() {
     // At first only the link is closed; the ban follows when the same happens on further links.
     assert!(detail.is_some(), "after {frames}");
     let mut link = 1;
-    while peer.bans().is_empty() {
+    while peer.view().bans().is_empty() {
         link += 1;
         assert!(link < 20, "never banned");
         comes(&mut peer, link, ATTACKER, "192.0.2.7:5", at(2));
@@ -74,7 +74,7 @@ fn a_misbehaving_peer_is_banned_temporarily() {
     assert_eq!(comes(&mut peer, 101, "spiffe://test/test/bob", "192.0.2.7:5", at(3)), None);
     let later = at(3 + 5 * 60);
     peer.handle(later, Input::Tick);
-    assert!(peer.bans().is_empty());
+    assert!(peer.view().bans().is_empty());
     assert_eq!(comes(&mut peer, 102, ATTACKER, "192.0.2.7:5", later), None);
 }
 
@@ -95,10 +95,10 @@ fn a_person_bans_and_takes_it_back_and_configuration_stays() {
     let subject = Subject::Peer(PeerId::of_uri(ATTACKER));
     peer.handle(at(2), Input::Ban(ban(subject, BannedBy::Person)));
     assert_eq!(goodbye(&mut peer), Some(GoodbyeReason::Banned), "the link that stands ends");
-    assert_eq!(peer.bans().iter().filter(|ban| ban.name == ATTACKER).count(), 1);
+    assert_eq!(peer.view().bans().iter().filter(|ban| ban.name == ATTACKER).count(), 1);
     peer.handle(at(3), Input::Unban(subject));
     peer.handle(at(3), Input::Unban(network));
-    assert_eq!(peer.bans().len(), 1, "the configured one");
+    assert_eq!(peer.view().bans().len(), 1, "the configured one");
     assert_eq!(comes(&mut peer, 3, ATTACKER, "192.0.2.7:5", at(4)), None);
     peer.handle(at(5), Input::Bans { configured: Vec::new() });
     assert_eq!(comes(&mut peer, 4, "spiffe://test/test/bob", "10.1.1.1:5", at(5)), None);
@@ -117,5 +117,5 @@ fn a_peer_cannot_ban_itself() {
         until: None,
     };
     peer.handle(at(1), Input::Ban(ban));
-    assert!(peer.bans().is_empty());
+    assert!(peer.view().bans().is_empty());
 }

@@ -25,7 +25,7 @@ fn with_clocks(offsets_ms: &[i64]) -> Network {
 }
 
 fn faults(network: &Network) -> Vec<String> {
-    network.nodes.iter().map(|node| node.peer().status().clock.fault.unwrap_or_default()).collect()
+    network.nodes.iter().map(|node| node.peer().view().status().clock.fault.unwrap_or_default()).collect()
 }
 
 /// The clock faults that a peer has reported: `true` if one began, `false` if one ended.
@@ -46,13 +46,13 @@ fn of_three_peers_the_one_with_the_wrong_clock_says_so_until_it_is_set() {
     network.run_for(SECOND);
     let warning = "this clock is 10 minutes behind that of 2 peers: set it by NTP";
     assert_eq!(faults(&network), ["", warning, ""]);
-    let status = network.nodes[1].peer().status();
+    let status = network.nodes[1].peer().view().status();
     assert_eq!((status.state, status.caught_up, status.held_back), (State::Online, true, 1));
     assert_eq!(status.clock.offset_ms.map(|ms| (ms + 10 * MINUTE_MS).abs() < 100), Some(true));
     assert_eq!(network.holders(&id), 2);
 
     let differ = |at: usize| {
-        let peers = network.nodes[at].peer().peers(network.now()).into_iter();
+        let peers = network.nodes[at].peer().view().peers(network.now()).into_iter();
         let faults = peers.filter_map(|peer| Some((peer.uri, peer.link?.clock_fault?)));
         faults.collect::<Vec<_>>()
     };
@@ -64,7 +64,7 @@ fn of_three_peers_the_one_with_the_wrong_clock_says_so_until_it_is_set() {
     network.run_until(30 * SECOND, "it is right again", |network| reported(network, 1) == [true, false]);
     assert_eq!(faults(&network), [""; 3]);
     assert_eq!(network.holders(&id), 3, "what was held back is taken at once");
-    assert_eq!(network.nodes[1].peer().status().held_back, 0);
+    assert_eq!(network.nodes[1].peer().view().status().held_back, 0);
     assert!([0, 2].iter().all(|at| reported(&network, *at).is_empty()));
 }
 
@@ -110,6 +110,6 @@ fn the_clock_offset_of_an_older_peer_is_unknown() {
     }));
     network.run_for(30 * SECOND);
     for node in &network.nodes {
-        assert_eq!(node.peer().status().clock, ClockView::default());
+        assert_eq!(node.peer().view().status().clock, ClockView::default());
     }
 }

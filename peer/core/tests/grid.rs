@@ -14,8 +14,9 @@ const PEERS: usize = 40;
 
 fn grid() -> Network {
     let mut network = Network::new(PEERS);
-    let known =
-        |network: &Network| network.nodes.iter().all(|node| node.peer().status().peers_known == PEERS - 1);
+    let known = |network: &Network| {
+        network.nodes.iter().all(|node| node.peer().view().status().peers_known == PEERS - 1)
+    };
     network.run_until(10 * SECOND, "all know all", known);
     network.run_for(5 * SECOND);
     network
@@ -24,7 +25,7 @@ fn grid() -> Network {
 #[test]
 fn forty_peers_stand_in_rows_and_a_transaction_takes_two_hops() {
     let mut network = grid();
-    assert!(network.nodes.iter().all(|node| node.peer().status().rows == 8));
+    assert!(network.nodes.iter().all(|node| node.peer().view().status().rows == 8));
     network.trace.clear();
     network.submit(11, 1, b"hello".to_vec());
     let id = network.accepted(11, 1);

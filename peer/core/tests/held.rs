@@ -24,11 +24,11 @@ fn linked(count: usize) -> Network {
 }
 
 fn outbox(network: &Network, at: usize) -> u64 {
-    network.nodes[at].peer().status().outbox
+    network.nodes[at].peer().view().status().outbox
 }
 
 fn drained(network: &Network, at: usize) -> bool {
-    network.nodes[at].peer().status().drain.is_some_and(|drain| drain.drained && drain.remaining == 0)
+    network.nodes[at].peer().view().status().drain.is_some_and(|drain| drain.drained && drain.remaining == 0)
 }
 
 fn drain(network: &mut Network, at: usize, leaving: &[usize], leave: bool) {
@@ -124,7 +124,7 @@ fn a_transaction_signed_with_an_expired_certificate_arrives_once_it_is_signed_ag
     assert!(took < 180 * SECOND, "{took:?}");
     network.run_until(20 * SECOND, "that is known", |network| outbox(network, 0) == 0);
     network.run_for(900 * SECOND);
-    assert!(network.nodes.iter().all(|node| node.peer().status().quarantined == 0));
+    assert!(network.nodes.iter().all(|node| node.peer().view().status().quarantined == 0));
 }
 
 #[test]
@@ -153,8 +153,8 @@ fn a_peer_is_caught_up_when_it_has_what_others_had_at_its_start() {
     }
     network.run_for(SECOND);
     network.start(2);
-    let caught_up = |network: &Network| network.nodes[2].peer().status().caught_up;
-    assert!(network.nodes[2].peer().status().peers_known > 0 && !caught_up(&network));
+    let caught_up = |network: &Network| network.nodes[2].peer().view().status().caught_up;
+    assert!(network.nodes[2].peer().view().status().peers_known > 0 && !caught_up(&network));
     network.run_until(10 * SECOND, "it has caught up", |network| {
         let held = network.nodes[2].disk.held.len();
         assert!(!caught_up(network) || held == 2000, "with {held} of 2000");
@@ -165,7 +165,7 @@ fn a_peer_is_caught_up_when_it_has_what_others_had_at_its_start() {
 #[test]
 fn a_peer_alone_is_caught_up() {
     let network = Network::new(1);
-    assert!(network.nodes[0].peer().status().caught_up);
+    assert!(network.nodes[0].peer().view().status().caught_up);
 }
 
 /// A transaction is always in flight, so the two stores never match when they are compared.
@@ -185,12 +185,12 @@ fn a_peer_catches_up_and_drains_under_constant_traffic() {
     traffic(&mut network, 300, 0);
     network.start(2);
     traffic(&mut network, 700, 0);
-    assert!(network.nodes[2].peer().status().caught_up);
+    assert!(network.nodes[2].peer().view().status().caught_up);
     traffic(&mut network, 50, 2);
     let own: Vec<TxId> = network.nodes[2].disk.held.keys().map(|key| key.id).collect();
     drain(&mut network, 2, &[2], false);
     traffic(&mut network, 700, 0);
-    assert!(drained(&network, 2), "{:?}", network.nodes[2].peer().status().drain);
+    assert!(drained(&network, 2), "{:?}", network.nodes[2].peer().view().status().drain);
     assert!(own.iter().all(|id| network.holders(id) == 3));
 }
 
@@ -206,7 +206,7 @@ fn a_drained_peer_accepts_nothing_and_all_that_it_held_is_at_those_that_stay() {
         *token == 99 && matches!(reply, Err(SubmitRefused::Draining))
     };
     assert!(network.nodes[2].replies.iter().any(refused));
-    assert_eq!(network.nodes[2].peer().status().state, State::Draining);
+    assert_eq!(network.nodes[2].peer().view().status().state, State::Draining);
     network.run_until(20 * SECOND, "it is drained", |network| drained(network, 2));
     for token in 0..50 {
         let id = network.accepted(2, token);
@@ -214,7 +214,7 @@ fn a_drained_peer_accepts_nothing_and_all_that_it_held_is_at_those_that_stay() {
     }
     network.run_for(SECOND);
     for node in &network.nodes[..2] {
-        assert_eq!(node.peer().status().peers_known, 1, "the others have forgotten it");
+        assert_eq!(node.peer().view().status().peers_known, 1, "the others have forgotten it");
         assert_eq!(node.count(|event| matches!(event, Event::PeerLeft { .. })), 1);
     }
     network.run_for(120 * SECOND);
@@ -243,7 +243,7 @@ fn peers_that_leave_together_do_not_count_on_each_other() {
     }
     network.run_for(10 * SECOND);
     for at in [1, 2] {
-        let view = network.nodes[at].peer().status().drain.expect("it drains");
+        let view = network.nodes[at].peer().view().status().drain.expect("it drains");
         assert!(
             !view.drained && view.remaining > 0 && view.reason == "no staying peer is linked",
             "{view:?}"
@@ -262,7 +262,7 @@ fn a_drain_that_is_taken_back_leaves_the_peer_as_it_was() {
     drain(&mut network, 1, &[0, 1], false);
     network.run_for(SECOND);
     network.input(1, Input::Resume);
-    assert_eq!(network.nodes[1].peer().status().drain, None);
+    assert_eq!(network.nodes[1].peer().view().status().drain, None);
     network.submit(1, 1, b"accepted".to_vec());
     let id = network.accepted(1, 1);
     network.run_until(SECOND, "both hold it", |network| network.holders(&id) == 2);
@@ -455,7 +455,7 @@ fn a_drain_says_why_it_waits_if_no_linked_peer_stores_durably() {
     network.run_for(SECOND);
     drain(&mut network, 0, &[], false);
     network.run_for(10 * SECOND);
-    let view = network.nodes[0].peer().status().drain.expect("it drains");
+    let view = network.nodes[0].peer().view().status().drain.expect("it drains");
     assert!(!view.drained && view.reason.contains("state.durable: false"), "{view:?}");
 }
 

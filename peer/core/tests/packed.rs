@@ -28,7 +28,7 @@ fn linked(count: usize, older: &[usize]) -> Network {
     });
     network.packs = half;
     network.run_until(10 * SECOND, "all know all", |network| {
-        network.nodes.iter().all(|node| node.peer().status().peers_known == count - 1)
+        network.nodes.iter().all(|node| node.peer().view().status().peers_known == count - 1)
     });
     network.run_for(5 * SECOND);
     network.trace.clear();

@@ -34,7 +34,7 @@ fn pings(network: &Network) -> BTreeMap<(usize, usize), usize> {
 
 /// How long `other` has been silent for no good reason, as peer `at` sees it; `None` without a link.
 fn silence(network: &Network, at: usize, other: usize) -> Option<Duration> {
-    let peers = network.nodes[at].peer().peers(network.now());
+    let peers = network.nodes[at].peer().view().peers(network.now());
     let view = peers.into_iter().find(|peer| peer.id == network.nodes[other].id())?;
     Some(view.link?.silence)
 }
@@ -187,7 +187,7 @@ fn a_peer_of_an_earlier_version_gets_a_heartbeat_on_every_link_and_no_notice() {
     for _ in 0..30 {
         network.run_for(10 * SECOND);
         for other in [0, 1, 3, 4, 5] {
-            let peers = network.nodes[other].peer().peers(network.now());
+            let peers = network.nodes[other].peer().view().peers(network.now());
             let view = peers.iter().find(|peer| peer.id == network.nodes[2].id()).expect("it is known");
             let heard = view.last_seen.expect("it is linked");
             assert!(network.now().wall.as_unix_ms() - heard.as_unix_ms() < 6_000);
@@ -226,7 +226,7 @@ fn a_clock_that_jumps_is_reported_although_most_links_are_quiet() {
     let mut network = at_rest(20);
     network.nodes[1].clock_offset_ms = 600_000;
     network.run_until(20 * SECOND, "it says so", |network| {
-        network.nodes[1].peer().status().clock.fault.is_some()
+        network.nodes[1].peer().view().status().clock.fault.is_some()
     });
 }
 

@@ -29,7 +29,7 @@ fn linked(count: usize, older: &[usize]) -> Network {
 fn know_one_another(network: &mut Network) {
     let count = network.nodes.len();
     network.run_until(10 * SECOND, "all know all", |network| {
-        network.nodes.iter().all(|node| node.peer().status().peers_known == count - 1)
+        network.nodes.iter().all(|node| node.peer().view().status().peers_known == count - 1)
     });
     network.run_for(5 * SECOND);
     network.trace.clear();

@@ -73,7 +73,7 @@ fn a_refused_transaction_is_not_acknowledged_as_held() {
     for (what, spoil, expected) in spoils {
         let network = sent_spoilt(spoil);
         assert_eq!(network.nodes[0].holders_replies, [(7, 0)], "{what}");
-        assert_eq!(network.nodes[0].peer().status().outbox, 1, "{what}");
+        assert_eq!(network.nodes[0].peer().view().status().outbox, 1, "{what}");
         let kinds: Vec<EvidenceKind> = network.nodes[1]
             .events
             .iter()
@@ -83,7 +83,10 @@ fn a_refused_transaction_is_not_acknowledged_as_held() {
             })
             .collect();
         assert!(!kinds.is_empty() && kinds.iter().all(|kind| *kind == expected), "{what}: {kinds:?}");
-        assert!(network.nodes[1].peer().bans().is_empty(), "{what}: one mistake is no reason for a ban");
+        assert!(
+            network.nodes[1].peer().view().bans().is_empty(),
+            "{what}: one mistake is no reason for a ban"
+        );
     }
 }
 
@@ -102,7 +105,7 @@ fn a_body_that_does_not_unpack_is_not_acknowledged_as_held() {
     network.packs = |plain| Payload::packed(plain, Coding::Lz4Block, Bytes::from_static(b"no block"));
     network.submit(0, 1, b"a body".to_vec());
     network.run_for(30 * SECOND);
-    assert_eq!(network.nodes[0].peer().status().outbox, 1);
+    assert_eq!(network.nodes[0].peer().view().status().outbox, 1);
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn a_transaction_accepted_during_a_long_outage_is_published_again_under_its_id()
     assert!(ids.iter().all(|id| network.nodes[0].disk.holds(id)));
     assert_eq!(network.nodes[0].count(|event| matches!(event, Event::Evidence { .. })), 0);
     assert_eq!(network.nodes[1].count(|event| matches!(event, Event::PublishedAgain { .. })), 5);
-    network.run_until(MINUTE, "that is known", |network| network.nodes[1].peer().status().outbox == 0);
+    network.run_until(MINUTE, "that is known", |network| network.nodes[1].peer().view().status().outbox == 0);
     assert_eq!(
         network.nodes[0].disk.held.keys().collect::<Vec<_>>(),
         network.nodes[1].disk.held.keys().collect::<Vec<_>>()
@@ -159,7 +159,7 @@ fn the_only_copy_of_a_transaction_never_expires() {
     network.start(0);
     network.run_for(30 * MINUTE);
     assert_eq!(held(&network), [5, 0, 0], "also after a start");
-    assert_eq!(network.nodes[0].peer().status().outbox, 5);
+    assert_eq!(network.nodes[0].peer().view().status().outbox, 5);
     network.cut.clear();
     network.run_until(10 * MINUTE, "the others have them", |network| held(network)[1..] == [5, 5]);
     network.run_for(12 * MINUTE);
@@ -223,7 +223,8 @@ fn a_clock_that_is_ahead_for_minutes_costs_nothing_that_is_held() {
 fn a_drain_hands_over_own_transactions_that_are_too_old_for_other_peers() {
     let mut network = with_five_that_are_too_old();
     network.input(1, Input::Drain { leaving: Vec::new(), leave: false });
-    let is_drained = |network: &Network| network.nodes[1].peer().status().drain.expect("it drains").drained;
+    let is_drained =
+        |network: &Network| network.nodes[1].peer().view().status().drain.expect("it drains").drained;
     network.run_until(MINUTE, "it is drained", is_drained);
     assert_eq!(held(&network), [5, 5]);
 }

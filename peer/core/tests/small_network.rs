@@ -31,10 +31,12 @@ fn five_peers_link_all_to_all_from_one_bootstrap() {
     let network = linked(5);
     assert_eq!(network.open_links(), 5 * 4 / 2, "one link for each pair");
     for node in &network.nodes {
-        let status = node.peer().status();
+        let status = node.peer().view().status();
         assert_eq!((status.state, status.peers_known, status.rows), (State::Online, 4, 1));
-        let ids: Vec<_> = node.peer().peers(network.now()).iter().map(|peer| peer.id).collect();
-        assert!(ids.is_sorted() && node.peer().peers(network.now()).iter().all(|peer| peer.link.is_some()));
+        let ids: Vec<_> = node.peer().view().peers(network.now()).iter().map(|peer| peer.id).collect();
+        assert!(
+            ids.is_sorted() && node.peer().view().peers(network.now()).iter().all(|peer| peer.link.is_some())
+        );
     }
 }
 
@@ -44,7 +46,7 @@ fn peers_started_in_any_order_find_each_other() {
     network.kill(0);
     network.run_for(5 * SECOND);
     assert_eq!(network.linked()[1..], [0, 0, 0]);
-    assert_eq!(network.nodes[1].peer().status().state, State::Offline);
+    assert_eq!(network.nodes[1].peer().view().status().state, State::Offline);
     network.start(0);
     network.run_until(32 * SECOND, "all are linked", |network| all_linked(network, 4));
 }
@@ -253,7 +255,7 @@ fn a_full_disk_refuses_and_recovers() {
     network.submit(0, 1, b"one".to_vec());
     let refused = &network.nodes[0].replies[0].1;
     assert!(matches!(refused, Err(SubmitRefused::Store(StoreFault::Full(_)))), "{refused:?}");
-    assert!(network.nodes[0].peer().status().store_fault.is_some());
+    assert!(network.nodes[0].peer().view().status().store_fault.is_some());
     network.submit(1, 2, b"two".to_vec());
     let id = network.accepted(1, 2);
     network.run_for(5 * SECOND);
@@ -261,7 +263,7 @@ fn a_full_disk_refuses_and_recovers() {
     network.nodes[0].disk.full = false;
     network.submit(0, 3, b"three".to_vec());
     network.accepted(0, 3);
-    assert!(network.nodes[0].peer().status().store_fault.is_none());
+    assert!(network.nodes[0].peer().view().status().store_fault.is_none());
     network.run_until(60 * SECOND, "what was missed has come", |network| network.holders(&id) == 2);
     let sequences: Vec<u64> =
         network.nodes[0].disk.held.values().map(|(held, _)| held.header().sequence).collect();
@@ -295,7 +297,7 @@ fn a_leaving_peer_is_forgotten_by_all() {
     network.run_for(2 * SECOND);
     network.kill(2);
     for at in [0, 1, 3] {
-        assert_eq!(network.nodes[at].peer().status().peers_known, 2, "{at}");
+        assert_eq!(network.nodes[at].peer().view().status().peers_known, 2, "{at}");
         assert_eq!(network.nodes[at].disk.records.len(), 2);
     }
     network.run_for(100 * SECOND);
@@ -308,11 +310,11 @@ fn a_dead_peer_is_forgotten_after_a_while_and_comes_back_with_a_restart() {
     let mut network = linked(4);
     network.kill(2);
     network.run_for(14 * SECOND);
-    assert_eq!(network.nodes[0].peer().status().peers_known, 3);
+    assert_eq!(network.nodes[0].peer().view().status().peers_known, 3);
     // By now the other peers have reported it missing too.
     network.run_for(16 * SECOND);
     for at in [0, 1, 3] {
-        assert_eq!(network.nodes[at].peer().status().peers_known, 2, "{at}");
+        assert_eq!(network.nodes[at].peer().view().status().peers_known, 2, "{at}");
     }
     network.start(2);
     network.run_until(5 * SECOND, "it is back", |network| all_linked(network, 4));
@@ -341,8 +343,8 @@ fn a_shutdown_says_goodbye_and_the_others_keep_the_member() {
     network.input(1, Input::Shutdown { leaving: false });
     network.run_for(Duration::from_millis(50));
     assert_eq!(network.linked(), [1, 0, 1]);
-    assert_eq!(network.nodes[1].peer().status().state, State::Draining);
-    assert_eq!(network.nodes[0].peer().status().peers_known, 2);
+    assert_eq!(network.nodes[1].peer().view().status().state, State::Draining);
+    assert_eq!(network.nodes[0].peer().view().status().peers_known, 2);
 }
 
 #[test]

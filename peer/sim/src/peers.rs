@@ -167,7 +167,7 @@ impl Machine {
 
     /// Reads anew what its peer knows of private registers.
     pub(crate) fn read_registers(&mut self) {
-        let views = self.core.iter().flat_map(Peer::registers);
+        let views = self.core.iter().flat_map(|core| core.view().registers());
         self.registers = views.map(|view| (view.id, view.declaration)).collect();
     }
 

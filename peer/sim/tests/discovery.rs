@@ -26,7 +26,7 @@ fn known(peers: usize, seed: u64, within: u64, after: u64) -> Vec<usize> {
         world.start(turn, &KnownRecords::default());
     }
     world.run_until(world.state.now + after);
-    let status = |core: &sorcha_peer_core::Peer| core.status().peers_known;
+    let status = |core: &sorcha_peer_core::Peer| core.view().status().peers_known;
     world.state.machines.iter().map(|machine| machine.core.as_ref().map_or(0, status)).collect()
 }
 
@@ -64,17 +64,18 @@ fn a_network_begins_with_one_address_that_has_room_for_a_part_of_it() {
     let mut seed_links = 0;
     for _ in 0..120 {
         world.run_until(world.state.now + SECOND);
-        let status = |peer: usize| world.state.machines[peer].core.as_ref().expect("it runs").status();
+        let status = |peer: usize| world.state.machines[peer].core.as_ref().expect("it runs").view().status();
         seed_links = status(0).peers_linked;
         if (0..PEERS).all(|peer| status(peer).peers_known == PEERS - 1) {
             world.run_until(world.state.now + 30 * SECOND);
-            let links = |peer: usize| world.state.machines[peer].core.as_ref().unwrap().status().peers_linked;
+            let links =
+                |peer: usize| world.state.machines[peer].core.as_ref().unwrap().view().status().peers_linked;
             let mean = (0..PEERS).map(links).sum::<usize>() / PEERS;
             assert!(links(0) < mean * 3 / 2, "the address keeps {} links, the mean is {mean}", links(0));
             return;
         }
     }
-    let known = |peer: usize| world.state.machines[peer].core.as_ref().unwrap().status().peers_known;
+    let known = |peer: usize| world.state.machines[peer].core.as_ref().unwrap().view().status().peers_known;
     let known: Vec<_> = (0..PEERS).map(known).collect();
     panic!("not all know all after two minutes, {seed_links} links at the address: {known:?}");
 }
@@ -101,8 +102,9 @@ fn only_dead_peers_are_forgotten_and_within_a_minute() {
             world.crash(peer, silent);
         }
         world.run_until(world.state.now + 60 * SECOND);
-        let known =
-            |peer: usize| world.state.machines[peer].core.as_ref().expect("it runs").status().peers_known;
+        let known = |peer: usize| {
+            world.state.machines[peer].core.as_ref().expect("it runs").view().status().peers_known
+        };
         let others: Vec<usize> = (0..STAY).map(known).filter(|known| *known != STAY - 1).collect();
         assert!(
             others.is_empty(),

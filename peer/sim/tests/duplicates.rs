@@ -9,7 +9,7 @@ const PEERS: usize = 30;
 const ORIGINAL: usize = 7;
 
 fn status(world: &World, peer: usize) -> sorcha_peer_core::view::StatusView {
-    world.state.machines[peer].core.as_ref().expect("it runs").status()
+    world.state.machines[peer].core.as_ref().expect("it runs").view().status()
 }
 
 /// A network in which, after a minute, a second process starts with the certificate of one peer.

@@ -89,7 +89,7 @@ fn all_properties_hold_while_members_change() {
 fn seeds_that_once_failed_hold() {
     for seed in [
         6_622_436, 6_623_299, 33_576_700, 43_621_350, 52_274_440, 52_274_548, 84_002_317, 86_001_456,
-        93_000_451,
+        93_000_451, 96_001_588, 96_001_682, 96_001_991,
     ] {
         let report = Soak { seconds: 30, ..soak(seed, 1, None) }.run().expect("no file is written");
         assert!(!report.failed(), "{report}");
@@ -145,7 +145,7 @@ fn a_peer_whose_grant_is_void_learns_it_and_gets_its_transactions_back() {
     world.set_partition(Partition::none());
     wait(&mut world, 60);
     let machine = &world.state.machines[2];
-    let outbox = machine.core.as_ref().expect("it runs").outbox(machine.now(world.state.now), 9);
+    let outbox = machine.core.as_ref().expect("it runs").view().outbox(machine.now(world.state.now), 9);
     assert!(matches!(&outbox[..], [one] if one.undeliverable.contains("removed this peer")), "{outbox:?}");
     assert_no_violation(&world);
 }

@@ -62,7 +62,7 @@ fn knows(world: &World) -> BTreeSet<usize> {
     let others = world.state.machines.iter().filter(|machine| machine.number != UNLUCKY);
     let knows = others.filter(|machine| {
         let core = machine.core.as_ref().expect("it runs");
-        core.peers(machine.now(world.state.now)).iter().any(|peer| peer.id == id)
+        core.view().peers(machine.now(world.state.now)).iter().any(|peer| peer.id == id)
     });
     knows.map(|machine| machine.number).collect()
 }
@@ -91,7 +91,7 @@ fn a_peer_that_others_know_from_a_later_start_can_tell_them_its_new_address() {
     run_for(&mut world, 60);
     let id = world.state.machines[UNLUCKY].id;
     for machine in world.state.machines.iter().filter(|machine| machine.number != UNLUCKY) {
-        let peers = machine.core.as_ref().expect("it runs").peers(machine.now(world.state.now));
+        let peers = machine.core.as_ref().expect("it runs").view().peers(machine.now(world.state.now));
         let known = peers.iter().find(|peer| peer.id == id).expect("it is a member");
         assert_eq!(known.addresses, std::slice::from_ref(&address), "peer {}", machine.number);
     }

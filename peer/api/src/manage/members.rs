@@ -9,10 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use sorcha_peer_core::event::{RangeQuery, StoreFault};
 use sorcha_peer_core::message::SyncBound;
+use sorcha_peer_core::presence::{PresenceRules, name_of};
 use sorcha_peer_core::types::{Address, WallTime};
 use sorcha_peer_core::view::PeerView;
 use sorcha_peer_node::presence::reports::{Reports, Round};
-use sorcha_peer_node::presence::{PresenceRules, name_of};
 use sorcha_peer_store::Store;
 use sorcha_proto::v1;
 use sorcha_text::{HostPort, parse_host_port};

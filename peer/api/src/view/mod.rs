@@ -4,13 +4,13 @@
 mod event_text;
 mod origins;
 
+use sorcha_peer_core::presence::name_of;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::view::{BootstrapView, OutboxView, QuarantineView, State, StatusView};
 use sorcha_peer_net::reach::ReachView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::handle::history::NodeEvent;
 use sorcha_peer_node::handle::{NodeHandle, PeerInfo};
-use sorcha_peer_node::presence::name_of;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_peer_store::StoredTransaction;
 use sorcha_peer_system::clock::wall_now;

@@ -164,7 +164,7 @@ fn a_protocol_error_gets_one_goodbye_with_the_logged_detail() {
             goodbyes_sent.len() == 1 && goodbyes_sent[0].1.contains(message),
             "{message}: {goodbyes_sent:?}"
         );
-        assert!(peer.bans().is_empty(), "what was on its way counts once");
+        assert!(peer.view().bans().is_empty(), "what was on its way counts once");
     }
 }
 
@@ -175,7 +175,7 @@ fn a_ban_names_the_last_evidence() {
         link_up(&mut peer, link, "other", None, now_at(0));
         peer.handle(now_at(0), Input::BadFrame { link: LinkId(link), error: "hello.rows is 9".into() });
     }
-    let reasons: Vec<String> = peer.bans().iter().map(|ban| ban.reason.clone()).collect();
+    let reasons: Vec<String> = peer.view().bans().iter().map(|ban| ban.reason.clone()).collect();
     assert!(reasons.len() == 1 && reasons[0].contains("hello.rows is 9"), "{reasons:?}");
 }
 
@@ -235,7 +235,7 @@ fn a_bootstrap_address_whose_peer_takes_no_link_says_why() {
         });
         let error = error.expect("a dial that came to nothing");
         assert!(error.contains("boot:1") && error.ends_with(detail), "{error}");
-        let seen = &peer.status().bootstrap[0];
+        let seen = &peer.view().status().bootstrap[0];
         assert_eq!((seen.peer, seen.failures, &seen.last_error), (None, 1, &error));
         assert_no_dial_for(&mut peer, 10_000);
     }
@@ -279,7 +279,7 @@ fn a_head_serves_its_row_though_another_copy_came_first_and_only_once() {
     for held in [false, true] {
         let now = now_at(0);
         let mut peer = in_grid(60, now);
-        let rows = peer.status().rows;
+        let rows = peer.view().status().rows;
         assert!(rows > 1);
         let repaired = Push { hops: 0, ..testing::push(1, 10) };
         let as_head = Push { rows, head: true, hops: 1, ..testing::push(1, 10) };
@@ -506,14 +506,14 @@ fn a_full_member_table_evicts_an_unlinked_member_and_reports_it() {
     let liar = PeerId::of_uri("liar");
     let records = (0..KNOWN_MEMBERS_MAX).map(|number| testing::record(&format!("s{number}"), 1, 1));
     peer.membership.insert_unverified(records, &liar, &mut peer.context);
-    let full = peer.peers(now).len();
+    let full = peer.view().peers(now).len();
     let records = (0..20).map(|number| testing::record(&format!("new{number}"), 1, 1)).collect();
     receive(&mut peer, 1, 0, Message::Records { records, news: true, routed: false }, now);
     let outputs = settle(&mut peer, now);
     let left_out = |output: &&Output| matches!(output, Output::Event(Event::PeerLeft { uri, reason, .. }) if uri.contains("/s") && reason.contains("full"));
-    assert_eq!((outputs.iter().filter(left_out).count(), peer.peers(now).len()), (20, full));
-    let linked =
-        (0..3).filter(|number| peer.uri_of(&testing::record(&format!("n{number}"), 1, 1).peer).is_some());
+    assert_eq!((outputs.iter().filter(left_out).count(), peer.view().peers(now).len()), (20, full));
+    let linked = (0..3)
+        .filter(|number| peer.view().uri_of(&testing::record(&format!("n{number}"), 1, 1).peer).is_some());
     assert_eq!(linked.count(), 3);
 }
 

@@ -514,14 +514,14 @@ proptest! {
                 })),
                 Step::Shutdown(leaving) => peer.handle(now, Input::Shutdown { leaving }),
             }
-            for size in peer.sizes() {
+            for size in peer.view().sizes() {
                 prop_assert!(size.len <= size.max, "{size:?}");
             }
-            prop_assert!(peer.peers(now).len() <= 5);
+            prop_assert!(peer.view().peers(now).len() <= 5);
             prop_assert!(peer.dissemination.bodies.len() <= 6);
         }
         settle(&mut peer, now, true);
-        prop_assert_eq!(peer.effects_under_way(), 0, "every effect was answered: {:?}", peer);
+        prop_assert_eq!(peer.view().effects_under_way(), 0, "every effect was answered: {:?}", peer);
         prop_assert_eq!(peer.submissions.waiting.len(), 0);
     }
 }

@@ -15,12 +15,18 @@ use crate::view::{OutboxView, PeerView, QuarantineView, RegisterView, Size, Stat
 /// relaying. Generous: it only has to catch unbounded growth.
 const OTHER_EFFECTS_MAX: usize = 16_384;
 
-impl Peer {
+/// What [`Peer::view`] shows of a peer.
+#[derive(Debug, Clone, Copy)]
+pub struct Views<'a> {
+    pub(super) peer: &'a Peer,
+}
+
+impl Views<'_> {
     /// The peer at a glance.
     pub fn status(&self) -> StatusView {
-        let Self {
+        let Peer {
             context: ctx, links, membership, dissemination, sync, durability, submissions, trust, ..
-        } = self;
+        } = self.peer;
         let (directory, grid) = (&membership.directory, &membership.directory.wanted);
         let peers_known = directory.network_size() - 1;
         StatusView {
@@ -50,7 +56,7 @@ impl Peer {
                 (transport, links.active().filter(|session| session.transport == transport).count())
             }),
             duplicate: membership.duplicates.own_warning(ctx.incarnation, &ctx.config.advertise),
-            clock: self.clock.view(links.clock_offsets_ms()),
+            clock: self.peer.clock.view(links.clock_offsets_ms()),
             held_back: dissemination.intake.held_back.len(),
             registers: self.register_views().counts(),
             refused_registers: ctx.refusals.views(&ctx.registers, ctx.now.time),
@@ -58,89 +64,94 @@ impl Peer {
     }
 
     fn register_views(&self) -> RegisterViews<'_> {
-        RegisterViews::new(&self.links, &self.membership, &self.trust, &self.context)
+        RegisterViews::new(&self.peer.links, &self.peer.membership, &self.peer.trust, &self.peer.context)
     }
 
     /// The full names of the private registers that this peer owns.
     pub fn owned_registers(&self) -> Vec<String> {
-        let owned = self.context.registers.iter().filter(|(_, register)| register.is_owner);
+        let owned = self.peer.context.registers.iter().filter(|(_, register)| register.is_owner);
         owned.map(|(_, register)| register.name.to_string()).collect()
     }
 
     /// The full names of the private registers that this peer is or was a member of, in order.
     pub fn register_names(&self) -> Vec<Arc<str>> {
-        self.context.registers.names().cloned().collect()
+        self.peer.context.registers.names().cloned().collect()
     }
 
     /// All private registers that this peer is or was a member of, by id. For the simulator only: it decodes every declaration,
     /// which would stall a driver.
     pub fn registers(&self) -> Vec<RegisterView> {
         let views = self.register_views();
-        self.context.registers.iter().map(|(id, register)| views.view(*id, register)).collect()
+        self.peer.context.registers.iter().map(|(id, register)| views.view(*id, register)).collect()
     }
 
     /// The private register with this full name.
     pub fn register(&self, name: &str) -> Option<RegisterView> {
-        self.context.registers.named(name).map(|(id, register)| self.register_views().view(id, register))
+        self.peer.context.registers.named(name).map(|(id, register)| self.register_views().view(id, register))
     }
 
     /// All other peers that are known, by id.
     pub fn peers(&self, now: Now) -> Vec<PeerView> {
-        self.membership.connector.peer_views(&self.membership.directory, &self.links, &self.context, now.time)
+        self.peer.membership.connector.peer_views(
+            &self.peer.membership.directory,
+            &self.peer.links,
+            &self.peer.context,
+            now.time,
+        )
     }
 
     /// Transactions that no other peer is known to hold, oldest first, at most `limit`.
     pub fn outbox(&self, now: Now, limit: usize) -> Vec<OutboxView> {
-        self.durability.outbox.views(limit, now, &self.context)
+        self.peer.durability.outbox.views(limit, now, &self.peer.context)
     }
 
     /// Whether this peer has transactions that no other peer is known to hold, and a link to a peer with durable storage.
     pub fn can_hand_over(&self) -> bool {
-        let mut keepers = self.links.active().filter(|session| session.capabilities.keeps);
+        let mut keepers = self.peer.links.active().filter(|session| session.capabilities.keeps);
         keepers.any(|session| {
-            self.submissions.waiting.len() > 0
-                || self.durability.outbox.has_any_for(&session.peer.id, &self.context)
+            self.peer.submissions.waiting.len() > 0
+                || self.peer.durability.outbox.has_any_for(&session.peer.id, &self.peer.context)
         })
     }
 
     /// SPIFFE URIs of other peers that are known to hold a transaction durably; at most 64 are counted.
     pub fn holders(&self, id: &TxId) -> Vec<String> {
-        let holders = self.durability.holders.among(id, self.membership.directory.peers());
+        let holders = self.peer.durability.holders.among(id, self.peer.membership.directory.peers());
         holders.iter().filter_map(|peer| self.uri_of(peer)).collect()
     }
 
     /// SPIFFE URI of another peer, if it is known.
     pub fn uri_of(&self, peer: &PeerId) -> Option<String> {
-        self.membership.directory.uri_of(peer).map(str::to_owned)
+        self.peer.membership.directory.uri_of(peer).map(str::to_owned)
     }
 
     /// Transactions that are quarantined because their signer is not trusted, oldest first.
     pub fn quarantine(&self) -> Vec<QuarantineView> {
-        self.trust.quarantine.views()
+        self.peer.trust.quarantine.views()
     }
 
     /// All bans.
     pub fn bans(&self) -> Vec<Ban> {
-        self.trust.bans.all()
+        self.peer.trust.bans.all()
     }
 
     /// Every bounded collection of the core with its bound.
     pub fn sizes(&self) -> Vec<Size> {
-        let (config, links) = (&self.context.config, &self.links);
-        let mut sizes = self.dissemination.sizes();
-        sizes.extend(self.sync.schedule.sizes());
-        sizes.extend(self.durability.outbox.sizes());
-        sizes.extend(self.membership.sizes(&self.context));
-        sizes.extend(self.registers.sizes());
-        sizes.extend(links.sizes(&self.context));
-        let (submissions, effects) = (self.submissions.waiting.len(), self.effects_under_way());
+        let (config, links) = (&self.peer.context.config, &self.peer.links);
+        let mut sizes = self.peer.dissemination.sizes();
+        sizes.extend(self.peer.sync.schedule.sizes());
+        sizes.extend(self.peer.durability.outbox.sizes());
+        sizes.extend(self.peer.membership.sizes(&self.peer.context));
+        sizes.extend(self.peer.registers.sizes());
+        sizes.extend(links.sizes(&self.peer.context));
+        let (submissions, effects) = (self.peer.submissions.waiting.len(), self.effects_under_way());
         let effects_max =
             config.submissions_max + PENDING_MAX + links.len() * usize::from(LOADS_MAX) + OTHER_EFFECTS_MAX;
         sizes.extend([
-            self.context.reputation.size(),
-            self.trust.bans.size(),
-            self.context.registers.size(),
-            self.heartbeats.size(),
+            self.peer.context.reputation.size(),
+            self.peer.trust.bans.size(),
+            self.peer.context.registers.size(),
+            self.peer.heartbeats.size(),
             Size { name: "submissions under way", len: submissions, max: config.submissions_max },
             Size { name: "effects under way", len: effects, max: effects_max },
         ]);
@@ -149,12 +160,12 @@ impl Peer {
 
     /// Effects that the core waits for.
     pub fn effects_under_way(&self) -> usize {
-        self.membership.effects_under_way()
-            + self.registers.operations.len()
-            + self.dissemination.operations.len()
-            + self.sync.operations.len()
-            + self.durability.operations.len()
-            + self.durability.retention.operations.len()
-            + self.submissions.waiting.len()
+        self.peer.membership.effects_under_way()
+            + self.peer.registers.operations.len()
+            + self.peer.dissemination.operations.len()
+            + self.peer.sync.operations.len()
+            + self.peer.durability.operations.len()
+            + self.peer.durability.retention.operations.len()
+            + self.peer.submissions.waiting.len()
     }
 }

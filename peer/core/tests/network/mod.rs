@@ -297,7 +297,7 @@ impl Network {
     pub(crate) fn linked(&self) -> Vec<usize> {
         self.nodes
             .iter()
-            .map(|node| node.peer.as_ref().map_or(0, |peer| peer.status().peers_linked))
+            .map(|node| node.peer.as_ref().map_or(0, |peer| peer.view().status().peers_linked))
             .collect()
     }
 

@@ -117,16 +117,16 @@ impl Driver {
     /// Refuses submissions, and waits until a linked peer has all transactions that only this one holds, but no longer than `until`: the disk
     /// may be deleted after the stop.
     async fn hand_over(&mut self, inputs: &mut InputChannels, until: Instant) {
-        if !self.core.can_hand_over() {
+        if !self.core.view().can_hand_over() {
             return;
         }
-        if self.core.status().drain.is_none() {
+        if self.core.view().status().drain.is_none() {
             self.handle(Input::Drain { leaving: Vec::new(), leave: false });
         }
-        while self.core.can_hand_over() && Instant::now() < until && !inputs.stop_now.is_cancelled() {
+        while self.core.view().can_hand_over() && Instant::now() < until && !inputs.stop_now.is_cancelled() {
             self.handle_next(inputs, until).await;
         }
-        let left = self.core.status().outbox;
+        let left = self.core.view().status().outbox;
         if left > 0 {
             tracing::warn!(
                 transactions = left,
@@ -142,7 +142,7 @@ impl Driver {
         loop {
             // The core forgets a link once its closing frame is queued; the transport still has to send that frame.
             let links = self.effects.transport.link_count();
-            if links == 0 && self.core.status().submissions_pending == 0 {
+            if links == 0 && self.core.view().status().submissions_pending == 0 {
                 return;
             }
             if Instant::now() >= until {
@@ -225,33 +225,34 @@ impl Driver {
                 self.handle(Input::Ping { token, peer });
             }
             Command::LocateTransaction { id, from, reply: sender } => {
-                let from = from.map(|peer| self.core.uri_of(&peer).unwrap_or_else(|| peer.to_string()));
-                reply(sender, (from, self.core.holders(&id)));
+                let from =
+                    from.map(|peer| self.core.view().uri_of(&peer).unwrap_or_else(|| peer.to_string()));
+                reply(sender, (from, self.core.view().holders(&id)));
             }
-            Command::Outbox(limit, sender) => reply(sender, self.core.outbox(self.clock.now(), limit)),
+            Command::Outbox(limit, sender) => reply(sender, self.core.view().outbox(self.clock.now(), limit)),
             Command::Handle(input, sender) => {
                 self.handle(input);
                 reply(sender, ());
             }
-            Command::Quarantine(sender) => reply(sender, self.core.quarantine()),
-            Command::Status(sender) => reply(sender, self.core.status()),
+            Command::Quarantine(sender) => reply(sender, self.core.view().quarantine()),
+            Command::Status(sender) => reply(sender, self.core.view().status()),
             Command::Peers(sender) => reply(sender, self.peers()),
-            Command::OwnedRegisters(sender) => reply(sender, self.core.owned_registers()),
-            Command::RegisterNames(sender) => reply(sender, self.core.register_names()),
+            Command::OwnedRegisters(sender) => reply(sender, self.core.view().owned_registers()),
+            Command::RegisterNames(sender) => reply(sender, self.core.view().register_names()),
             Command::Registers(names, sender) => {
-                let views: Vec<_> = names.iter().filter_map(|name| self.core.register(name)).collect();
+                let views: Vec<_> = names.iter().filter_map(|name| self.core.view().register(name)).collect();
                 reply(sender, views);
             }
             Command::Declare(declaration, sender) => {
                 self.declarations.insert(token, sender);
                 self.handle(Input::Declare { token, declaration });
             }
-            Command::Bans(sender) => reply(sender, self.core.bans()),
+            Command::Bans(sender) => reply(sender, self.core.view().bans()),
             Command::Drain { leaving, leave, reply: sender } => {
                 self.handle(Input::Drain { leaving, leave });
                 // The drain takes its first step in a timer, and only then knows what it waits for.
                 self.handle(Input::Tick);
-                if let Some(view) = self.core.status().drain {
+                if let Some(view) = self.core.view().status().drain {
                     reply(sender, view);
                 }
             }
@@ -265,7 +266,7 @@ impl Driver {
 
     fn peers(&self) -> Vec<PeerInfo> {
         let traffic = |link: &LinkView| self.effects.transport.traffic(link.link);
-        let peers = self.core.peers(self.clock.now()).into_iter();
+        let peers = self.core.view().peers(self.clock.now()).into_iter();
         peers
             .map(|peer| PeerInfo { traffic: peer.link.as_ref().map(traffic).unwrap_or_default(), peer })
             .collect()

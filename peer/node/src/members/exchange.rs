@@ -12,6 +12,7 @@ use axum::Router;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _};
 use jiff::Timestamp;
+use sorcha_peer_core::presence::name_of;
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{PeerInfo, printable};
 use sorcha_pki::PublicKey;
@@ -30,7 +31,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::files::MembersError;
 use super::format::{announce, announced, format_of};
 use super::shared_roster::SharedRoster;
-use crate::presence::{AnnouncedLinks, name_of};
+use crate::presence::AnnouncedLinks;
 
 /// Longest message: the longest file of a roster, and some more.
 pub(super) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;

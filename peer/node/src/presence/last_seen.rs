@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use sorcha_peer_core::presence::{LinksOfOthers, MemberStates, PresenceRules};
 use sorcha_peer_core::view::PeerView;
 use sorcha_pki::files::{FileError, read_optional, write};
-
-use super::rules::{LinksOfOthers, MemberStates, PresenceRules};
 
 /// When each member was last connected, Unix time in milliseconds.
 const LAST_SEEN_FILE: &str = "last-seen.json";

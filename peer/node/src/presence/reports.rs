@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use prost::Message as _;
+use sorcha_peer_core::presence::PresenceRules;
 use sorcha_peer_core::view::{PeerView, StatusView};
 use sorcha_peer_net::transport::{ReportRequest, Transport, printable};
 use sorcha_peer_system::clock::wall_now;
@@ -18,7 +19,6 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::BroadcastStream;
 
-use super::rules::PresenceRules;
 use crate::handle::{NodeHandle, Stopped};
 use crate::telemetry::readiness::Readiness;
 
@@ -73,12 +73,7 @@ impl Reports {
     }
 
     fn rules(&self, status: &StatusView) -> PresenceRules {
-        PresenceRules {
-            heartbeat: self.heartbeat,
-            is_full_mesh: status.rows <= 1,
-            has_private_registers: status.registers.held + status.registers.removed > 0,
-            now: wall_now(),
-        }
+        PresenceRules::new(status, self.heartbeat, wall_now())
     }
 
     /// Asks the linked peers. With `indirect`, those of a small network also report on peers to which this one has no link.

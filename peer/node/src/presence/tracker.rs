@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::Duration;
 
+use sorcha_peer_core::presence::LinksOfOthers;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::last_seen::LastSeen;
 use super::reports::Reports;
-use super::rules::LinksOfOthers;
 
 /// Between two checks of which members are connected.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

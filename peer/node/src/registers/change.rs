@@ -239,7 +239,7 @@ mod tests {
     }
 
     fn names(declaration: &Declaration, role: Role) -> Vec<&str> {
-        declaration.with_role(role).map(crate::presence::name_of).collect()
+        declaration.with_role(role).map(sorcha_peer_core::presence::name_of).collect()
     }
 
     #[test]

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use sorcha_peer_core::presence::name_of;
 use sorcha_registers::{PeerPattern, full_name, trust_domain_of};
 
 use super::change::RegisterChange;
 use super::known_peers::{is_in_any_register, known_peers};
 use super::name_list::summarize_names;
 use crate::handle::{NodeHandle, Stopped};
-use crate::presence::name_of;
 
 /// Replaces the short names of partners' peers in a change of `register` by their URIs. Returns warnings for the caller. Leaves what is not
 /// valid to the change itself.

@@ -37,8 +37,8 @@ pub fn floor(machines: &[Machine]) -> WallTime {
 /// Number of open transactions that no other peer is known to hold; 0 if the peer is not running.
 fn outbox_len(machine: &Machine, secrecy: &Secrecy) -> u64 {
     let Some(core) = &machine.core else { return 0 };
-    let entries = core.outbox(machine.now(0), usize::MAX);
-    core.status().outbox
+    let entries = core.view().outbox(machine.now(0), usize::MAX);
+    core.view().status().outbox
         - entries.iter().filter(|entry| secrecy.register_of(&entry.id).is_some()).count() as u64
 }
 

@@ -22,13 +22,13 @@ pub(super) fn find_stuck_or_oversized(at: Micros, machines: &[Machine], network:
             let detail = format!("peer {peer} has waited for its effect {} since {since:.6} s", op.0);
             findings.push((Property::EffectsAnswered, vec![peer], detail));
         }
-        let (waits, asked) = (core.effects_under_way(), asked.len());
+        let (waits, asked) = (core.view().effects_under_way(), asked.len());
         if waits > asked {
             let detail = format!("peer {peer} waits for {waits} effects, of which {asked} were asked for");
             findings.push((Property::EffectsAnswered, vec![peer], detail));
         }
         let open = network.open_ends(peer).len();
-        for size in core.sizes() {
+        for size in core.view().sizes() {
             let (name, len, max) = (size.name, size.len, size.max);
             if name == "links" && len > open {
                 let detail = format!("peer {peer} counts {len} links, but only {open} are open");

@@ -34,7 +34,7 @@ pub(super) fn has_made(declaration: &Declaration, removal: &Change) -> bool {
 }
 
 /// Whether a declaration has this removal, and a grant after it.
-fn answers(declaration: &Declaration, removal: &Change) -> bool {
+pub(super) fn answers(declaration: &Declaration, removal: &Change) -> bool {
     let made = |change: &Change| (change.by.clone(), change.number, change.at_unix_ms);
     let changes = declaration.changes(&removal.peer, removal.role);
     changes.windows(2).any(|pair| made(&pair[0]) == made(removal) && pair[1].is_grant)
@@ -113,7 +113,7 @@ impl Settlement<'_> {
     }
 
     fn outbox(&self, machine: &Machine) -> Vec<OutboxView> {
-        machine.core.iter().flat_map(|core| core.outbox(machine.now(self.at), usize::MAX)).collect()
+        machine.core.iter().flat_map(|core| core.view().outbox(machine.now(self.at), usize::MAX)).collect()
     }
 
     /// Finds two members that differ in a declaration or a transaction.
@@ -267,8 +267,15 @@ pub(crate) fn describe(machine: &Machine, id: &RegisterId) -> String {
     let roles = |one: &Declaration| {
         let [members, writers, owners] =
             Role::ALL.map(|role| one.with_role(role).map(short).collect::<Vec<i32>>());
+        let history = |peer: &str| {
+            let changes = one.changes(peer, Role::Member);
+            let made: Vec<_> =
+                changes.iter().map(|it| format!("#{} by {}", it.number, short(&it.by))).collect();
+            (made.len() > 1).then(|| format!(", membership of {} changed in {}", short(peer), made.join("/")))
+        };
+        let histories: String = one.peers().filter_map(history).collect();
         format!(
-            "#{} by {} (members {members:?}, writers {writers:?}, owners {owners:?})",
+            "#{} by {} (members {members:?}, writers {writers:?}, owners {owners:?}{histories})",
             one.number,
             short(&one.signer)
         )

@@ -322,7 +322,7 @@ impl World {
 
     /// Whether a peer reports that its drain is complete.
     pub fn has_drained(&self, peer: usize) -> bool {
-        let drain = self.state.machines[peer].core.as_ref().and_then(|core| core.status().drain);
+        let drain = self.state.machines[peer].core.as_ref().and_then(|core| core.view().status().drain);
         let at_once = self.state.settings.injected == Some(InjectedFault::DrainDoneAtOnce);
         drain.is_some_and(|drain| drain.drained || at_once)
     }

@@ -112,7 +112,7 @@ impl CatchUp {
         world.start(away, &known);
         let (mut held, mut seconds, mut live) = (0, None, Vec::new());
         let is_linked = |world: &World| {
-            world.state.machines[away].core.as_ref().is_some_and(|core| core.status().peers_linked > 0)
+            world.state.machines[away].core.as_ref().is_some_and(|core| core.view().status().peers_linked > 0)
         };
         while !is_linked(&world) && world.state.now < LINKED + self.most {
             world.run_until(world.state.now + MS);

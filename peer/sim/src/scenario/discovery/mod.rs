@@ -217,7 +217,7 @@ impl Run<'_> {
     /// Records the peak sizes of the cores' collections.
     fn sample_sizes(&mut self) {
         let cores = self.world.state.machines.iter().filter_map(|machine| machine.core.as_ref());
-        for size in cores.flat_map(sorcha_peer_core::Peer::sizes) {
+        for size in cores.flat_map(|core| core.view().sizes()) {
             let now = Fullest { name: size.name, len: size.len, max: size.max };
             let fullest = self.fullest.entry(size.name).or_insert(now);
             if now.len * fullest.max > fullest.len * now.max {

@@ -344,7 +344,7 @@ impl Reach {
         for number in 0..self.peers {
             if number > 0 && self.faults.views > 0.0 {
                 // The first peer has the correct row count.
-                let rows = world.state.machines[0].core.as_ref().map_or(1, |core| core.status().rows);
+                let rows = world.state.machines[0].core.as_ref().map_or(1, |core| core.view().status().rows);
                 let rows = self.faults.rows(number, rows, self.seed);
                 world.set_rows(number, rows);
             }

@@ -119,7 +119,11 @@ fn heal(world: &mut World, client: &mut Client) {
         world.state.machines[number].trap = None;
         world.send_input(number, Input::Resume);
         let machine = &world.state.machines[number];
-        if machine.core.as_ref().is_some_and(|core| core.peers(machine.now(world.state.now)).is_empty()) {
+        if machine
+            .core
+            .as_ref()
+            .is_some_and(|core| core.view().peers(machine.now(world.state.now)).is_empty())
+        {
             // It may have been given only unreachable bootstrap addresses.
             let addresses = (0..BOOTSTRAP_PEERS).map(address_of).collect();
             world.send_input(number, Input::Bootstrap { addresses });
@@ -226,7 +230,7 @@ fn remove_member(world: &mut World, seed: u64) {
 fn leave(world: &mut World, client: &mut Client, seed: u64) {
     // A peer that was cut off until now must link first, or it would not learn of the departure.
     let is_alone = |machine: &Machine| {
-        counts(machine) && machine.core.as_ref().is_some_and(|core| core.status().peers_linked == 0)
+        counts(machine) && machine.core.as_ref().is_some_and(|core| core.view().status().peers_linked == 0)
     };
     let until = world.state.now + CONVERGENCE_MAX;
     while world.state.now < until && world.state.machines.iter().any(is_alone) {
@@ -300,7 +304,9 @@ fn await_forgotten(world: &mut World, leaver: usize) {
         let mut staying = world.state.machines.iter().filter(|machine| counts(machine));
         let knows = staying.find(|machine| {
             let core = machine.core.as_ref();
-            core.is_some_and(|core| core.peers(machine.now(world.state.now)).iter().any(|peer| peer.id == id))
+            core.is_some_and(|core| {
+                core.view().peers(machine.now(world.state.now)).iter().any(|peer| peer.id == id)
+            })
         });
         let Some(knows) = knows.map(|machine| machine.number) else { return };
         if world.state.now >= until {

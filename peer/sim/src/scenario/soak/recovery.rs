@@ -69,7 +69,7 @@ pub(super) fn count_recovered(machines: &[Machine]) -> u64 {
 }
 
 fn view_at(machine: &Machine, register: Register) -> Option<RegisterView> {
-    machine.core.as_ref()?.register(register.name)
+    machine.core.as_ref()?.view().register(register.name)
 }
 
 /// The new owner adds those of `members` that its declaration lacks.
@@ -103,7 +103,7 @@ fn refused<'a>(at: &Machine, signer: &'a Machine, id: RegisterId) -> Vec<&'a Kep
     let is_reported = || {
         at.core
             .as_ref()
-            .and_then(|core| core.register(&known.name))
+            .and_then(|core| core.view().register(&known.name))
             .is_some_and(|view| view.refusal.is_some())
     };
     if refused.is_empty() || is_reported() { refused } else { Vec::new() }

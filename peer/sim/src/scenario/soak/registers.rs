@@ -72,7 +72,7 @@ pub(super) fn can_hand_over(machine: &Machine, machines: &[Machine]) -> bool {
 /// Two members of a register that have no link.
 pub(super) fn find_unlinked(machines: &[Machine]) -> Option<[usize; 2]> {
     machines.iter().find_map(|machine| {
-        let views = machine.core.as_ref()?.registers();
+        let views = machine.core.as_ref()?.view().registers();
         let is_unlinked = |other: &&Machine| {
             views.iter().any(|view| shares(machine, other, &view.id) && !view.linked.contains(&other.id))
         };

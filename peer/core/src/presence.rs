@@ -1,43 +1,49 @@
-//! Decides which other peers are connected, from this peer's links and dials and from the links that other members announce. Pure: the time
-//! is an input. It notices a silent link sooner than the core closes it.
+//! Decides which other peers are connected, from this peer's links and dials and from the links that other members announce. A silent peer
+//! counts as away sooner than its link is closed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use sorcha_peer_core::types::{TransportKind, WallTime};
-use sorcha_peer_core::view::PeerView;
+use crate::types::{TransportKind, WallTime};
+use crate::view::{PeerView, StatusView};
 
 /// How late the answer to a ping may be, beyond two round trips. Guess: longer than a busy machine stalls.
 const PONG_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// For each linked member, the names of the members that it is linked to.
-pub(crate) type LinksOfOthers = BTreeMap<String, BTreeSet<String>>;
+pub type LinksOfOthers = BTreeMap<String, BTreeSet<String>>;
 
 /// The other members of a network with a roster, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct MemberStates {
+pub struct MemberStates {
     /// Since when each is connected, Unix time in milliseconds.
-    pub(super) connected: BTreeMap<String, u64>,
+    pub connected: BTreeMap<String, u64>,
     /// The incarnation with which each went away.
-    pub(super) away: BTreeMap<String, u64>,
+    pub away: BTreeMap<String, u64>,
 }
 
 /// The rules for this peer's network at one moment.
 #[derive(Debug, Clone, Copy)]
 pub struct PresenceRules {
     /// `discovery.heartbeatInterval`: a link that is silent for this long is pinged.
-    pub(super) heartbeat: Duration,
+    heartbeat: Duration,
     /// Whether the network is so small that peers keep every link that is possible.
-    pub(super) is_full_mesh: bool,
+    pub is_full_mesh: bool,
     /// Whether this peer is or was a member of a private register.
-    pub(super) has_private_registers: bool,
+    pub has_private_registers: bool,
     /// The wall clock.
     pub now: WallTime,
 }
 
 impl PresenceRules {
+    /// The rules of a peer with this status. `heartbeat`: its `discovery.heartbeatInterval`.
+    pub fn new(status: &StatusView, heartbeat: Duration, now: WallTime) -> Self {
+        let has_private_registers = status.registers.held + status.registers.removed > 0;
+        Self { heartbeat, is_full_mesh: status.rows <= 1, has_private_registers, now }
+    }
+
     /// Whether the peer is linked and answers pings.
-    pub(super) fn is_responsive(&self, peer: &PeerView) -> bool {
+    pub fn is_responsive(&self, peer: &PeerView) -> bool {
         peer.link.as_ref().is_some_and(|link| {
             link.silence <= self.heartbeat + PONG_DELAY_MAX + 2 * link.rtt.unwrap_or_default()
         })
@@ -45,7 +51,7 @@ impl PresenceRules {
 
     /// Whether other peers may learn of the link to this peer. A link that exists because both are members of a private register would
     /// reveal that: a relayed one, and in a large network possibly any.
-    pub(super) fn may_reveal_link(&self, peer: &PeerView) -> bool {
+    pub fn may_reveal_link(&self, peer: &PeerView) -> bool {
         let is_direct = peer.link.as_ref().is_some_and(|link| link.transport != TransportKind::Relayed);
         is_direct && (self.is_full_mesh || !self.has_private_registers)
     }
@@ -60,13 +66,13 @@ impl PresenceRules {
     }
 
     /// The names of the linked members that this peer announces to other members.
-    pub(super) fn list_announced_links(&self, peers: &[PeerView]) -> Vec<String> {
+    pub fn list_announced_links(&self, peers: &[PeerView]) -> Vec<String> {
         let announced = peers.iter().filter(|peer| self.is_responsive(peer) && self.may_reveal_link(peer));
         announced.map(|peer| name_of(&peer.uri).to_owned()).collect()
     }
 
     /// Decides which members are connected: to this peer, or to one that is linked to it. `previous` is the last decision.
-    pub(super) fn decide(
+    pub fn decide(
         &self,
         peers: &[PeerView],
         links_of_others: &LinksOfOthers,
@@ -102,8 +108,8 @@ pub fn name_of(uri: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use sorcha_peer_core::types::{Address, LinkId, PeerId};
-    use sorcha_peer_core::view::LinkView;
+    use crate::types::{Address, LinkId, PeerId};
+    use crate::view::LinkView;
 
     use super::*;
 
