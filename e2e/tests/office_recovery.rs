@@ -208,6 +208,23 @@ fn a_name_that_is_invited_again_after_a_removal_has_no_role_and_a_reinstalled_on
 }
 
 #[test]
+fn the_only_owner_gets_its_register_back_after_a_reinstall_and_changes_it() -> anyhow::Result<()> {
+    let lab = lab!("office_recovery::reinstalled_owner");
+    let office = Office::start("office", lab.public.host()?, &INIT)?;
+    let (mut owner, shop) =
+        (office.admit("owner", lab.public.host()?)?, office.admit("shop", lab.public.host()?)?);
+    await_mesh(&[&office, &owner, &shop])?;
+    owner.cli(&["register", "create", "wages", "--members", "shop"])?.ok()?;
+    let secret = owner.submit(&["--register", "acme/wages", "--ack", "1", "--wait", "100s"])?;
+
+    owner.install(&["join", &office.invite("owner")?])?;
+    owner.await_held(&secret)?;
+    owner.cli(&["register", "add", "wages", "office"])?.ok()?;
+    office.await_held(&secret)?;
+    shop.await_held(&owner.submit(&["--register", "acme/wages"])?)
+}
+
+#[test]
 fn the_register_of_a_removed_owner_is_claimed_and_given_to_the_machine_that_replaces_it() -> anyhow::Result<()>
 {
     let lab = lab!("office_recovery::removed_owner");

@@ -4,6 +4,7 @@ use anyhow::ensure;
 use serde_json::Value;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain;
+use sorcha_e2e::released::Release;
 
 use crate::harness::{
     ORDERS, SOON, await_answer, await_delivered, await_register, create, ensure_refused, get, items, lists,
@@ -120,6 +121,22 @@ fn a_register_that_an_emptied_owner_creates_again_is_said_to_reach_no_member() -
     // A script that creates the register at each start makes no second one.
     ensure_fails(owner, &["register", "create", "orders", "--members", "member"], &["exists already"])?;
     await_delivered(member, ORDERS, &[first, submit(owner, ORDERS, &saved)?]).map(drop)
+}
+
+#[test]
+fn a_member_whose_version_forgets_removals_is_pointed_out() -> anyhow::Result<()> {
+    let released = sorcha_e2e::released_programs!(
+        "a_member_whose_version_forgets_removals_is_pointed_out",
+        Release::Second
+    );
+    let [owner, old] = network(["owner", "old"])?;
+    let (owner, old) = (&owner, &old.by(&released.peer));
+    let _running = start_linked([owner, old])?;
+    create(owner, ORDERS, &[old])?;
+    await_register(owner, ORDERS, |known| warns(known, "forgets a removal"))?;
+    let peers = owner.cli(&["peers"])?.ok()?.text();
+    ensure!(peers.contains("too old for lasting removals"), "{peers}");
+    Ok(())
 }
 
 #[test]

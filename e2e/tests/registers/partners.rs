@@ -102,6 +102,33 @@ fn a_later_member_says_what_it_lacks_of_a_firm_that_left_until_its_root_is_retir
 }
 
 #[test]
+fn a_register_outlives_the_disk_and_the_ca_of_its_only_owner() -> anyhow::Result<()> {
+    let [owner, member, later] = &firms([("solo.test", "owner"), ("b.test", "member"), ("c.test", "later")])?;
+    let running = start_linked([owner, member, later])?;
+    create(owner, ORDERS, &[member])?;
+    let history = [submit(owner, &format!("{ORDERS}&ack=1"), b"under the lost CA")?];
+    running.into_iter().try_for_each(|running| running.stop().map(drop))?;
+
+    // The steps of restore.md for a lost CA.
+    for peer in [owner, member, later] {
+        retire(peer, owner)?;
+        distrust(peer, owner)?;
+    }
+    fs::remove_dir_all(owner.state())?;
+    fs::remove_dir_all(owner.path().join("ca"))?;
+    owner.create_ca("ca")?;
+    [owner, member, later].iter().try_for_each(|peer| peer.trust(owner))?;
+    owner.issue("ca", &[])?;
+
+    let _running = start_linked([owner, member, later])?;
+    await_register(owner, ORDERS, |known| lists(&known["owners"], owner))?;
+    await_delivered(owner, ORDERS, &history)?;
+    register(owner, &["add", "orders", &later.uri()])?;
+    await_register(later, ORDERS, |known| known["isMember"] == true)?;
+    await_delivered(later, ORDERS, &history).map(drop)
+}
+
+#[test]
 fn a_member_that_cannot_verify_the_owner_says_so_in_its_status() -> anyhow::Result<()> {
     let [owner, member, new] = &firms([("solo.test", "owner"), ("b.test", "member"), ("c.test", "new")])?;
     distrust(new, owner)?;
