@@ -5,7 +5,7 @@
 
 mod compare;
 mod ownership;
-mod step;
+pub(crate) mod step;
 
 use serde_json::Value;
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, Objects, name_of};
@@ -85,7 +85,7 @@ enum Comparison<'a> {
     Refused(RefusedObject),
 }
 
-/// Applies the plan of a network.
+/// Compares and writes the objects of a network. The functions in `step` use it to reach the same objects.
 pub(crate) struct Executor<'a> {
     /// The API server.
     pub objects: &'a Objects,

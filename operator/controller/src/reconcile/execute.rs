@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use sorcha_operator_kube::{ErrorClass, Kind};
+use sorcha_operator_kube::{ErrorClass, Kind, StoredManifest};
 use sorcha_operator_plan::names::{ANNOTATION_HANDED_OVER, ANNOTATION_UNUSED};
 use sorcha_operator_plan::observed::ObservedNetwork;
 use sorcha_operator_plan::step::Step;
@@ -14,25 +14,39 @@ use sorcha_operator_plan::{NetworkPlan, names};
 use sorcha_operator_services::error_chain;
 use tracing::{info, warn};
 
-use super::ReconcileError;
-use super::run::Reconcile;
+use super::peers::drain_peer;
+use super::{NetworkState, ReconcileError};
+use crate::apply::step::{change_claim, confirm_gone, confirm_unused, delete, prune, recreate_set};
 use crate::apply::{Applied, Executor};
 use crate::ca::CaScope;
 use crate::observe::{CachedClaim, Network};
+use crate::peers::Peers;
 use crate::queue::Next;
+use crate::report::NetworkEvents;
 
-impl Reconcile<'_> {
+/// The execution of one plan.
+pub(super) struct Execution<'a> {
+    pub(super) executor: Executor<'a>,
+    pub(super) events: NetworkEvents<'a>,
+    pub(super) peers: &'a Peers,
+    pub(super) scope: &'a CaScope,
+    /// The manifest that the plan was made for.
+    pub(super) manifest: &'a StoredManifest,
+    pub(super) state: &'a mut NetworkState,
+    /// The reconcile's count of writes, which includes those before a failure.
+    pub(super) writes: &'a mut usize,
+}
+
+impl Execution<'_> {
     /// Executes the plan, and adds foreign and refused objects to `observed`. Returns the longest time to the next reconcile.
-    pub(super) async fn execute(
+    pub(super) async fn run(
         &mut self,
         network: &Network,
-        scope: &CaScope,
         plan: &NetworkPlan,
         observed: &mut ObservedNetwork,
     ) -> Result<Option<Duration>, ReconcileError> {
-        let executor = self.executor();
         if !self.manifest.object.spec.paused {
-            self.protect_claims(&executor, network).await;
+            self.protect_claims(network).await;
         }
         let (before, after): (Vec<&Step>, Vec<&Step>) =
             plan.steps.iter().partition(|step| step.is_before_objects());
@@ -42,12 +56,12 @@ impl Reconcile<'_> {
         });
         let recreated: Vec<&str> = recreated.collect();
         let objects = plan.objects.to_json();
-        let mut applied = executor.compare(&objects, &recreated).await;
+        let mut applied = self.executor.compare(&objects, &recreated).await;
         if applied.refused.is_empty() {
-            let result = self.write_objects(&executor, scope, &before, &mut applied).await;
-            self.writes += applied.written;
+            let result = self.write_objects(&before, &mut applied).await;
+            *self.writes += applied.written;
             for (pool, set) in &mut observed.pools {
-                set.is_settled &= !applied.unsettled.contains(&names::pool(&self.key.network, pool));
+                set.is_settled &= !applied.unsettled.contains(&names::pool(&self.executor.key.network, pool));
             }
             result?;
         }
@@ -71,7 +85,7 @@ impl Reconcile<'_> {
             return Ok(Some(Duration::ZERO));
         }
         for step in after {
-            self.execute_step(&executor, scope, step).await?;
+            self.execute_step(step).await?;
         }
         Ok(None)
     }
@@ -79,87 +93,83 @@ impl Reconcile<'_> {
     /// Executes the steps that precede the objects, and writes the objects that differ.
     async fn write_objects(
         &mut self,
-        executor: &Executor<'_>,
-        scope: &CaScope,
         steps: &[&Step],
         applied: &mut Applied<'_>,
     ) -> Result<(), ReconcileError> {
         if !applied.is_incomplete() {
             for step in steps {
-                self.execute_step(executor, scope, step).await?;
+                self.execute_step(step).await?;
             }
         }
-        Ok(executor.write(applied).await?)
+        Ok(self.executor.write(applied).await?)
     }
 
     /// Annotates volume claims so that tools do not prune them. A failure is logged, and the next reconcile tries again.
-    async fn protect_claims(&mut self, executor: &Executor<'_>, network: &Network) {
+    async fn protect_claims(&mut self, network: &Network) {
         let change = json!({"metadata": {"annotations": names::keep_annotations()}});
         for claim in network.unprotected_claims() {
             let record = |seen: &mut CachedClaim| seen.is_unprotected = false;
-            match executor.change_claim(claim, "annotated", &change, record).await {
-                Ok(()) => self.writes += 1,
+            match change_claim(&self.executor, claim, "annotated", &change, record).await {
+                Ok(()) => *self.writes += 1,
                 Err(error) => {
-                    warn!(network = %self.key, claim, "not protected from pruning: {}", error_chain(&error));
+                    warn!(network = %self.executor.key, claim, "not protected from pruning: {}", error_chain(&error));
                     return;
                 }
             }
         }
     }
 
-    async fn execute_step(
-        &mut self,
-        executor: &Executor<'_>,
-        scope: &CaScope,
-        step: &Step,
-    ) -> Result<(), ReconcileError> {
+    async fn execute_step(&mut self, step: &Step) -> Result<(), ReconcileError> {
         match step {
             Step::RecreateSet { set, uid, why } => {
-                executor.recreate_set(set, uid, why).await?;
-                self.record_event(false, "StatefulSetRecreated", why).await;
+                recreate_set(&self.executor, set, uid, why).await?;
+                self.events.record_normal("StatefulSetRecreated", why).await;
             }
-            Step::ConfirmUnused { pod, uid } => return Ok(executor.confirm_unused(pod, uid).await?),
-            Step::ConfirmGone { claim } => return Ok(executor.confirm_gone(claim).await?),
+            Step::ConfirmUnused { pod, uid } => return Ok(confirm_unused(&self.executor, pod, uid).await?),
+            Step::ConfirmGone { claim } => return Ok(confirm_gone(&self.executor, claim).await?),
             Step::MarkClaim { claim, is_handed_over } => {
                 let value = if *is_handed_over { json!("true") } else { Value::Null };
                 let change = json!({"metadata": {"annotations": {ANNOTATION_HANDED_OVER: value}}});
                 let record = |seen: &mut CachedClaim| seen.claim.is_handed_over = *is_handed_over;
-                executor.change_claim(claim, "annotated", &change, record).await?;
+                change_claim(&self.executor, claim, "annotated", &change, record).await?;
             }
             Step::MarkUnused { claim, set_version } => {
                 let change = json!({"metadata": {"annotations": {ANNOTATION_UNUSED: set_version}}});
                 let record = |seen: &mut CachedClaim| seen.claim.unused_at_version.clone_from(set_version);
-                executor.change_claim(claim, "annotated", &change, record).await?;
+                change_claim(&self.executor, claim, "annotated", &change, record).await?;
             }
             Step::GrowClaim { claim, size } => {
                 let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
-                executor.change_claim(claim, "expanded", &change, |_| ()).await?;
+                change_claim(&self.executor, claim, "expanded", &change, |_| ()).await?;
             }
             Step::ReplacePod { pod, uid, why } | Step::RemovePod { pod, uid, why } => {
                 let (verb, reason) = match step {
                     Step::ReplacePod { .. } => ("replaced", "PeerReplaced"),
                     _ => ("removed", "PeerRemoved"),
                 };
-                info!(network = %self.key, pod, "{verb}: {why}");
-                if executor.delete(Kind::Pod, pod, uid).await? {
+                info!(network = %self.executor.key, pod, "{verb}: {why}");
+                if delete(&self.executor, Kind::Pod, pod, uid).await? {
                     self.state.drains.remove(uid.as_str());
                     self.state.deleted_pods.insert(uid.clone());
-                    self.record_event(false, reason, why).await;
+                    self.events.record_normal(reason, why).await;
                 }
             }
-            Step::Prune(object) => executor.prune(object).await?,
+            Step::Prune(object) => prune(&self.executor, object).await?,
             Step::Reload { peer, denied } => {
-                self.context.peers.reload(scope, peer, denied).await?;
+                self.peers.reload(self.scope, peer, denied).await?;
                 return Ok(());
             }
-            Step::Drain { peer, leaving, leave } => return self.drain(scope, peer, leaving, *leave).await,
+            Step::Drain { peer, leaving, leave } => {
+                return drain_peer(self.peers, &mut self.state.drains, self.scope, peer, leaving, *leave)
+                    .await;
+            }
             Step::Resume(peer) => {
-                self.context.peers.resume(scope, peer).await?;
+                self.peers.resume(self.scope, peer).await?;
                 self.state.drains.remove(peer.pod_uid.as_str());
                 return Ok(());
             }
         }
-        self.writes += 1;
+        *self.writes += 1;
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use sorcha_operator_kube::{ErrorClass, Objects};
 use sorcha_operator_plan::ClaimHistory;
-use sorcha_operator_plan::observed::{FailureReason, ForeignObject, ObservedDrain, RefusedObject};
+use sorcha_operator_plan::observed::{FailureReason, ForeignObject, RefusedObject};
 use sorcha_pki::enrolment::NetworkRef;
 
 use crate::backoff::Backoff;
@@ -27,6 +27,7 @@ use crate::queue::Next;
 use crate::report::{Reporter, WrittenStatus};
 
 pub(crate) use error::ReconcileError;
+use peers::Drains;
 use run::Reconcile;
 
 /// Errors that may pass by themselves appear in the status once every reconcile has failed for this long (a guess: the restart of an API
@@ -46,8 +47,7 @@ struct NetworkState {
     refused_generation: Option<i64>,
     /// The last written status, until the watch shows it.
     written_status: Option<WrittenStatus>,
-    /// By uid of the pod: the last answers of peers that were told to drain.
-    drains: HashMap<Box<str>, ObservedDrain>,
+    drains: Drains,
     /// uids of the pods that were deleted, until the watch shows it.
     deleted_pods: HashSet<String>,
 }

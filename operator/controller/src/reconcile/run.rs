@@ -15,11 +15,14 @@ use sorcha_operator_plan::{Invalid, NetworkPlan, Validated, delivery, plan};
 use sorcha_pki::enrolment::NetworkRef;
 use tracing::{info, warn};
 
+use super::execute::Execution;
+use super::peers::collect_reports;
+use super::registers::declare_registers;
 use super::{Context, NetworkMetrics, NetworkState, ReconcileError};
 use crate::apply::Executor;
 use crate::ca::{CaError, CaScope};
 use crate::observe::Network;
-use crate::report;
+use crate::report::{self, NetworkEvents};
 
 /// Time to the next reconcile while a foreign object has a planned name (a guess: a person removes it).
 const REQUEUE_FOREIGN: Duration = Duration::from_secs(30);
@@ -58,9 +61,14 @@ impl<'a> Reconcile<'a> {
         self.manifest.object.metadata.uid.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn executor(&self) -> Executor<'a> {
+    fn executor(&self) -> Executor<'a> {
         let Context { objects, cache, .. } = self.context;
         Executor { objects, cache, key: self.key, uid: self.uid() }
+    }
+
+    fn events(&self) -> NetworkEvents<'a> {
+        let Context { reporter, .. } = self.context;
+        NetworkEvents { reporter, key: self.key, uid: self.uid() }
     }
 
     /// Runs the reconcile. Returns the longest time to the next one.
@@ -71,7 +79,8 @@ impl<'a> Reconcile<'a> {
         };
         let scope = CaScope::of(&self.key.namespace, &validated);
         let mut observed = self.observe(network, &validated, &scope).await?;
-        observed.registers = self.declare_registers(&validated, &scope, &observed).await;
+        observed.registers =
+            declare_registers(self.context, &self.events(), &validated, &scope, &observed).await;
         let plan = match self.plan(network, &validated, &scope, &mut observed).await? {
             Ok(plan) => plan,
             Err(invalid) => return self.report_invalid(&invalid).await,
@@ -80,7 +89,16 @@ impl<'a> Reconcile<'a> {
             return Err(ReconcileError::Inconsistent(inconsistency.to_string()));
         }
         let obstacles = (observed.foreign.clone(), observed.refused.clone());
-        let executed = self.execute(network, &scope, &plan, &mut observed).await;
+        let mut execution = Execution {
+            executor: self.executor(),
+            events: self.events(),
+            peers: &self.context.peers,
+            scope: &scope,
+            manifest: self.manifest,
+            state: &mut *self.state,
+            writes: &mut self.writes,
+        };
+        let executed = execution.run(network, &plan, &mut observed).await;
         if let Err(error) = &executed {
             observed.failure = self.state.record_failure(error).or(observed.failure);
         }
@@ -135,7 +153,7 @@ impl<'a> Reconcile<'a> {
             }
         }
         context.diagnostics.complete(&mut observed, validated, &network.classes()).await;
-        self.call_peers(scope, &mut observed).await;
+        collect_reports(&context.peers, &mut self.state.drains, scope, &mut observed).await;
         Ok(observed)
     }
 
@@ -252,17 +270,13 @@ impl<'a> Reconcile<'a> {
                  status are missing ({missing}). Update it: sorcha-operator crd | kubectl apply --server-side \
                  --filename -."
             );
-            self.record_event(true, "DefinitionIsOlder", &note).await;
+            let warning = Note { is_warning: true, reason: "DefinitionIsOlder".to_owned(), note };
+            self.events().record(&warning).await;
         }
         for note in status::events(previous.as_ref(), status) {
-            self.context.reporter.record(self.key, self.uid(), &note).await;
+            self.events().record(&note).await;
         }
         Ok(())
-    }
-
-    pub(super) async fn record_event(&self, is_warning: bool, reason: &str, note: &str) {
-        let note = Note { is_warning, reason: reason.to_owned(), note: note.to_owned() };
-        self.context.reporter.record(self.key, self.uid(), &note).await;
     }
 }
 

@@ -10,7 +10,7 @@ use sorcha_crds::SorchaPeerNetworkStatus;
 use sorcha_operator_kube::{ApiError, Kind, Objects};
 use sorcha_pki::enrolment::NetworkRef;
 
-pub(crate) use event::Reporter;
+pub(crate) use event::{NetworkEvents, Reporter};
 
 /// A status that was written.
 #[derive(Debug)]
