@@ -6,91 +6,89 @@ use sorcha_operator_plan::step::{CertificatePlan, RotationStep};
 use sorcha_operator_plan::{NetworkPlan, names};
 
 use crate::cluster::NETWORK;
-use crate::execute::Interruption;
+use crate::execute::{Interruption, send_write};
 use crate::objects::{Manifest, Other};
 use crate::world::World;
 
 const DAY_MS: i64 = 24 * 3600 * 1000;
 
-impl World {
-    /// Writes the planned root and certificates. Returns true if anything was written, so that the network is planned again.
-    pub(crate) fn ensure_certificates(
-        &mut self,
-        manifest: &Manifest,
-        plan: &NetworkPlan,
-    ) -> Result<bool, Interruption> {
-        let now_ms = self.cluster.now_ms;
-        if plan.authority.create && self.cluster.authority.is_none() {
-            self.write("the authority", |world| {
-                world.cluster.authority = Some(SigningRoot {
-                    bundle: "1".to_owned(),
-                    root: "1".to_owned(),
-                    not_before_unix_ms: now_ms,
-                    not_after_unix_ms: now_ms + 3650 * DAY_MS,
-                    is_own: true,
-                    ..SigningRoot::default()
-                });
-            })?;
-            return Ok(true);
-        }
-        if let Some(step) = &plan.authority.rotation {
-            self.write("the authority", |world| world.rotate(step))?;
-            return Ok(true);
-        }
-        let mut has_written = false;
-        for pool in &plan.certificates {
-            let secret = ObjectName { kind: "Secret".to_owned(), name: pool.secret.clone() };
-            let is_there = self.cluster.others.contains_key(&secret);
-            if !is_there || !pool.issue.is_empty() || !self.unplanned_peers(pool).is_empty() {
-                self.write(&pool.secret, |world| world.issue(manifest, pool, secret))?;
-                has_written = true;
-            }
-        }
-        Ok(has_written)
-    }
-
-    /// Peers that have a certificate in the pool's Secret, but not in its plan.
-    fn unplanned_peers(&self, pool: &CertificatePlan) -> Vec<String> {
-        let prefix = format!("{}-", names::pool(NETWORK, &pool.pool));
-        let certified = self.cluster.certificates.keys().filter(|peer| peer.starts_with(&prefix));
-        certified.filter(|peer| pool.peers.iter().all(|(name, _)| name != *peer)).cloned().collect()
-    }
-
-    fn issue(&mut self, manifest: &Manifest, pool: &CertificatePlan, secret: ObjectName) {
-        let now_ms = self.cluster.now_ms;
-        for peer in self.unplanned_peers(pool) {
-            self.cluster.certificates.remove(&peer);
-        }
-        for peer in &pool.issue {
-            let certificate = ObservedCertificate {
+/// Writes the planned root and certificates. Returns true if anything was written, so that the network is planned again.
+pub(crate) fn ensure_certificates(
+    world: &mut World,
+    manifest: &Manifest,
+    plan: &NetworkPlan,
+) -> Result<bool, Interruption> {
+    let now_ms = world.cluster.now_ms;
+    if plan.authority.create && world.cluster.authority.is_none() {
+        send_write(world, "the authority", |world| {
+            world.cluster.authority = Some(SigningRoot {
+                bundle: "1".to_owned(),
+                root: "1".to_owned(),
                 not_before_unix_ms: now_ms,
-                not_after_unix_ms: now_ms + 30 * DAY_MS,
-                is_usable: true,
-            };
-            self.cluster.certificates.insert(peer.clone(), certificate);
-        }
-        self.cluster.others.insert(secret, Other { owner: manifest.uid, applied: 0 });
+                not_after_unix_ms: now_ms + 3650 * DAY_MS,
+                is_own: true,
+                ..SigningRoot::default()
+            });
+        })?;
+        return Ok(true);
     }
+    if let Some(step) = &plan.authority.rotation {
+        send_write(world, "the authority", |world| rotate_root(world, step))?;
+        return Ok(true);
+    }
+    let mut has_written = false;
+    for pool in &plan.certificates {
+        let secret = ObjectName { kind: "Secret".to_owned(), name: pool.secret.clone() };
+        let is_there = world.cluster.others.contains_key(&secret);
+        if !is_there || !pool.issue.is_empty() || !unplanned_peers(world, pool).is_empty() {
+            send_write(world, &pool.secret, |world| issue_certificates(world, manifest, pool, secret))?;
+            has_written = true;
+        }
+    }
+    Ok(has_written)
+}
 
-    fn rotate(&mut self, step: &RotationStep) {
-        self.note(&format!("the root changes: {step:?}"));
-        let Some(authority) = &mut self.cluster.authority else { return };
-        let next = authority.root.parse::<u32>().unwrap_or_default() + 1;
-        match step {
-            RotationStep::Announce { request } => {
-                (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
-                authority.bundle = format!("{} {next}", authority.root);
-            }
-            RotationStep::Switch => {
-                let before = std::mem::replace(&mut authority.root, next.to_string());
-                authority.bundle = format!("{next} {before}");
-                authority.change = RootChange::PreviousTrusted { root: before };
-                self.cluster.certificates.values_mut().for_each(|it| it.is_usable = false);
-            }
-            RotationStep::Retire => {
-                authority.bundle.clone_from(&authority.root);
-                authority.change = RootChange::None;
-            }
+/// Peers that have a certificate in the pool's Secret, but not in its plan.
+fn unplanned_peers(world: &World, pool: &CertificatePlan) -> Vec<String> {
+    let prefix = format!("{}-", names::pool(NETWORK, &pool.pool));
+    let certified = world.cluster.certificates.keys().filter(|peer| peer.starts_with(&prefix));
+    certified.filter(|peer| pool.peers.iter().all(|(name, _)| name != *peer)).cloned().collect()
+}
+
+fn issue_certificates(world: &mut World, manifest: &Manifest, pool: &CertificatePlan, secret: ObjectName) {
+    let now_ms = world.cluster.now_ms;
+    for peer in unplanned_peers(world, pool) {
+        world.cluster.certificates.remove(&peer);
+    }
+    for peer in &pool.issue {
+        let certificate = ObservedCertificate {
+            not_before_unix_ms: now_ms,
+            not_after_unix_ms: now_ms + 30 * DAY_MS,
+            is_usable: true,
+        };
+        world.cluster.certificates.insert(peer.clone(), certificate);
+    }
+    world.cluster.others.insert(secret, Other { owner: manifest.uid, applied: 0 });
+}
+
+fn rotate_root(world: &mut World, step: &RotationStep) {
+    world.note(&format!("the root changes: {step:?}"));
+    let Some(authority) = &mut world.cluster.authority else { return };
+    let next = authority.root.parse::<u32>().unwrap_or_default() + 1;
+    match step {
+        RotationStep::Announce { request } => {
+            (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
+            authority.bundle = format!("{} {next}", authority.root);
+        }
+        RotationStep::Switch => {
+            let before = std::mem::replace(&mut authority.root, next.to_string());
+            authority.bundle = format!("{next} {before}");
+            authority.change = RootChange::PreviousTrusted { root: before };
+            world.cluster.certificates.values_mut().for_each(|it| it.is_usable = false);
+        }
+        RotationStep::Retire => {
+            authority.bundle.clone_from(&authority.root);
+            authority.change = RootChange::None;
         }
     }
 }

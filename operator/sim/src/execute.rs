@@ -19,7 +19,9 @@ use crate::cluster::NETWORK;
 use crate::objects::{Manifest, Other, Propagation, StatefulSet, Uid};
 use crate::view::View;
 use crate::world::World;
-use crate::world::peers::{Process, name_in};
+use crate::world::check::{authorize, check_delivery, check_removed};
+use crate::world::controllers::run_controllers;
+use crate::world::peers::{Process, name_in, not_handed_over};
 
 /// Longest wait for a StatefulSet to be gone, in seconds.
 const GONE_SECONDS: usize = 10;
@@ -44,26 +46,28 @@ pub(crate) struct Memory {
     pub(crate) verified: BTreeMap<ObjectName, u64>,
 }
 
-impl World {
-    /// Sends a write request of the operator. The request can fail, and the operator can crash before or after it.
-    pub(crate) fn write(&mut self, what: &str, act: impl FnOnce(&mut Self)) -> Result<(), Interruption> {
-        let cut = |world: &mut Self| {
-            if world.random.happens(world.faults.write_kills / 2.0) {
-                return Err(Interruption::Killed);
-            }
-            if world.random.happens(world.faults.write_fails / 2.0) {
-                world.note(&format!("a request about {what} fails"));
-                return Err(Interruption::Failed);
-            }
-            Ok(())
-        };
-        cut(self)?;
-        act(self);
-        if self.random.happens(0.3) {
-            self.run_controllers();
+/// Sends a write request of the operator. The request can fail, and the operator can crash before or after it.
+pub(crate) fn send_write(
+    world: &mut World,
+    what: &str,
+    act: impl FnOnce(&mut World),
+) -> Result<(), Interruption> {
+    let cut = |world: &mut World| {
+        if world.random.happens(world.faults.write_kills / 2.0) {
+            return Err(Interruption::Killed);
         }
-        cut(self)
+        if world.random.happens(world.faults.write_fails / 2.0) {
+            world.note(&format!("a request about {what} fails"));
+            return Err(Interruption::Failed);
+        }
+        Ok(())
+    };
+    cut(world)?;
+    act(world);
+    if world.random.happens(0.3) {
+        run_controllers(world);
     }
+    cut(world)
 }
 
 /// Digest of an object as it is applied.
@@ -146,7 +150,7 @@ impl Executor<'_> {
             {
                 continue;
             }
-            self.world.authorize("get", &name.kind);
+            authorize(self.world, "get", &name.kind);
             if is_foreign(self.world, self.manifest.uid, &name) {
                 observed.foreign.push(ForeignObject { object: name, owner: "an earlier network".to_owned() });
                 continue;
@@ -189,7 +193,7 @@ impl Executor<'_> {
     /// Fails if the plan was made from an outdated StatefulSet, or for a manifest that was deleted.
     fn confirm_current(&mut self, name: &str) -> Result<(), Interruption> {
         let Some(live) = self.world.cluster.sets.get(name) else {
-            self.world.authorize("get", "SorchaPeerNetwork");
+            authorize(self.world, "get", "SorchaPeerNetwork");
             let is_there =
                 self.world.cluster.manifest.as_ref().is_some_and(|live| live.uid == self.manifest.uid);
             return fail_unless(is_there);
@@ -207,11 +211,11 @@ impl Executor<'_> {
             if is_set && failed.is_err() {
                 continue;
             }
-            self.world.authorize("create", &name.kind);
-            self.world.authorize("patch", &name.kind);
-            let written = self.world.write(&name.name, |world| {
+            authorize(self.world, "create", &name.kind);
+            authorize(self.world, "patch", &name.kind);
+            let written = send_write(self.world, &name.name, |world| {
                 if is_set {
-                    world.apply_set(self.manifest, &object, digest);
+                    apply_set(world, self.manifest, &object, digest);
                 } else {
                     let made = Other { owner: self.manifest.uid, applied: digest };
                     world.cluster.others.insert(name.clone(), made);
@@ -236,7 +240,7 @@ impl Executor<'_> {
 
     fn execute_step(&mut self, step: &Step) -> Result<(), Interruption> {
         if let Some((verb, kind)) = request_of(step) {
-            self.world.authorize(verb, kind);
+            authorize(self.world, verb, kind);
         }
         match step {
             Step::RecreateSet { set, uid, why } => self.recreate_set(set, uid, why),
@@ -250,7 +254,7 @@ impl Executor<'_> {
             }
             Step::ConfirmGone { claim } => fail_unless(!self.world.cluster.claims.contains_key(claim)),
             Step::MarkClaim { claim, is_handed_over } => {
-                self.world.write(claim, |world| {
+                send_write(self.world, claim, |world| {
                     let Some(there) = world.cluster.claims.get_mut(claim) else { return };
                     there.is_handed_over = *is_handed_over;
                     world.note(&format!("claim {claim} is marked: handed over {is_handed_over}"));
@@ -261,7 +265,7 @@ impl Executor<'_> {
                 Ok(())
             }
             Step::MarkUnused { claim, set_version } => {
-                self.world.write(claim, |world| {
+                send_write(self.world, claim, |world| {
                     let Some(there) = world.cluster.claims.get_mut(claim) else { return };
                     there.unused_at_version.clone_from(set_version);
                 })?;
@@ -270,33 +274,35 @@ impl Executor<'_> {
                 }
                 Ok(())
             }
-            Step::GrowClaim { claim, size } => self.world.write(claim, |world| {
+            Step::GrowClaim { claim, size } => send_write(self.world, claim, |world| {
                 let Some(there) = world.cluster.claims.get_mut(claim) else { return };
                 there.requested.clone_from(size);
             }),
             Step::ReplacePod { pod, uid, why } | Step::RemovePod { pod, uid, why } => {
-                self.world.write(pod, |world| {
+                send_write(self.world, pod, |world| {
                     let there = world.cluster.pods.get(pod).filter(|there| there.uid.to_string() == *uid);
                     let Some(there) = there else { return };
                     if matches!(step, Step::RemovePod { .. }) {
-                        world.check_removed(&there.clone());
+                        check_removed(world, &there.clone());
                     }
                     world.note(why);
                     world.cluster.delete_pod(pod);
                 })
             }
-            Step::Prune(object) => self.world.write(&object.name, |world| world.prune(self.manifest, object)),
+            Step::Prune(object) => {
+                send_write(self.world, &object.name, |world| prune(world, self.manifest, object))
+            }
             Step::Drain { peer, leaving, leave } => self.drain(peer, leaving, *leave),
             Step::Resume(peer) => {
                 self.memory.drains.remove(&peer.pod_uid);
-                self.world.reach(peer)?.drain = None;
+                reach_peer(self.world, peer)?.drain = None;
                 Ok(())
             }
             Step::Reload { peer, .. } => {
                 let bundle = self.world.cluster.authority.as_ref().map(|authority| authority.bundle.clone());
                 // The kubelet may not have updated the files yet.
                 let has_come = self.world.random.happens(0.3);
-                let process = self.world.reach(peer)?;
+                let process = reach_peer(self.world, peer)?;
                 if let Some(bundle) = bundle.filter(|_| has_come) {
                     process.bundle = bundle;
                 }
@@ -311,7 +317,7 @@ impl Executor<'_> {
             |world: &World| world.cluster.sets.get(set).is_some_and(|live| live.uid.to_string() == uid);
         fail_unless(is_it(self.world))?;
         self.world.note(why);
-        self.world.write(set, |world| {
+        send_write(self.world, set, |world| {
             if let Some(live) = world.cluster.sets.get_mut(set) {
                 live.deletion = Some(Propagation::Orphan);
             }
@@ -328,11 +334,11 @@ impl Executor<'_> {
 
     fn drain(&mut self, peer: &PeerAddress, leaving: &[String], leave: bool) -> Result<(), Interruption> {
         let now_ms = self.world.cluster.now_ms;
-        let process = self.world.reach(peer)?;
+        let process = reach_peer(self.world, peer)?;
         let has_begun = process.drain.is_some();
         process.drain = Some(leaving.iter().map(|uri| name_in(uri)).collect());
         let pod = self.world.cluster.pods[&peer.pod].clone();
-        let remaining = self.world.not_handed_over(&pod).count();
+        let remaining = not_handed_over(self.world, &pod).count();
         self.world.note(&format!(
             "{} drains beside {} others: {remaining} transactions remain",
             peer.pod,
@@ -351,90 +357,85 @@ impl Executor<'_> {
     }
 }
 
-impl World {
-    /// The process of this peer; fails if the operator could not reach it.
-    fn reach(&mut self, peer: &PeerAddress) -> Result<&mut Process, Interruption> {
-        let pod = self.cluster.pods.get(&peer.pod).filter(|pod| pod.uid.to_string() == peer.pod_uid);
-        let uid =
-            pod.filter(|pod| self.cluster.is_up(pod.node)).map(|pod| pod.uid).ok_or(Interruption::Failed)?;
-        self.peers.get_mut(&uid).filter(|process| process.is_certified).ok_or(Interruption::Failed)
-    }
+/// The process of this peer; fails if the operator could not reach it.
+fn reach_peer<'a>(world: &'a mut World, peer: &PeerAddress) -> Result<&'a mut Process, Interruption> {
+    let pod = world.cluster.pods.get(&peer.pod).filter(|pod| pod.uid.to_string() == peer.pod_uid);
+    let uid =
+        pod.filter(|pod| world.cluster.is_up(pod.node)).map(|pod| pod.uid).ok_or(Interruption::Failed)?;
+    world.peers.get_mut(&uid).filter(|process| process.is_certified).ok_or(Interruption::Failed)
+}
 
-    fn prune(&mut self, manifest: &Manifest, object: &ObjectName) {
-        self.note(&format!("{} {} is not asked for any more", object.kind, object.name));
-        if object.kind != "StatefulSet" {
-            self.cluster.others.retain(|name, other| name != object || other.owner != manifest.uid);
-            if let Some(pool) = object.name.strip_suffix("-tls") {
-                let prefix = format!("{pool}-");
-                self.cluster.certificates.retain(|peer, _| !peer.starts_with(&prefix));
-            }
-            return;
+fn prune(world: &mut World, manifest: &Manifest, object: &ObjectName) {
+    world.note(&format!("{} {} is not asked for any more", object.kind, object.name));
+    if object.kind != "StatefulSet" {
+        world.cluster.others.retain(|name, other| name != object || other.owner != manifest.uid);
+        if let Some(pool) = object.name.strip_suffix("-tls") {
+            let prefix = format!("{pool}-");
+            world.cluster.certificates.retain(|peer, _| !peer.starts_with(&prefix));
         }
-        let Some(set) = self.cluster.sets.get_mut(&object.name).filter(|set| set.owner == manifest.uid)
-        else {
-            return;
-        };
-        set.deletion = Some(Propagation::Background);
-        let uid = set.uid;
-        let pods: Vec<_> = self.cluster.pods.values().filter(|pod| pod.owner == Some(uid)).cloned().collect();
-        for pod in &pods {
-            self.check_removed(pod);
-        }
+        return;
     }
+    let Some(set) = world.cluster.sets.get_mut(&object.name).filter(|set| set.owner == manifest.uid) else {
+        return;
+    };
+    set.deletion = Some(Propagation::Background);
+    let uid = set.uid;
+    let pods: Vec<_> = world.cluster.pods.values().filter(|pod| pod.owner == Some(uid)).cloned().collect();
+    for pod in &pods {
+        check_removed(world, pod);
+    }
+}
 
-    /// Server-side apply of a StatefulSet, which is created if it does not exist.
-    fn apply_set(&mut self, manifest: &Manifest, object: &Value, applied: u64) {
-        let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-        let (spec, name) = (&object["spec"], text("/metadata/name").to_owned());
-        let pool = text("/metadata/labels/sorcha.org~1pool").to_owned();
-        let before = self.cluster.sets.get(&name);
-        if before.is_some_and(|before| before.deletion.is_some()) {
-            // The change is lost with the object that is being deleted.
-            return;
-        }
-        let counts = before.map_or([0; 3], |before| before.counts);
-        let known =
-            before.map(|it| (it.uid, it.generation + 1, it.observed_generation, it.update_revision.clone()));
-        let (uid, generation, observed_generation, update_revision) =
-            known.unwrap_or_else(|| (self.cluster.new_uid(), 1, 0, None));
-        let template = &spec["template"];
-        let is_secret = template.to_string().contains(&names::tls_secret(NETWORK, &pool));
-        let policy = |field: &str| spec["persistentVolumeClaimRetentionPolicy"][field] == "Delete";
-        let size = &spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"];
-        let replicas = u32::try_from(spec["replicas"].as_u64().unwrap_or_default()).unwrap_or(u32::MAX);
-        let set = StatefulSet {
-            name: name.clone(),
-            uid,
-            owner: manifest.uid,
-            generation,
-            version: self.cluster.new_uid(),
-            counts,
-            replicas,
-            is_parallel: spec["podManagementPolicy"] == "Parallel",
-            stopped: text("/metadata/annotations/sorcha.org~1stopped-peers").parse().unwrap_or_default(),
-            revision: hex::encode(&Sha256::digest(template.to_string())[..4]),
-            image: text("/spec/template/spec/containers/0/image").to_owned(),
-            delivery: if is_secret { Delivery::Secret } else { Delivery::Enrol },
-            rendered: serde_json::from_str(text("/metadata/annotations/sorcha.org~1rendered"))
-                .ok()
-                .map(Arc::new),
-            immutable: Arc::new(immutable(object)),
-            claim_size: size.as_str().unwrap_or_default().to_owned(),
-            deletes_scaled: policy("whenScaled"),
-            deletes_deleted: policy("whenDeleted"),
-            applied,
-            deletion: None,
-            observed_generation,
-            update_revision,
-            pool,
-        };
-        self.note(&format!(
-            "StatefulSet {name} is applied: {replicas} replicas, {} remembered, image {}",
-            set.stopped, set.image
-        ));
-        self.check_delivery(manifest, &set);
-        self.cluster.sets.insert(name, set);
+/// Server-side apply of a StatefulSet, which is created if it does not exist.
+fn apply_set(world: &mut World, manifest: &Manifest, object: &Value, applied: u64) {
+    let text = |pointer: &str| object.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
+    let (spec, name) = (&object["spec"], text("/metadata/name").to_owned());
+    let pool = text("/metadata/labels/sorcha.org~1pool").to_owned();
+    let before = world.cluster.sets.get(&name);
+    if before.is_some_and(|before| before.deletion.is_some()) {
+        // The change is lost with the object that is being deleted.
+        return;
     }
+    let counts = before.map_or([0; 3], |before| before.counts);
+    let known =
+        before.map(|it| (it.uid, it.generation + 1, it.observed_generation, it.update_revision.clone()));
+    let (uid, generation, observed_generation, update_revision) =
+        known.unwrap_or_else(|| (world.cluster.new_uid(), 1, 0, None));
+    let template = &spec["template"];
+    let is_secret = template.to_string().contains(&names::tls_secret(NETWORK, &pool));
+    let policy = |field: &str| spec["persistentVolumeClaimRetentionPolicy"][field] == "Delete";
+    let size = &spec["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"];
+    let replicas = u32::try_from(spec["replicas"].as_u64().unwrap_or_default()).unwrap_or(u32::MAX);
+    let set = StatefulSet {
+        name: name.clone(),
+        uid,
+        owner: manifest.uid,
+        generation,
+        version: world.cluster.new_uid(),
+        counts,
+        replicas,
+        is_parallel: spec["podManagementPolicy"] == "Parallel",
+        stopped: text("/metadata/annotations/sorcha.org~1stopped-peers").parse().unwrap_or_default(),
+        revision: hex::encode(&Sha256::digest(template.to_string())[..4]),
+        image: text("/spec/template/spec/containers/0/image").to_owned(),
+        delivery: if is_secret { Delivery::Secret } else { Delivery::Enrol },
+        rendered: serde_json::from_str(text("/metadata/annotations/sorcha.org~1rendered")).ok().map(Arc::new),
+        immutable: Arc::new(immutable(object)),
+        claim_size: size.as_str().unwrap_or_default().to_owned(),
+        deletes_scaled: policy("whenScaled"),
+        deletes_deleted: policy("whenDeleted"),
+        applied,
+        deletion: None,
+        observed_generation,
+        update_revision,
+        pool,
+    };
+    world.note(&format!(
+        "StatefulSet {name} is applied: {replicas} replicas, {} remembered, image {}",
+        set.stopped, set.image
+    ));
+    check_delivery(world, manifest, &set);
+    world.cluster.sets.insert(name, set);
 }
 
 /// The immutable fields of a StatefulSet.

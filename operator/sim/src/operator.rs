@@ -7,10 +7,13 @@ use sorcha_operator_plan::observed::{ObservedNetwork, ObservedPeer};
 use sorcha_operator_plan::status::status;
 use sorcha_operator_plan::{NetworkPlan, plan};
 
-use crate::execute::{Executor, Interruption, Memory, is_foreign};
+use crate::authority::ensure_certificates;
+use crate::execute::{Executor, Interruption, Memory, is_foreign, send_write};
 use crate::objects::{Manifest, Uid};
 use crate::view::View;
 use crate::world::World;
+use crate::world::check::authorize;
+use crate::world::peers::{has_caught_up, links_of};
 
 /// How often a network is reconciled without a change.
 const RESYNC_MS: i64 = 60_000;
@@ -86,7 +89,7 @@ impl Operator {
         };
         let mut plan = decide(&observed);
         for _ in 0..ENSURED_MAX {
-            if !world.ensure_certificates(&manifest, &plan)? {
+            if !ensure_certificates(world, &manifest, &plan)? {
                 break;
             }
             observed.authority = self.view.observed(&manifest, &world.cluster).authority;
@@ -143,8 +146,8 @@ impl Operator {
             found.map_or_else(String::new, |it| format!("{type_}={} {}", it.status, it.reason))
         };
         let message = [describe("Ready"), describe("Progressing"), describe("Degraded")].join(", ");
-        world.authorize("patch", "SorchaPeerNetwork/status");
-        world.write("the status", |world| {
+        authorize(world, "patch", "SorchaPeerNetwork/status");
+        send_write(world, "the status", |world| {
             world.note(&format!("status: {message}"));
             if let Some(live) = &mut world.cluster.manifest {
                 live.status = Some(after.into());
@@ -158,7 +161,7 @@ fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String>
     let pod = world.cluster.pods.get(name).filter(|pod| pod.uid == uid && world.cluster.is_up(pod.node));
     let process = world.peers.get(&uid).filter(|process| process.is_certified);
     let (Some(pod), Some(process)) = (pod, process) else { return Err("no answer within 5 s".to_owned()) };
-    let linked = u32::try_from(world.links_of(uid)).unwrap_or(u32::MAX);
+    let linked = u32::try_from(links_of(world, uid)).unwrap_or(u32::MAX);
     let volume = world.cluster.claim_of(pod).map(|claim| claim.volume);
     let certificate = world.cluster.certificates.get(name).map(|it| it.not_after_unix_ms);
     let is_current =
@@ -168,7 +171,7 @@ fn ask_peer(world: &World, uid: Uid, name: &str) -> Result<ObservedPeer, String>
         peers_known: linked,
         peers_linked: linked,
         outbox: volume.map_or(0, |volume| world.cluster.held_alone(&world.ledger, volume).count()),
-        is_caught_up: world.has_caught_up(uid),
+        is_caught_up: has_caught_up(world, uid),
         bundle_digest: hex::encode(Sha256::digest(&process.bundle)),
         certificate_not_after_unix_ms: certificate.filter(|_| is_current).unwrap_or(i64::MAX),
         issuer: process.issuer.clone(),

@@ -1,14 +1,16 @@
 //! One simulated run: a network of peers starts, is disturbed by random faults and edits, and then has to recover while a simulated user
 //! follows the advice in its status conditions.
 
-use sorcha_crds::Pool;
-
 use crate::cluster::{Cluster, NodeState};
 use crate::inject::{BugInjection, InjectedBug};
 use crate::operator::Operator;
 use crate::random::RandomSource;
+use crate::world::check::{
+    check_conditions, check_unused_peers_left, condition, has_converged, missing_transactions,
+};
 use crate::world::faults::{self, Disturbance, Faults};
 use crate::world::nodes::{BROKEN_IMAGE, CRASHING_IMAGE};
+use crate::world::user::{edit_manifest, follow_advice};
 use crate::world::{Violation, World};
 
 /// A new network is ready within this time, in seconds.
@@ -61,13 +63,13 @@ impl Run {
     fn tick(&mut self) -> bool {
         self.world.tick();
         self.operator.step(&mut self.world);
-        self.world.check_conditions(self.operator.runs().then_some(self.operator.began_ms));
+        check_conditions(&mut self.world, self.operator.runs().then_some(self.operator.began_ms));
         self.world.violation.is_none()
     }
 
     /// Waits until the network has converged. False after a timeout or a violation.
     fn wait(&mut self, seconds: u32) -> bool {
-        (0..seconds).any(|_| !self.tick() || self.world.has_converged()) && self.world.violation.is_none()
+        (0..seconds).any(|_| !self.tick() || has_converged(&self.world)) && self.world.violation.is_none()
     }
 
     fn disturb(&mut self) {
@@ -90,7 +92,7 @@ impl Run {
                 begins.then(|| *self.world.random.pick(&kinds))
             });
             if let Some(disturbance) = disturbance {
-                let follows = self.world.disturb(disturbance);
+                let follows = faults::disturb(&mut self.world, disturbance);
                 next = follows.map(|disturbance| (second + self.world.random.within(1..4), disturbance));
             }
             if !self.tick() {
@@ -107,13 +109,13 @@ impl Run {
         let stays_off = !world.cluster.has_local_disks && world.random.happens(0.5);
         let is_dead = |id: &usize| world.cluster.nodes[*id].state == NodeState::Dead;
         let off: Vec<usize> = (0..world.cluster.nodes.len()).filter(|id| stays_off && is_dead(id)).collect();
-        world.revive_nodes();
+        faults::revive_nodes(world);
         if off.len() < world.cluster.nodes.len() {
             for node in off {
                 world.cluster.nodes[node].state = NodeState::Dead;
             }
         }
-        world.edit("the last manifest", |spec, random| {
+        edit_manifest(world, "the last manifest", |spec, random| {
             spec.paused = false;
             if spec.image.as_deref().is_some_and(|image| [BROKEN_IMAGE, CRASHING_IMAGE].contains(&image)) {
                 spec.image = Some("sorcha-peer:4".to_owned());
@@ -132,12 +134,14 @@ impl Run {
             if !self.tick() {
                 return;
             }
-            if self.world.has_converged() {
+            if has_converged(&self.world) {
                 if let Some(spec) = was_asked_for.take() {
-                    self.world.edit("a person goes back to what was asked for", |now, _| *now = spec);
+                    edit_manifest(&mut self.world, "a person goes back to what was asked for", |now, _| {
+                        *now = spec;
+                    });
                     continue;
                 }
-                let missing = self.world.missing_transactions();
+                let missing = missing_transactions(&self.world);
                 if missing.is_empty() {
                     return;
                 }
@@ -150,17 +154,17 @@ impl Run {
             } else if second % PERSON_LOOKS_S == PERSON_LOOKS_S - 1 {
                 // An operator that has restarted may not know whether a peer has run.
                 if second < PERSON_LOOKS_S && self.operator.began_ms == BEGIN_MS {
-                    self.world.check_unused_peers_left();
+                    check_unused_peers_left(&mut self.world);
                 }
                 let before =
                     self.world.cluster.manifest.as_ref().map(|manifest| manifest.resource.spec.clone());
-                if self.world.follow_advice() && was_asked_for.is_none() {
+                if follow_advice(&mut self.world) && was_asked_for.is_none() {
                     was_asked_for = before;
                 }
             }
         }
         let message = ["Ready", "Progressing", "Degraded", "Linked"].map(|type_| {
-            let (status, reason) = self.world.condition(type_);
+            let (status, reason) = condition(&self.world, type_);
             format!("{type_}={status} {reason}")
         });
         let message = format!(
@@ -169,61 +173,4 @@ impl Run {
         );
         self.world.violate("converges", message);
     }
-}
-
-impl World {
-    /// Does what the condition `Degraded` advises. True if this changed the manifest temporarily.
-    fn follow_advice(&mut self) -> bool {
-        let status = self.cluster.manifest.as_ref().and_then(|manifest| manifest.status.clone());
-        let degraded = status.as_ref().and_then(|status| status.condition("Degraded"));
-        let Some(degraded) = degraded.filter(|it| it.status == "True") else { return false };
-        let message = &degraded.message;
-        if message.contains("node.kubernetes.io/out-of-service") {
-            self.note("a person says that the dead node is out of service");
-            let (nodes, now_ms) = (&self.cluster.nodes, self.cluster.now_ms);
-            let is_gone = |node: Option<usize>| node.is_some_and(|node| nodes[node].state == NodeState::Dead);
-            self.cluster
-                .pods
-                .retain(|_, pod| !(is_gone(pod.node) && pod.ends_ms.is_some_and(|ends| ends < now_ms)));
-        }
-        if message.contains("exceeded quota") {
-            self.note("a person raises the quota");
-            self.cluster.quota = usize::MAX;
-        }
-        let mut missed = pools_to_restore(message);
-        if message.contains("stopped before handing over") {
-            let stopped = self.cluster.sets.values().filter(|set| set.stopped > set.replicas);
-            missed.extend(stopped.map(|set| (set.pool.clone(), set.stopped as i32)));
-            // Only the volumes remain of a pool that was deleted by hand.
-            let claims =
-                self.cluster.claims.values().filter(|claim| self.cluster.set_of(&claim.pool).is_none());
-            let abandoned = claims.filter(|claim| !claim.is_handed_over && !claim.is_deleting);
-            missed.extend(abandoned.map(|claim| (claim.pool.clone(), claim.ordinal as i32 + 1)));
-        }
-        if missed.is_empty() {
-            return false;
-        }
-        self.edit("a person brings back peers that were left behind", |spec, _| {
-            for (pool, count) in missed {
-                if pool == sorcha_operator_plan::names::POOL {
-                    spec.replicas = spec.replicas.max(count);
-                } else if let Some(there) = spec.pools.iter_mut().find(|there| there.name == pool) {
-                    there.replicas = there.replicas.max(count);
-                } else {
-                    spec.pools.push(Pool { name: pool, replicas: count, ..Pool::default() });
-                }
-            }
-        });
-        true
-    }
-}
-
-/// The removed pools that a message asks to restore, with their replicas.
-fn pools_to_restore(message: &str) -> Vec<(String, i32)> {
-    let asked_for = message.split("put pool ").skip(1).filter_map(|rest| {
-        let (pool, rest) = rest.split_once(" back with replicas: ")?;
-        let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
-        Some((pool.to_owned(), rest[..end].parse().ok()?))
-    });
-    asked_for.collect()
 }

@@ -1,19 +1,22 @@
 //! The state of one simulated run: the cluster, the peers' processes, their transactions and the active faults. The child modules advance,
 //! disturb and check it.
 
-mod check;
-mod controllers;
+pub(crate) mod check;
+pub(crate) mod controllers;
 pub(crate) mod faults;
 pub(crate) mod nodes;
 pub(crate) mod peers;
+pub(crate) mod user;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use sorcha_crds::Delivery;
 
 use self::check::WrongConditions;
+use self::controllers::run_controllers;
 use self::faults::Faults;
-use self::peers::Process;
+use self::nodes::run_nodes;
+use self::peers::{Process, run_peers};
 use crate::cluster::Cluster;
 use crate::inject::BugInjection;
 use crate::ledger::Ledger;
@@ -28,7 +31,7 @@ const EVENTS_MAX: usize = 20_000;
 pub struct Violation {
     /// The name of the property.
     pub property: &'static str,
-    /// What happened, as a sentence.
+    /// What happened.
     pub message: String,
 }
 
@@ -85,8 +88,8 @@ impl World {
     /// Advances controllers, nodes and peers by a second.
     pub(crate) fn tick(&mut self) {
         self.cluster.now_ms += 1000;
-        self.run_controllers();
-        self.run_nodes();
-        self.run_peers();
+        run_controllers(self);
+        run_nodes(self);
+        run_peers(self);
     }
 }

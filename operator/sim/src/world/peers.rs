@@ -32,165 +32,160 @@ pub(crate) struct Process {
     is_stopping: bool,
 }
 
-impl World {
-    /// Starts the container of a pod unless it is running. Returns true if it was started.
-    pub(crate) fn keep_running(&mut self, pod: &Pod) -> bool {
-        let is_new = !self.peers.contains_key(&pod.uid);
-        if is_new {
-            self.peers.insert(pod.uid, Process { started_ms: self.cluster.now_ms, ..Process::default() });
-        }
-        is_new
+/// Starts the container of a pod unless it is running. Returns true if it was started.
+pub(crate) fn keep_running(world: &mut World, pod: &Pod) -> bool {
+    let is_new = !world.peers.contains_key(&pod.uid);
+    if is_new {
+        world.peers.insert(pod.uid, Process { started_ms: world.cluster.now_ms, ..Process::default() });
     }
+    is_new
+}
 
-    /// Advances the peers by one second.
-    pub(crate) fn run_peers(&mut self) {
-        self.certify_peers();
-        self.accept();
-        let linked = self.linked();
-        if linked.is_empty() {
-            return;
-        }
-        if self.faults.is_slow && self.random.happens(0.9) {
-            return;
-        }
-        for (_, volume) in &linked {
-            let (_, from) = linked[self.random.below(linked.len())];
-            let held = *self.ledger.held(from);
-            self.ledger.volume(*volume).held.add(&held);
-        }
+/// Advances the peers by one second.
+pub(crate) fn run_peers(world: &mut World) {
+    certify_peers(world);
+    accept_transactions(world);
+    let linked = linked_peers(world);
+    if linked.is_empty() {
+        return;
     }
-
-    /// Applications beside the peers submit transactions, whether the peer has links or not.
-    fn accept(&mut self) {
-        let pods: Vec<Pod> = self.cluster.pods.values().cloned().collect();
-        for pod in pods.iter().filter(|_| self.faults.is_busy) {
-            let accepts = self.peers.get(&pod.uid).is_some_and(|process| {
-                process.serving_since_ms.is_some() && process.drain.is_none() && !process.is_stopping
-            });
-            let volume = self.cluster.claim_of(pod).map(|claim| claim.volume);
-            if let Some(volume) = volume.filter(|_| accepts)
-                && self.random.happens(0.15)
-            {
-                self.ledger.accept(volume);
-            }
-        }
+    if world.faults.is_slow && world.random.happens(0.9) {
+        return;
     }
+    for (_, volume) in &linked {
+        let (_, from) = linked[world.random.below(linked.len())];
+        let held = *world.ledger.held(from);
+        world.ledger.volume(*volume).held.add(&held);
+    }
+}
 
-    /// Uid and volume of each certified peer that others can reach.
-    fn linked(&self) -> Vec<(Uid, VolumeId)> {
-        let reachable = self.cluster.pods.values().filter(|pod| self.cluster.is_up(pod.node));
-        let linked = reachable.filter_map(|pod| {
-            self.peers.get(&pod.uid).filter(|it| it.is_certified)?;
-            Some((pod.uid, self.cluster.claim_of(pod)?.volume))
+/// Applications beside the peers submit transactions, whether the peer has links or not.
+fn accept_transactions(world: &mut World) {
+    let pods: Vec<Pod> = world.cluster.pods.values().cloned().collect();
+    for pod in pods.iter().filter(|_| world.faults.is_busy) {
+        let accepts = world.peers.get(&pod.uid).is_some_and(|process| {
+            process.serving_since_ms.is_some() && process.drain.is_none() && !process.is_stopping
         });
-        linked.collect()
-    }
-
-    /// Peers without a certificate ask for one, and all peers pick up changes of the network's root certificate.
-    fn certify_peers(&mut self) {
-        let Some(authority) = self.cluster.authority.clone() else { return };
-        let pods: Vec<Pod> =
-            self.cluster.pods.values().filter(|pod| self.cluster.is_up(pod.node)).cloned().collect();
-        for pod in pods {
-            let Some(volume) = self.cluster.claim_of(&pod).map(|claim| claim.volume) else { continue };
-            let (now_ms, is_wanted) = (self.cluster.now_ms, self.is_wanted(&pod));
-            let Some(process) = self.peers.get_mut(&pod.uid) else { continue };
-            if process.serving_since_ms.is_none() && now_ms - process.started_ms >= WITHOUT_CERTIFICATE_MS {
-                process.serving_since_ms = Some(now_ms);
-            }
-            let is_current = process.issuer == authority.root && process.bundle == authority.bundle;
-            if process.is_certified && is_current {
-                continue;
-            }
-            // Updated files reach a pod within a minute, a first certificate within seconds.
-            let probability = if process.is_certified { 0.05 } else { 0.4 };
-            if !self.random.happens(probability) {
-                continue;
-            }
-            let is_granted = match pod.delivery {
-                Delivery::Secret => self.cluster.certificates.get(&pod.name).is_some_and(|it| it.is_usable),
-                Delivery::Enrol => !self.faults.is_enrolment_off && is_wanted,
-            };
-            let volume = self.ledger.volume(volume);
-            volume.has_certificate |= is_granted;
-            process.bundle.clone_from(&authority.bundle);
-            if is_granted || process.issuer.is_empty() {
-                process.issuer.clone_from(&authority.root);
-            }
-            if volume.has_certificate {
-                process.is_certified = true;
-                process.serving_since_ms.get_or_insert(now_ms);
-            }
+        let volume = world.cluster.claim_of(pod).map(|claim| claim.volume);
+        if let Some(volume) = volume.filter(|_| accepts)
+            && world.random.happens(0.15)
+        {
+            world.ledger.accept(volume);
         }
     }
+}
 
-    /// Whether enrolment would issue a certificate to this pod, by the manifest and the StatefulSet.
-    fn is_wanted(&self, pod: &Pod) -> bool {
-        let Some(manifest) = &self.cluster.manifest else { return false };
-        let set = self
-            .cluster
-            .set_of(&pod.pool)
-            .filter(|set| Some(set.uid) == pod.owner && set.owner == manifest.uid);
-        let Some(set) = set else { return false };
-        let is_asked_for = manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.peers());
-        let is_kept = pod.ordinal < set.replicas && !self.injected.refuse_leaving();
-        is_asked_for || is_kept
-    }
+/// Uid and volume of each certified peer that others can reach.
+fn linked_peers(world: &World) -> Vec<(Uid, VolumeId)> {
+    let reachable = world.cluster.pods.values().filter(|pod| world.cluster.is_up(pod.node));
+    let linked = reachable.filter_map(|pod| {
+        world.peers.get(&pod.uid).filter(|it| it.is_certified)?;
+        Some((pod.uid, world.cluster.claim_of(pod)?.volume))
+    });
+    linked.collect()
+}
 
-    /// Number of peers that the peer in this pod is linked to.
-    pub(crate) fn links_of(&self, pod: Uid) -> usize {
-        self.linked().iter().filter(|(other, _)| *other != pod).count()
-    }
-
-    pub(crate) fn has_caught_up(&self, pod: Uid) -> bool {
-        let since = self.peers.get(&pod).and_then(|process| process.serving_since_ms);
-        since.is_some_and(|since| self.cluster.now_ms - since >= CATCHING_UP_MS)
-    }
-
-    /// The transactions of a drained peer that no remaining peer holds.
-    pub(crate) fn not_handed_over(&self, pod: &Pod) -> Transactions {
-        let Some(volume) = self.cluster.claim_of(pod).map(|claim| claim.volume) else {
-            return Transactions::default();
+/// Peers without a certificate ask for one, and all peers pick up changes of the network's root certificate.
+fn certify_peers(world: &mut World) {
+    let Some(authority) = world.cluster.authority.clone() else { return };
+    let pods: Vec<Pod> =
+        world.cluster.pods.values().filter(|pod| world.cluster.is_up(pod.node)).cloned().collect();
+    for pod in pods {
+        let Some(volume) = world.cluster.claim_of(&pod).map(|claim| claim.volume) else { continue };
+        let (now_ms, is_wanted) = (world.cluster.now_ms, is_wanted(world, &pod));
+        let Some(process) = world.peers.get_mut(&pod.uid) else { continue };
+        if process.serving_since_ms.is_none() && now_ms - process.started_ms >= WITHOUT_CERTIFICATE_MS {
+            process.serving_since_ms = Some(now_ms);
+        }
+        let is_current = process.issuer == authority.root && process.bundle == authority.bundle;
+        if process.is_certified && is_current {
+            continue;
+        }
+        // Updated files reach a pod within a minute, a first certificate within seconds.
+        let probability = if process.is_certified { 0.05 } else { 0.4 };
+        if !world.random.happens(probability) {
+            continue;
+        }
+        let is_granted = match pod.delivery {
+            Delivery::Secret => world.cluster.certificates.get(&pod.name).is_some_and(|it| it.is_usable),
+            Delivery::Enrol => !world.faults.is_enrolment_off && is_wanted,
         };
-        let leaving =
-            self.peers.get(&pod.uid).and_then(|process| process.drain.as_deref()).unwrap_or_default();
-        let stays = |(other, _): &(Uid, VolumeId)| {
-            let name = self.cluster.pods.values().find(|it| it.uid == *other).map(|it| &it.name);
-            *other != pod.uid && name.is_some_and(|name| !leaving.contains(name))
-        };
-        let staying = self.linked().into_iter().filter(stays);
-        let elsewhere = self.ledger.held_by(staying.map(|(_, volume)| volume));
-        self.ledger.held(volume).without(&elsewhere)
-    }
-
-    /// Stops a peer, which first sends the others what it alone holds, if it can. True once it has ended.
-    pub(crate) fn stop_peer(&mut self, pod: &Pod) -> bool {
-        let Some(process) = self.peers.get_mut(&pod.uid) else { return true };
-        process.is_stopping = true;
-        let is_late = pod.ends_ms.is_some_and(|ends| ends <= self.cluster.now_ms);
-        let mut linked = self.linked();
-        linked.retain(|(other, _)| *other != pod.uid);
-        let own = self.cluster.claim_of(pod).map(|claim| claim.volume);
-        let passes_on = !linked.is_empty() && (!self.faults.is_slow || self.random.happens(0.1));
-        if let Some(own) = own.filter(|_| passes_on) {
-            let held = *self.ledger.held(own);
-            let (_, other) = *self.random.pick(&linked);
-            self.ledger.volume(other).held.add(&held);
+        let volume = world.ledger.volume(volume);
+        volume.has_certificate |= is_granted;
+        process.bundle.clone_from(&authority.bundle);
+        if is_granted || process.issuer.is_empty() {
+            process.issuer.clone_from(&authority.root);
         }
-        // The peer uses its grace period while it holds the only copy of a transaction.
-        let holds_alone = own.is_some_and(|own| self.cluster.held_alone(&self.ledger, own).count() > 0);
-        let ends = passes_on || is_late || !holds_alone;
-        if ends {
-            self.peers.remove(&pod.uid);
+        if volume.has_certificate {
+            process.is_certified = true;
+            process.serving_since_ms.get_or_insert(now_ms);
         }
-        ends
     }
+}
 
-    /// Whether a peer started to serve just now. It hands over what it has accepted since then while it stops.
-    pub(crate) fn has_just_begun(&self, pod: Uid) -> bool {
-        let since = self.peers.get(&pod).and_then(|process| process.serving_since_ms);
-        since.is_some_and(|since| self.cluster.now_ms - since <= JUST_BEGUN_MS)
+/// Whether enrolment would issue a certificate to this pod, by the manifest and the StatefulSet.
+fn is_wanted(world: &World, pod: &Pod) -> bool {
+    let Some(manifest) = &world.cluster.manifest else { return false };
+    let set =
+        world.cluster.set_of(&pod.pool).filter(|set| Some(set.uid) == pod.owner && set.owner == manifest.uid);
+    let Some(set) = set else { return false };
+    let is_asked_for = manifest.validated.pool(&pod.pool).is_some_and(|pool| pod.ordinal < pool.peers());
+    let is_kept = pod.ordinal < set.replicas && !world.injected.refuse_leaving();
+    is_asked_for || is_kept
+}
+
+/// Number of peers that the peer in this pod is linked to.
+pub(crate) fn links_of(world: &World, pod: Uid) -> usize {
+    linked_peers(world).iter().filter(|(other, _)| *other != pod).count()
+}
+
+pub(crate) fn has_caught_up(world: &World, pod: Uid) -> bool {
+    let since = world.peers.get(&pod).and_then(|process| process.serving_since_ms);
+    since.is_some_and(|since| world.cluster.now_ms - since >= CATCHING_UP_MS)
+}
+
+/// The transactions of a drained peer that no remaining peer holds.
+pub(crate) fn not_handed_over(world: &World, pod: &Pod) -> Transactions {
+    let Some(volume) = world.cluster.claim_of(pod).map(|claim| claim.volume) else {
+        return Transactions::default();
+    };
+    let leaving = world.peers.get(&pod.uid).and_then(|process| process.drain.as_deref()).unwrap_or_default();
+    let stays = |(other, _): &(Uid, VolumeId)| {
+        let name = world.cluster.pods.values().find(|it| it.uid == *other).map(|it| &it.name);
+        *other != pod.uid && name.is_some_and(|name| !leaving.contains(name))
+    };
+    let staying = linked_peers(world).into_iter().filter(stays);
+    let elsewhere = world.ledger.held_by(staying.map(|(_, volume)| volume));
+    world.ledger.held(volume).without(&elsewhere)
+}
+
+/// Stops a peer, which first sends the others what it alone holds, if it can. True once it has ended.
+pub(crate) fn stop_peer(world: &mut World, pod: &Pod) -> bool {
+    let Some(process) = world.peers.get_mut(&pod.uid) else { return true };
+    process.is_stopping = true;
+    let is_late = pod.ends_ms.is_some_and(|ends| ends <= world.cluster.now_ms);
+    let mut linked = linked_peers(world);
+    linked.retain(|(other, _)| *other != pod.uid);
+    let own = world.cluster.claim_of(pod).map(|claim| claim.volume);
+    let passes_on = !linked.is_empty() && (!world.faults.is_slow || world.random.happens(0.1));
+    if let Some(own) = own.filter(|_| passes_on) {
+        let held = *world.ledger.held(own);
+        let (_, other) = *world.random.pick(&linked);
+        world.ledger.volume(other).held.add(&held);
     }
+    // The peer uses its grace period while it holds the only copy of a transaction.
+    let holds_alone = own.is_some_and(|own| world.cluster.held_alone(&world.ledger, own).count() > 0);
+    let ends = passes_on || is_late || !holds_alone;
+    if ends {
+        world.peers.remove(&pod.uid);
+    }
+    ends
+}
+
+/// Whether a peer started to serve just now. It hands over what it has accepted since then while it stops.
+pub(crate) fn has_just_begun(world: &World, pod: Uid) -> bool {
+    let since = world.peers.get(&pod).and_then(|process| process.serving_since_ms);
+    since.is_some_and(|since| world.cluster.now_ms - since <= JUST_BEGUN_MS)
 }
 
 /// The name in a peer's URI.

@@ -1,0 +1,79 @@
+//! The simulated user, who edits the manifest and follows the advice in the network's conditions.
+
+use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
+
+use super::World;
+use crate::cluster::NodeState;
+use crate::random::RandomSource;
+
+/// `kubectl edit`.
+pub(crate) fn edit_manifest(
+    world: &mut World,
+    what: &str,
+    change: impl FnOnce(&mut SorchaPeerNetworkSpec, &mut RandomSource),
+) {
+    let Some(manifest) = &world.cluster.manifest else { return };
+    let mut resource = manifest.resource.clone();
+    change(&mut resource.spec, &mut world.random);
+    let spec = &resource.spec;
+    let pools: Vec<String> =
+        spec.pools.iter().map(|pool| format!("{} {}", pool.name, pool.replicas)).collect();
+    world.note(&format!("{what}: replicas {}, pools {pools:?}", spec.replicas));
+    world.cluster.apply_manifest(resource);
+}
+
+/// Does what the condition `Degraded` advises. True if this changed the manifest temporarily.
+pub(crate) fn follow_advice(world: &mut World) -> bool {
+    let status = world.cluster.manifest.as_ref().and_then(|manifest| manifest.status.clone());
+    let degraded = status.as_ref().and_then(|status| status.condition("Degraded"));
+    let Some(degraded) = degraded.filter(|it| it.status == "True") else { return false };
+    let message = &degraded.message;
+    if message.contains("node.kubernetes.io/out-of-service") {
+        world.note("a person says that the dead node is out of service");
+        let (nodes, now_ms) = (&world.cluster.nodes, world.cluster.now_ms);
+        let is_gone = |node: Option<usize>| node.is_some_and(|node| nodes[node].state == NodeState::Dead);
+        world
+            .cluster
+            .pods
+            .retain(|_, pod| !(is_gone(pod.node) && pod.ends_ms.is_some_and(|ends| ends < now_ms)));
+    }
+    if message.contains("exceeded quota") {
+        world.note("a person raises the quota");
+        world.cluster.quota = usize::MAX;
+    }
+    let mut missed = pools_to_restore(message);
+    if message.contains("stopped before handing over") {
+        let stopped = world.cluster.sets.values().filter(|set| set.stopped > set.replicas);
+        missed.extend(stopped.map(|set| (set.pool.clone(), set.stopped as i32)));
+        // Only the volumes remain of a pool that was deleted by hand.
+        let claims =
+            world.cluster.claims.values().filter(|claim| world.cluster.set_of(&claim.pool).is_none());
+        let abandoned = claims.filter(|claim| !claim.is_handed_over && !claim.is_deleting);
+        missed.extend(abandoned.map(|claim| (claim.pool.clone(), claim.ordinal as i32 + 1)));
+    }
+    if missed.is_empty() {
+        return false;
+    }
+    edit_manifest(world, "a person brings back peers that were left behind", |spec, _| {
+        for (pool, count) in missed {
+            if pool == sorcha_operator_plan::names::POOL {
+                spec.replicas = spec.replicas.max(count);
+            } else if let Some(there) = spec.pools.iter_mut().find(|there| there.name == pool) {
+                there.replicas = there.replicas.max(count);
+            } else {
+                spec.pools.push(Pool { name: pool, replicas: count, ..Pool::default() });
+            }
+        }
+    });
+    true
+}
+
+/// The removed pools that a message asks to restore, with their replicas.
+fn pools_to_restore(message: &str) -> Vec<(String, i32)> {
+    let asked_for = message.split("put pool ").skip(1).filter_map(|rest| {
+        let (pool, rest) = rest.split_once(" back with replicas: ")?;
+        let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
+        Some((pool.to_owned(), rest[..end].parse().ok()?))
+    });
+    asked_for.collect()
+}
