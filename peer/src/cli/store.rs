@@ -33,7 +33,7 @@ pub(super) fn show_stats(directory: &Path, format: Format, console: &mut Console
     if format != Format::Table {
         return console.value(format, &report);
     }
-    let StatsReport { transactions, position, incarnation, layout, certificates, records, .. } = report;
+    let StatsReport { transactions, position, incarnation, certificates, records, .. } = report;
     let span = match report.oldest_unix_ms {
         0 => String::new(),
         oldest => format!("{} to {}", text::second(oldest), text::second(report.newest_unix_ms)),
@@ -58,7 +58,7 @@ pub(super) fn show_stats(directory: &Path, format: Format, console: &mut Console
         count => format!("{count}, whose origins may not write to their registers"),
     };
     let lines = [
-        ("file", format!("{}, layout {layout}", report.file.display())),
+        ("file", format!("{}, layout {}", report.file.display(), report.format)),
         ("on disk", text::bytes(report.bytes)),
         ("transactions", format!("{transactions}, which take {}", text::bytes(report.live_bytes))),
         ("private", private),

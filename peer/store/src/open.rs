@@ -171,7 +171,7 @@ pub(super) fn read_format(database: &Database, file: &Path) -> Result<u64, OpenE
             Err(OpenError::Foreign { file: file.to_owned(), detail })
         }
         found if found > FORMAT => Err(OpenError::Unusable(format!(
-            "the store {} has layout {found}, this program reads layouts up to {FORMAT}: run the newer sorcha-peer that wrote it, or start with an empty state directory",
+            "the store {} has format {found}, this program reads formats up to {FORMAT}: run the newer sorcha-peer that wrote it, or start with an empty state directory",
             file.display()
         ))),
         found if found < FORMAT_MIN => Err(OpenError::Unusable(format!(
@@ -204,7 +204,7 @@ fn migrate(database: &Database, format: u64, file: &Path) -> Result<(), DbError>
     declarations::create_tables(&txn)?;
     txn.commit()?;
     let (file, seconds) = (file.display(), started.elapsed().as_secs_f64());
-    tracing::info!("{file} was migrated from layout {format} to layout {FORMAT} in {seconds:.1} s");
+    tracing::info!("{file} was migrated from format {format} to format {FORMAT} in {seconds:.1} s");
     Ok(())
 }
 

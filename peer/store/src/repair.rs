@@ -55,7 +55,7 @@ pub fn repair(directory: &Path) -> Result<RepairReport, OpenError> {
         Ok(old) => match read_format(&old, file) {
             Ok(_) => Some(old),
             Err(OpenError::Damaged { detail, .. }) => {
-                repair.notes.push(format!("the layout of the database cannot be read: {detail}"));
+                repair.notes.push(format!("the format of the database cannot be read: {detail}"));
                 None
             }
             Err(refused) => return Err(refused),

@@ -166,7 +166,8 @@ pub struct StatsReport {
     /// The database.
     pub file: PathBuf,
     /// The version of its format.
-    pub layout: u64,
+    #[serde(rename = "layout")]
+    pub format: u64,
     /// Bytes of the file.
     pub bytes: u64,
     /// Bytes that the transactions take in the file, with an estimate for the indices.

@@ -16,7 +16,7 @@ pub(super) const FORMAT: u64 = 6;
 pub(super) const FORMAT_MIN: u64 = 3;
 /// The first format with private registers.
 pub(super) const REGISTERS_FORMAT: u64 = 4;
-/// In [`META`]: the format of the store.
+/// In [`META`]: the format of the store. Released programs read it under this key.
 pub(super) const META_FORMAT: &str = "schema";
 /// In [`META`]: incarnation of the last start.
 pub(super) const META_INCARNATION: &str = "incarnation";

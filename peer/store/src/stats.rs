@@ -25,7 +25,7 @@ pub fn read_stats(directory: &Path) -> Result<StatsReport, OpenError> {
     let format = read_format(&database, file)?;
     catch_panic(|| apply_journal_read_only(&database, file)).map_err(error)?;
     let report = catch_panic(|| read(&database.begin_read()?)).map_err(error)?;
-    Ok(StatsReport { file: file.clone(), layout: format, bytes: *bytes, ..report })
+    Ok(StatsReport { file: file.clone(), format, bytes: *bytes, ..report })
 }
 
 fn read(snapshot: &ReadTransaction) -> Result<StatsReport, DbError> {

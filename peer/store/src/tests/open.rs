@@ -68,8 +68,8 @@ fn a_store_of_a_newer_version_is_refused_unchanged() {
     drop(database);
     let before = std::fs::read(&file).expect("readable");
     let message = refused(directory.path());
-    assert!(message.contains("has layout 7, this program reads layouts up to 6: run the newer"), "{message}");
-    assert!(check(directory.path()).expect_err("refused").to_string().contains("has layout 7"));
+    assert!(message.contains("has format 7, this program reads formats up to 6: run the newer"), "{message}");
+    assert!(check(directory.path()).expect_err("refused").to_string().contains("has format 7"));
     let unchanged = std::fs::read(&file).expect("readable").len() == before.len();
     assert!(unchanged);
 }
