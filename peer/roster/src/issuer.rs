@@ -29,8 +29,8 @@ const TAKEOVER_DELAY: SignedDuration = SignedDuration::from_hours(48);
 const TAKEOVERS_MAX: usize = 5;
 /// Certificates begin this long before they are issued: a clock that is set to the wrong time zone is up to 14 hours off.
 const BACKDATED: SignedDuration = SignedDuration::from_hours(24);
-/// 2025-01-01, before this program existed. A clock that says less was never set.
-const CLOCK_MIN: Timestamp = Timestamp::constant(1_735_689_600, 0);
+/// 2025-01-01. Generations count the seconds since then, so none expresses an earlier time. Stored rosters depend on this value.
+const GENERATION_EPOCH: Timestamp = Timestamp::constant(1_735_689_600, 0);
 /// A removal's generation is at least this far above the known ones, so that it also outranks what an issuer of format 1, which counts in
 /// steps of one, has admitted meanwhile (guess).
 const REMOVAL_LEAD: u32 = 64;
@@ -47,10 +47,10 @@ pub struct Issuer {
 }
 
 impl Issuer {
-    /// A root for a new issuer.
+    /// A root for a new issuer. Fails for a time before `GENERATION_EPOCH`.
     pub fn generate_root(trust_domain: &str, now: Timestamp) -> Result<Authority, IssueError> {
-        if now < CLOCK_MIN {
-            return Err(IssueError::ClockBehind { now, earliest: CLOCK_MIN });
+        if now < GENERATION_EPOCH {
+            return Err(IssueError::ClockBehind { now, earliest: GENERATION_EPOCH });
         }
         Ok(Authority::generate(trust_domain, now - BACKDATED, ROOT_VALIDITY + BACKDATED)?)
     }
@@ -396,6 +396,6 @@ fn list_admission(
 fn next_generation(roster: &Roster, name: &str, lead: u32, now: Timestamp) -> u32 {
     let listed = roster.entries(name).map(|entry| entry.generation);
     let top = listed.chain(roster.histories().get(name).map(History::top_generation)).max().unwrap_or(0);
-    let seconds = (now.as_second() - CLOCK_MIN.as_second()).clamp(0, i32::MAX.into());
+    let seconds = (now.as_second() - GENERATION_EPOCH.as_second()).clamp(0, i32::MAX.into());
     top.saturating_add(lead).max(seconds as u32)
 }
