@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_is_described_with_a_sentence() {
+    fn every_field_has_a_description_that_ends_with_a_full_stop() {
         let mut count = 0;
         for part in ["spec", "status"] {
             let schema = &manifest_schema()["properties"][part];
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_says_its_default() {
+    fn every_optional_field_documents_its_default() {
         fields("spec", &spec_schema(), &mut |path, required, field| {
             let description = field["description"].as_str().unwrap_or_default().to_lowercase();
             assert!(required || description.contains("default"), "{path}: {description}");
@@ -176,15 +176,15 @@ mod tests {
                 Value::String(text) => text.clone(),
                 other => other.to_string(),
             };
-            let told = format!("default {}", default.to_lowercase());
-            let at = description.find(&told).map(|at| &description[at + told.len()..]);
+            let expected = format!("default {}", default.to_lowercase());
+            let at = description.find(&expected).map(|at| &description[at + expected.len()..]);
             let ends = at.is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_alphanumeric()));
             assert!(ends, "{path} has the default {default} and says: {description}");
         });
     }
 
     #[test]
-    fn every_number_says_its_unit() {
+    fn every_number_documents_its_unit() {
         /// What is counted.
         const COUNTED: [&str; 4] = ["peers", "links", "submissions", "transactions"];
         /// How durations are written.
@@ -192,15 +192,15 @@ mod tests {
         let mut count = 0;
         fields("spec", &spec_schema(), &mut |path, _, field| {
             let description = field["description"].as_str().unwrap_or_default();
-            let says = |words: &[&str]| words.iter().any(|word| description.contains(word));
+            let mentions = |words: &[&str]| words.iter().any(|word| description.contains(word));
             let is_time = field["pattern"].as_str().is_some_and(|pattern| pattern.contains("ms|"));
             let fits = if is_time {
-                says(&TIMES)
+                mentions(&TIMES)
             } else if field["x-kubernetes-int-or-string"] == true {
-                says(&["in bytes", "in cores"])
+                mentions(&["in bytes", "in cores"])
             } else if field["type"] == "integer" {
                 let most = field["maximum"].as_f64().unwrap_or_default();
-                says(&["in seconds"])
+                mentions(&["in seconds"])
                     || COUNTED.iter().any(|word| description.contains(&format!("to {most} {word}")))
             } else {
                 return;

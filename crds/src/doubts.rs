@@ -31,8 +31,8 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     for (index, pool) in spec.pools.iter().enumerate() {
         add(&format!("pools[{index}].hold"), pool.hold.as_deref().and_then(held_labels_warning));
     }
-    for (index, who) in spec.bans.iter().enumerate() {
-        add(&format!("bans[{index}]"), banned_name_warning(who));
+    for (index, target) in spec.bans.iter().enumerate() {
+        add(&format!("bans[{index}]"), banned_name_warning(target));
     }
     for (index, revoked) in spec.revoked.iter().enumerate() {
         add(&format!("revoked[{index}].peer"), revoked_name_warning(&revoked.peer));

@@ -48,7 +48,7 @@ fn the_full_example_sets_every_field_to_something_else_than_its_default() {
 }
 
 #[test]
-fn what_is_null_takes_its_default() {
+fn a_null_field_takes_its_default() {
     let network = load(&manifest("replicas:\nstorage:\n  size:\nsite: ~")).expect("null is left out");
     assert_eq!(network.spec, SorchaPeerNetworkSpec::default());
 }
@@ -70,7 +70,7 @@ fn whole_numbers_may_have_a_decimal_point_or_an_exponent() {
 }
 
 #[test]
-fn what_is_advised_for_a_word_that_yaml_takes_for_another_type_is_accepted() {
+fn a_boolean_or_number_in_a_text_field_is_accepted_once_quoted() {
     for (field, word) in [("site", "true"), ("site", "1.10"), ("networkId", "false")] {
         let refusal = load(&manifest(&format!("{field}: {word}"))).expect_err("no text").to_string();
         assert!(refusal.ends_with("this must be text: put it in quotes."), "{refusal}");
@@ -100,7 +100,7 @@ fn a_manifest_read_back_from_a_cluster_is_taken() {
 }
 
 #[test]
-fn a_text_that_is_no_manifest_is_refused_with_a_sentence() {
+fn a_text_that_is_no_manifest_is_refused_with_the_reason() {
     check("", "the manifest is empty; crds/examples/quickstart.yaml shows one.");
     check("# nothing\n", "the manifest is empty; crds/examples/quickstart.yaml shows one.");
     check(
@@ -171,7 +171,7 @@ fn to_texts(texts: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn usual_spellings_mean_what_they_say() {
+fn common_alternative_spellings_are_accepted() {
     let spec = "replicas: 3.0\npaused: yes\nsite: no\nlog: {level: off, format: JSON}\n\
         limits: {bodyBytesMax: 64 MB, cacheBytesMax: 64MiB, submitBytesMax: 1e9, linksMax: '7'}\n\
         discovery: {refreshInterval: 600, heartbeatInterval: 10 sec}";
@@ -232,7 +232,7 @@ fn a_text_beyond_the_bound_is_refused_unread() {
 }
 
 #[test]
-fn unknown_fields_are_refused_with_what_was_probably_meant() {
+fn unknown_fields_are_refused_with_a_suggestion() {
     check(&manifest("replica: 5"), "line 5: spec.replica: there is no such field; did you mean `replicas`?");
     check(
         &manifest("network_id: a"),

@@ -99,7 +99,7 @@ fn scaling_up_and_down_leaves_the_other_processes_alone() {
 }
 
 #[test]
-fn who_is_scaled_away_runs_until_peers_that_stay_hold_what_it_has() {
+fn a_removed_peer_runs_until_the_remaining_peers_hold_its_transactions() {
     let place = Place::new(5);
     let (mut supervisor, _) = place.start();
     let before = pids(&place.endpoints());
@@ -112,12 +112,12 @@ fn who_is_scaled_away_runs_until_peers_that_stay_hold_what_it_has() {
         assert_eq!((&waits["remaining"], &waits["reason"]), (&3.into(), &"cut off".into()), "{waits}");
     }
     for ordinal in [3, 4] {
-        let told = fs::read(place.folder(ordinal).join("drained")).expect("it was told to hand over");
-        let told = String::from_utf8_lossy(&told).into_owned();
+        let leaving = fs::read(place.folder(ordinal).join("drained")).expect("it was told to hand over");
+        let leaving = String::from_utf8_lossy(&leaving).into_owned();
         for leaver in ["trial-peers-3", "trial-peers-4"] {
-            assert!(told.contains(leaver), "peer {ordinal} is not told that {leaver} leaves: {told:?}");
+            assert!(leaving.contains(leaver), "peer {ordinal} is not told that {leaver} leaves: {leaving:?}");
         }
-        assert!(!told.contains("trial-peers-2"), "{told:?}");
+        assert!(!leaving.contains("trial-peers-2"), "{leaving:?}");
     }
     assert_eq!(running(&place.network()).len(), 5);
 
@@ -236,11 +236,11 @@ fn a_broken_manifest_is_explained_and_the_network_stays() {
     supervisor.wait_for("manifest-rejected", |_| true);
     place.write(usize::MAX, "");
     let rejected = supervisor.wait_for("manifest-rejected", |_| true);
-    let message = rejected["message"].as_str().expect("a sentence");
+    let message = rejected["message"].as_str().expect("a message");
     assert!(message.contains("network.yaml is not valid") && message.contains("replicas"), "{message}");
     fs::remove_file(place.manifest()).expect("removed");
     let rejected = supervisor.wait_for("manifest-rejected", |_| true);
-    assert!(rejected["message"].as_str().expect("a sentence").contains("cannot be read"), "{rejected}");
+    assert!(rejected["message"].as_str().expect("a message").contains("cannot be read"), "{rejected}");
     assert_eq!(place.endpoints(), before);
     place.write(2, "");
     supervisor.wait_for("manifest-accepted", |it| it["peers"] == 2);
@@ -269,7 +269,7 @@ fn another_name_in_the_manifest_does_not_take_over_the_network() {
     place.write_text(&text);
     let rejected = supervisor.wait_for("manifest-rejected", |_| true);
     assert!(
-        rejected["message"].as_str().expect("a sentence").contains("metadata.name is now other"),
+        rejected["message"].as_str().expect("a message").contains("metadata.name is now other"),
         "{rejected}"
     );
     supervisor.stop();
@@ -284,7 +284,7 @@ fn a_manifest_with_another_trust_domain_changes_no_file_of_a_peer() {
     place.write(1, "  tls:\n    trustDomain: other.example\n");
     let rejected = supervisor.wait_for("manifest-rejected", |_| true);
     assert!(
-        rejected["message"].as_str().expect("a sentence").contains("asks for other.example"),
+        rejected["message"].as_str().expect("a message").contains("asks for other.example"),
         "{rejected}"
     );
     assert_eq!(fs::read_to_string(&file).expect("read"), before);
@@ -445,7 +445,7 @@ fn a_second_interrupt_kills_at_once() {
 }
 
 #[test]
-fn bad_input_is_one_sentence_with_its_exit_code() {
+fn bad_input_gives_one_message_and_its_exit_code() {
     let place = Place::new(1);
     let (code, stderr) = place.run(&["--peer-binary", "/nowhere/sorcha-peer"]);
     assert_eq!(code, Some(2), "{stderr}");

@@ -147,11 +147,11 @@ fn describe_error(source: &WatchId, error: &watcher::Error) -> String {
              its ServiceAccount token or kubeconfig."
         ),
         Some(403) => {
-            let told = status.map(|status| status.message.as_str()).unwrap_or_default();
+            let message = status.map(|status| status.message.as_str()).unwrap_or_default();
             let place =
                 source.scope.as_ref().map_or("the cluster".to_owned(), |it| format!("namespace {it}"));
             format!(
-                "{kind} of {group} cannot be listed: the operator lacks the permission ({told}). Grant list and watch \
+                "{kind} of {group} cannot be listed: the operator lacks the permission ({message}). Grant list and watch \
                  on {kind} in {place}, as the chart does."
             )
         }

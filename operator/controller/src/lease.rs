@@ -88,7 +88,7 @@ impl LeaderElector {
     /// Waits until this replica holds the Lease. `report` is called after every attempt, with the error if there is one.
     pub(crate) async fn acquire(&self, report: impl Fn(Option<String>)) -> HeldLease {
         let mut seen: Option<ObservedRecord> = None;
-        let mut last_sentence = None;
+        let mut last_message = None;
         loop {
             let asked = Instant::now();
             match self.try_acquire(&mut seen).await {
@@ -98,12 +98,12 @@ impl LeaderElector {
                 }
                 Ok(None) => report(None),
                 Err(error) => {
-                    let sentence = self.sentence(&error);
-                    if last_sentence.as_ref() != Some(&sentence) {
-                        warn!("{sentence}");
+                    let message = self.error_message(&error);
+                    if last_message.as_ref() != Some(&message) {
+                        warn!("{message}");
                     }
-                    report(Some(sentence.clone()));
-                    last_sentence = Some(sentence);
+                    report(Some(message.clone()));
+                    last_message = Some(message);
                 }
             }
             tokio::time::sleep(jittered(POLL_INTERVAL)).await;
@@ -158,7 +158,7 @@ impl LeaderElector {
                     return;
                 }
                 Err(error) => {
-                    warn!("{}", self.sentence(&error));
+                    warn!("{}", self.error_message(&error));
                     wait = self.settings.retry_interval();
                 }
             }
@@ -202,7 +202,7 @@ impl LeaderElector {
         match self.update_if_held(&held.lease, release).await {
             Ok(Some(_)) => info!("the Lease is released"),
             Ok(None) => {}
-            Err(error) => warn!("{}", self.sentence(&error)),
+            Err(error) => warn!("{}", self.error_message(&error)),
         }
     }
 
@@ -237,7 +237,7 @@ impl LeaderElector {
         ask(format!("{verb} Lease {}", self.settings.name), within, request).await
     }
 
-    fn sentence(&self, error: &ApiError) -> String {
+    fn error_message(&self, error: &ApiError) -> String {
         let LeaseSettings { namespace, name, .. } = &self.settings;
         match error.code() {
             Some(403) => format!(

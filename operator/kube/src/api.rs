@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_what_was_tried() {
+    fn an_error_names_the_failed_request() {
         assert_eq!(answered(403, "no").to_string(), "apply StatefulSet a: no");
         assert_eq!(answered(503, "").to_string(), "apply StatefulSet a: the API server answers 503 Reason");
     }

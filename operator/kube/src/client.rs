@@ -269,16 +269,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_may_have_been_done_is_not_sent_again() {
+    async fn failed_requests_and_throttled_lease_requests_are_not_retried() {
         for other in [409, 500, 503] {
             assert_eq!(sent(&[other], 1, SECRET).await.2, 1, "only 429 says that nothing was done");
         }
         let lease = "/apis/coordination.k8s.io/v1/namespaces/a/leases/l";
-        assert_eq!(sent(&[429], 1, lease).await.2, 1, "who leads must not wait for long");
+        assert_eq!(sent(&[429], 1, lease).await.2, 1, "the leader must not wait for long");
     }
 
     #[test]
-    fn requests_are_counted_by_what_they_ask_for() {
+    fn requests_are_counted_by_verb_and_resource() {
         let of = |method: &str, uri: &str| {
             let request = Request::builder().method(method).uri(uri).body(Body::empty()).expect("a request");
             (verb(&request), resource(request.uri().path()))

@@ -42,8 +42,8 @@ pub async fn create(
     let root = trust.as_ref().and_then(|trust| trust["data"]["ca.crt"].as_str());
     let root = root.and_then(|pem| TrustBundle::from_pem(pem.as_bytes()).ok());
     let root = root.as_ref().and_then(|bundle| bundle.roots().next()).ok_or_else(|| {
-        let sentence = "has no certificate authority yet: `kubectl describe spn` says why";
-        Failure::Refused(format!("the network {place} {sentence}"))
+        let message = "has no certificate authority yet: `kubectl describe spn` says why";
+        Failure::Refused(format!("the network {place} {message}"))
     })?;
     let token = new_join_token(&network, peer, place, root.der())?;
     let secret = secret(&network, &token, expiry(validity, now));
@@ -54,8 +54,8 @@ pub async fn create(
 
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
-        let sentence = error.to_string();
-        if error.code().is_none() { Self::Unreachable(sentence) } else { Self::Refused(sentence) }
+        let message = error.to_string();
+        if error.code().is_none() { Self::Unreachable(message) } else { Self::Refused(message) }
     }
 }
 

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_told_with_its_field() {
+    fn an_unreadable_value_is_reported_with_its_field() {
         for (spec, field, value) in [
             (json!({"links": {"compression": "zstd"}}), "spec.links.compression", "zstd"),
             (json!({"replicas": "many"}), "spec.replicas", "many"),

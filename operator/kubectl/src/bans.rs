@@ -128,7 +128,7 @@ async fn ban_temporarily(
     duration: Duration,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let (mut told, mut failed) = (0, Vec::new());
+    let (mut accepted, mut failed) = (0, Vec::new());
     for (peer, connection) in cluster.all_peers().await? {
         if peer == who || is_meant(&connection, who).await {
             continue;
@@ -143,14 +143,17 @@ async fn ban_temporarily(
             client.answer(client.node().ban(request)).await
         };
         match asked.await {
-            Ok(_) => told += 1,
+            Ok(_) => accepted += 1,
             Err(failure) => failed.push(format!("{peer}: {failure}")),
         }
     }
     let until = text::second(text::now_unix_ms().saturating_add(duration.as_millis() as u64));
     let shown = escape::text(who);
-    if told > 0 {
-        writeln!(console.out, "{told} peers ban {shown} until {until}; a peer that starts later does not")?;
+    if accepted > 0 {
+        writeln!(
+            console.out,
+            "{accepted} peers ban {shown} until {until}; a peer that starts later does not"
+        )?;
     }
     if failed.is_empty() {
         return Ok(());

@@ -29,8 +29,8 @@ pub(super) async fn bundle(
     for (peer, _) in &peers {
         // The pod may have been deleted meanwhile.
         if let Some(pod) = cluster.call("reading a pod", pods.get_opt(peer)).await? {
-            let told = json!({ "name": peer, "nodeName": pod.spec.and_then(|spec| spec.node_name), "status": pod.status });
-            archive.add(&format!("{peer}/pod.yaml"), &yaml(&told)?)?;
+            let summary = json!({ "name": peer, "nodeName": pod.spec.and_then(|spec| spec.node_name), "status": pod.status });
+            archive.add(&format!("{peer}/pod.yaml"), &yaml(&summary)?)?;
         }
     }
     archive.add("events.txt", events(cluster, &network).await?.as_bytes())?;
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_hide_a_secret_is_left_out() {
+    fn fields_that_may_hold_secrets_are_left_out() {
         let network = json!({
             "metadata": {
                 "name": "a", "managedFields": [{}],

@@ -82,7 +82,7 @@ impl Cluster {
         match self.call("listing networks", networks.list(&ListParams::default())).await {
             Ok(found) => Ok(found.items),
             // The API server's response for an unknown kind.
-            Err(Failure::Refused(sentence)) if sentence.contains("404 page not found") => {
+            Err(Failure::Refused(message)) if message.contains("404 page not found") => {
                 Err(Failure::Refused(
                     "this cluster has no SorchaPeerNetworks: install the operator (docs/start/kubernetes.md), or choose another --context"
                         .to_owned(),
@@ -165,8 +165,8 @@ impl Cluster {
     /// The peer that `--peer` names, for commands that require this flag.
     pub(super) async fn required_peer(&self, verb: &str) -> Result<PeerConnection, Failure> {
         if self.global.peer.is_none() {
-            let sentence = format!("say which peer: `{} {verb} --peer NAME`", super::PROGRAM);
-            return Err(Failure::Usage(sentence));
+            let message = format!("say which peer: `{} {verb} --peer NAME`", super::PROGRAM);
+            return Err(Failure::Usage(message));
         }
         self.selected_peer().await
     }

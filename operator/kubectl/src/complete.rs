@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn kubectl_is_told_what_may_follow() {
+    fn completion_lists_the_possible_next_words() {
         let check = |words: &[&str], wanted: &str| {
             let found = proposed(words);
             assert!(found.contains(wanted), "{words:?}: {found}");

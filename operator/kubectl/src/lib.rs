@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_the_way_out() {
+    fn a_missing_kubeconfig_or_unknown_command_fails_with_advice() {
         let (code, _, err) = ran(&["status", "--kubeconfig", "/nowhere/config"]);
         assert_eq!(code, 2, "{err}");
         assert!(

@@ -44,8 +44,8 @@ async fn version(cluster: &Cluster, checks: &mut Checks) -> Result<(), Failure> 
         |text: &str| text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0_u32);
     let (major, minor) = (leading_number(&version.major), leading_number(&version.minor));
     if (major, minor) < (1, MINOR_MIN) {
-        let sentence = format!("{} is older than 1.{MINOR_MIN}: upgrade the cluster", version.git_version);
-        checks.fail("Kubernetes", sentence);
+        let message = format!("{} is older than 1.{MINOR_MIN}: upgrade the cluster", version.git_version);
+        checks.fail("Kubernetes", message);
     } else {
         checks.ok("Kubernetes", version.git_version);
     }

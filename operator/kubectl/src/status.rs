@@ -58,8 +58,8 @@ fn ready(status: &SorchaPeerNetworkStatus) -> (String, Tone, String) {
         Some(ready) if ready.status == "True" => ("yes".to_owned(), Tone::Good, ready.message.clone()),
         Some(ready) => ("no".to_owned(), Tone::Bad, format!("{}: {}", ready.reason, ready.message)),
         None => {
-            let sentence = "not reconciled yet: check that an operator is running and watches this namespace";
-            ("unknown".to_owned(), Tone::Warning, sentence.to_owned())
+            let message = "not reconciled yet: check that an operator is running and watches this namespace";
+            ("unknown".to_owned(), Tone::Warning, message.to_owned())
         }
     }
 }
@@ -81,7 +81,7 @@ async fn one(
     writeln!(console.out, "{:<13} {}", "network", escape::text(&name))?;
     writeln!(console.out, "{:<13} {state}: {}", "ready", escape::text(&message))?;
     writeln!(console.out, "{:<13} {} of {} ready", "peers", status.peers_ready, status.peers)?;
-    for (kind, told, usual) in [
+    for (kind, label, usual) in [
         ("Progressing", "changing", "False"),
         ("Degraded", "degraded", "False"),
         ("CertificatesReady", "certificates", "True"),
@@ -90,7 +90,7 @@ async fn one(
     ] {
         if let Some(condition) = status.condition(kind).filter(|condition| condition.status != usual) {
             let message = console.tone(Tone::Warning, &escape::text(&condition.message));
-            writeln!(console.out, "{told:<13} {message}")?;
+            writeln!(console.out, "{label:<13} {message}")?;
         }
     }
     if let Some(declared) = status.condition("RegistersDeclared") {

@@ -71,16 +71,16 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_peer_is_a_sentence_that_names_the_way_out() {
+    fn the_error_for_a_missing_peer_binary_names_the_flag() {
         let root = tempfile::tempdir().expect("a temporary directory");
         let own = root.path().join("sorcha-operator");
-        let sentence = find_peer(None, Some(&own), None).expect_err("nothing there").to_string();
+        let message = find_peer(None, Some(&own), None).expect_err("nothing there").to_string();
         let expected = format!("the program sorcha-peer is neither in {} nor on PATH", root.path().display());
-        assert!(sentence.starts_with(&expected), "{sentence}");
-        assert!(sentence.contains("--peer-binary"), "{sentence}");
+        assert!(message.starts_with(&expected), "{message}");
+        assert!(message.contains("--peer-binary"), "{message}");
 
         let named = root.path().join("nothing");
-        let sentence = find_peer(Some(&named), None, None).expect_err("nothing there").to_string();
-        assert_eq!(sentence, format!("--peer-binary {} is not an executable file", named.display()));
+        let message = find_peer(Some(&named), None, None).expect_err("nothing there").to_string();
+        assert_eq!(message, format!("--peer-binary {} is not an executable file", named.display()));
     }
 }

@@ -139,11 +139,11 @@ mod tests {
         let mode = fs::metadata(directory.join("ca.key")).expect("there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
 
-        let sentence =
+        let message =
             load_or_create_authority(&directory, "example.org", days(1)).expect_err("another").to_string();
         assert!(
-            sentence.contains("the trust domain sorcha.local, the manifest asks for example.org"),
-            "{sentence}"
+            message.contains("the trust domain sorcha.local, the manifest asks for example.org"),
+            "{message}"
         );
 
         fs::remove_file(directory.join("ca.crt")).expect("removed");

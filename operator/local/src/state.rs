@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_goes_where_flag_or_environment_say() {
+    fn the_state_directory_comes_from_the_flag_or_the_environment() {
         check_base(Some("target/sorcha"), Some("/x"), Some("/h"), Some("target/sorcha"));
         check_base(None, Some("/x"), Some("/h"), Some("/x/sorcha"));
         check_base(None, Some("relative"), Some("/h"), Some("/h/.local/state/sorcha"));

@@ -155,10 +155,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_ignored_is_said_once_for_each_group() {
+    fn each_group_of_ignored_fields_gets_one_notice() {
         let manifest = sorcha_crds::load(sorcha_crds::EVERYTHING).expect("the example is right");
         let fields: Vec<String> = notices(&manifest.spec).into_iter().map(|notice| notice.field).collect();
-        let told = [
+        let expected = [
             "spec.expose",
             "spec.image",
             "spec.monitoring",
@@ -176,7 +176,7 @@ mod tests {
             "spec.tls.retainAuthority",
             "spec.tls.rotateAuthorityAfter",
         ];
-        assert_eq!(fields, told);
+        assert_eq!(fields, expected);
         assert_eq!(notices(&SorchaPeerNetworkSpec::default()), []);
     }
 }

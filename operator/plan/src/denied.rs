@@ -19,9 +19,9 @@ pub fn text(network: &Validated) -> String {
     let spec = &network.spec;
     let uri = |peer: &str| uri_of(network, peer);
     let mut text = String::new();
-    for who in &spec.bans {
-        let who = if is_network(who) { who.clone() } else { uri(who) };
-        let _ = writeln!(text, "ban {who}");
+    for target in &spec.bans {
+        let target = if is_network(target) { target.clone() } else { uri(target) };
+        let _ = writeln!(text, "ban {target}");
     }
     for RevokedPeer { peer, issued_before } in &spec.revoked {
         let before = issued_before.as_deref().and_then(|time| parse_time(time).ok());
@@ -32,8 +32,8 @@ pub fn text(network: &Validated) -> String {
 }
 
 /// Whether an entry of `spec.bans` is read as an address or network. A mistyped one that is valid as the name of a peer is that name.
-fn is_network(who: &str) -> bool {
-    looks_like_address(who) && banned_name_warning(who).is_none()
+fn is_network(target: &str) -> bool {
+    looks_like_address(target) && banned_name_warning(target).is_none()
 }
 
 fn uri_of(network: &Validated, peer: &str) -> String {
@@ -42,7 +42,7 @@ fn uri_of(network: &Validated, peer: &str) -> String {
 
 /// URIs of the peers that are banned, or whose certificates are all revoked.
 pub(crate) fn peers(network: &Validated) -> BTreeSet<String> {
-    let banned = network.spec.bans.iter().filter(|who| !is_network(who));
+    let banned = network.spec.bans.iter().filter(|target| !is_network(target));
     let revoked = network.spec.revoked.iter().filter(|revoked| revoked.issued_before.is_none());
     banned.chain(revoked.map(|revoked| &revoked.peer)).map(|peer| uri_of(network, peer)).collect()
 }
@@ -61,11 +61,11 @@ pub(crate) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     let mut check = |path: String, message: Option<String>| {
         problems.extend(message.map(|message| Problem::new(path, message)));
     };
-    for (index, who) in spec.bans.iter().enumerate() {
-        let message = if is_network(who) {
-            who.parse::<IpNetwork>().err().map(|error| format!("{error}."))
+    for (index, target) in spec.bans.iter().enumerate() {
+        let message = if is_network(target) {
+            target.parse::<IpNetwork>().err().map(|error| format!("{error}."))
         } else {
-            not_a_peer(who)
+            not_a_peer(target)
         };
         check(format!("spec.bans[{index}]"), message);
     }

@@ -69,7 +69,7 @@ fn a_change_of_the_manifest_renders_anew_and_keeps_the_image() {
 }
 
 #[test]
-fn what_feeds_neither_template_nor_file_renders_nothing_anew() {
+fn a_field_outside_template_and_file_keeps_the_pinned_rendering() {
     let mut manifest = quickstart();
     let pinned = of_another_version(&manifest);
     manifest.spec.replicas = 9;
@@ -79,7 +79,7 @@ fn what_feeds_neither_template_nor_file_renders_nothing_anew() {
 }
 
 #[test]
-fn the_image_moves_when_the_manifest_says_so() {
+fn setting_or_removing_the_image_in_the_manifest_changes_it() {
     let mut manifest = quickstart();
     let (first, set, _) = rendered(&manifest, None, "sorcha-peer:1");
     assert_eq!(image(&set), "sorcha-peer:1");
@@ -105,7 +105,7 @@ fn fields(path: &str, schema: &Value, found: &mut Vec<String>) {
 
 /// Every field that changes template or file changes the digest of their inputs, and no other does.
 #[test]
-fn the_digest_tells_of_exactly_what_reaches_template_and_file() {
+fn the_digest_covers_exactly_the_fields_that_reach_template_and_file() {
     let mut base = quickstart();
     // Groups with a required address or name start with a value that differs from the example's.
     base.spec.traces = Some(Traces { collector: "http://another:4318".to_owned(), one_in: 1 });

@@ -21,8 +21,8 @@ fn pod(template: Value) -> Value {
 
 #[track_caller]
 fn refused(template: Value, wanted: &str) {
-    let told = validate(&with(template)).expect_err("it is wrong").to_string();
-    assert!(told.contains(wanted), "{wanted:?} is not in: {told}");
+    let message = validate(&with(template)).expect_err("it is wrong").to_string();
+    assert!(message.contains(wanted), "{wanted:?} is not in: {message}");
 }
 
 fn names(list: &Value) -> Vec<&str> {
@@ -78,7 +78,7 @@ fn fields_that_only_later_clusters_know_are_passed_on() {
 }
 
 #[test]
-fn what_is_not_its_to_say_is_refused_with_a_sentence() {
+fn a_field_that_the_operator_owns_is_refused_by_name() {
     let path = "spec.podTemplate";
     refused(json!({"spec": {"hostNetwork": true}}), &format!("{path}.spec.hostNetwork: is not allowed here"));
     refused(json!({"spec": {"nodeSelector": {"a": "b"}}}), "use placement.nodeSelector.");
@@ -110,7 +110,7 @@ fn what_is_not_its_to_say_is_refused_with_a_sentence() {
 }
 
 #[test]
-fn null_takes_away_what_the_operator_says() {
+fn null_removes_a_field_that_the_operator_sets() {
     let pod = pod(json!({"spec": {
         "securityContext": {"runAsUser": null, "runAsGroup": null, "fsGroup": null},
         "enableServiceLinks": null,

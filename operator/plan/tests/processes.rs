@@ -43,7 +43,7 @@ fn a_block_with_one_taken_port_is_passed_over() {
 }
 
 #[test]
-fn ports_given_earlier_are_kept_unless_somebody_else_has_them() {
+fn ports_given_earlier_are_kept_unless_they_are_taken() {
     let ports_assigned =
         vec![("quickstart-peers-0".to_owned(), ports(9000)), ("quickstart-peers-1".to_owned(), ports(7450))];
     let kept = ObservedMachine { ports_assigned: ports_assigned.clone(), ..machine() };
@@ -53,7 +53,7 @@ fn ports_given_earlier_are_kept_unless_somebody_else_has_them() {
 }
 
 #[test]
-fn a_plan_without_free_ports_says_which_peer_got_none() {
+fn a_plan_without_free_ports_names_the_peer_that_got_none() {
     let error = plan_processes(&network(10_000), &machine()).expect_err("65535 is the last port");
     assert_eq!(error, PlanError::NoPorts { peer: "quickstart-peers-2905".to_owned() });
     assert!(error.to_string().contains("Lower spec.replicas"), "{error}");
@@ -100,7 +100,7 @@ fn peers_begin_with_the_first_three_and_the_manifests_own() {
 }
 
 #[test]
-fn a_file_says_everything_that_the_manifest_says() {
+fn the_configuration_file_has_every_setting_of_the_manifest() {
     let manifest = load(EVERYTHING).expect("the example is right");
     let network = validate(&manifest).expect("the example is right");
     let plan = plan_processes(&network, &machine()).expect("ports are free");

@@ -108,7 +108,7 @@ fn the_manifest_opens_more_ports() {
 }
 
 #[test]
-fn services_keep_the_address_of_clients_where_the_manifest_says_so() {
+fn services_follow_the_external_traffic_policy_of_the_manifest() {
     let mut manifest = quickstart();
     let expose = |manifest: &mut SorchaPeerNetwork, policy, address: Option<&str>| {
         manifest.spec.expose = Some(sorcha_crds::Expose {

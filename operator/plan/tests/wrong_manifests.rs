@@ -178,7 +178,7 @@ fn durations_that_are_none_or_outside_their_range_are_refused() {
 }
 
 #[test]
-fn addresses_that_nobody_can_dial_are_refused() {
+fn addresses_that_cannot_be_dialled_are_refused() {
     let rule = "is not an address: write host:port with a port from 1 to 65535, such as peers.example.org:7450, \
                 192.0.2.1:7450 or [2001:db8::1]:7450.";
     for address in
@@ -201,7 +201,7 @@ fn addresses_that_nobody_can_dial_are_refused() {
 }
 
 #[test]
-fn words_that_are_not_what_they_name_are_refused() {
+fn malformed_text_values_are_refused() {
     check(
         "networkId: Main_Ledger",
         "spec.networkId: 'Main_Ledger' is not a DNS label: use lower-case letters, digits and hyphens, and begin and \
@@ -273,7 +273,7 @@ fn pools_that_do_not_fit_together_are_refused() {
 }
 
 #[test]
-fn what_has_no_effect_or_cannot_work_is_refused() {
+fn settings_that_have_no_effect_or_cannot_work_are_refused() {
     check(
         "expose: {type: NodePort, address: 'peer-{ordinal}.example:7450'}",
         "spec.expose.address: 'peer-{ordinal}.example:7450' becomes peer-0.example:7450 for peer 0, whose port is not \
@@ -330,9 +330,9 @@ fn a_mistyped_address_that_is_no_name_of_a_peer_is_refused() {
 }
 
 #[test]
-fn all_that_is_wrong_is_said_at_once() {
-    let told = refusal("Test", "replicas: -1, site: a b, shutdown: {deadline: 1ms}");
-    let fields: Vec<&str> = told.lines().filter_map(|line| line.split(": ").next()).collect();
+fn all_problems_are_reported_at_once() {
+    let message = refusal("Test", "replicas: -1, site: a b, shutdown: {deadline: 1ms}");
+    let fields: Vec<&str> = message.lines().filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(fields, ["metadata.name", "spec.replicas", "spec.shutdown.deadline", "spec.site"]);
 }
 

@@ -137,7 +137,7 @@ impl View {
 
 fn observed_pod(pod: &Pod, now_ms: i64) -> ObservedPod {
     let status = &pod.status;
-    let is_told =
+    let is_visible =
         |trouble: &&FailureReason| trouble.reason != FAILED_MOUNT || now_ms - pod.created_ms > STARTING_MS;
     ObservedPod {
         name: pod.name.clone(),
@@ -156,7 +156,7 @@ fn observed_pod(pod: &Pod, now_ms: i64) -> ObservedPod {
         has_served: status.is_started || status.restarts > 0,
         image: Some(pod.image.clone()),
         address: pod.node.map(|_| [10, 0, 0, 1].into()),
-        trouble: status.trouble.as_ref().filter(is_told).cloned(),
+        trouble: status.trouble.as_ref().filter(is_visible).cloned(),
         ..ObservedPod::default()
     }
 }

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_fill_what_the_manifest_leaves_open() {
+    fn arguments_fill_the_fields_that_the_manifest_omits() {
         let rendered = |manifest: &str, args: &RenderArgs| rendered(manifest, args).map(|it| it.objects);
         let text =
             rendered(sorcha_crds::QUICKSTART, &args(Some("ledger"), Some("a/b:1"))).expect("all is well");
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_input_is_refused_with_sentences() {
+    fn wrong_input_is_refused_with_the_reason() {
         assert_eq!(
             refusal(&sorcha_crds::QUICKSTART.replace("replicas: 5", "replicas: -1"), &args(None, None)),
             "network.yaml is not a usable manifest.\n\

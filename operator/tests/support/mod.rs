@@ -187,8 +187,8 @@ impl Drop for Supervisor {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.seen.extend(self.events.try_iter());
-            let told: Vec<String> = self.seen.iter().map(ToString::to_string).collect();
-            let _ = writeln!(std::io::stderr(), "events so far:\n{}", told.join("\n"));
+            let lines: Vec<String> = self.seen.iter().map(ToString::to_string).collect();
+            let _ = writeln!(std::io::stderr(), "events so far:\n{}", lines.join("\n"));
         }
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -264,8 +264,8 @@ mod tests {
         let field = |change: fn(&mut Value, &mut Value)| differs(change).expect("it differs");
         assert_eq!(field(|_, live| set(live, "/spec/replicas", json!(2))), "spec.replicas");
         let memory = format!("{CONTAINER}/resources/requests/memory");
-        let told = differs(|_, live| set(live, &memory, json!("2Gi"))).expect("it differs");
-        assert!(told.ends_with("resources.requests.memory"), "{told}");
+        let path = differs(|_, live| set(live, &memory, json!("2Gi"))).expect("it differs");
+        assert!(path.ends_with("resources.requests.memory"), "{path}");
         // An environment variable is compared as text, not as a Quantity.
         let value = format!("{CONTAINER}/env/0/value");
         assert!(differs(|_, live| set(live, &value, json!("1Gi"))).is_some());
@@ -283,14 +283,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_wanted_any_more_is_a_difference() {
+    fn a_field_removed_from_the_plan_is_a_difference() {
         assert!(differs(|wanted, _| set(wanted, &format!("{CONTAINER}/env"), json!([]))).is_some());
         assert!(differs(|wanted, _| set(wanted, "/metadata/labels", json!({}))).is_some());
         assert!(differs(|wanted, _| set(wanted, "/spec/volumeClaimTemplates", json!([]))).is_some());
     }
 
     #[test]
-    fn a_new_wish_is_a_difference_and_so_is_a_field_that_somebody_took() {
+    fn a_newly_planned_field_or_lost_field_ownership_is_a_difference() {
         let port = json!([{"containerPort": 7450}, {"containerPort": 7451}]);
         assert!(differs(|wanted, _| set(wanted, &format!("{CONTAINER}/ports"), port)).is_some());
         let taken = json!({"f:other": {}});
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_tells_wishes_apart_and_is_kept_on_the_object() {
+    fn the_digest_changes_with_the_planned_object_and_is_stored_in_an_annotation() {
         let (one, mut other) = (wanted(), wanted());
         assert_eq!(digest(&one), digest(&wanted()));
         set(&mut other, "/spec/replicas", json!(4));

@@ -84,12 +84,12 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
             authority.trust_domain()
         ));
     }
-    let says = describe(authority.certificate()).map_err(|error| format!("{error}."))?;
-    if now >= says.not_after {
-        return Err(format!("its root expired at {:.0}.", says.not_after));
+    let details = describe(authority.certificate()).map_err(|error| format!("{error}."))?;
+    if now >= details.not_after {
+        return Err(format!("its root expired at {:.0}.", details.not_after));
     }
-    if now < says.not_before {
-        return Err(format!("its root is not valid before {:.0}: look at the clocks.", says.not_before));
+    if now < details.not_before {
+        return Err(format!("its root is not valid before {:.0}: look at the clocks.", details.not_before));
     }
     let mut bundle = authority.certificate_pem().to_owned();
     let mut change = RootChange::None;
@@ -107,8 +107,8 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
         bundle,
         retired: roots(stored, RETIRED)?.iter().map(|root| certificate_to_pem(root)).collect(),
         root: hex::encode(Sha256::digest(authority.certificate())),
-        not_before_unix_ms: says.not_before.as_millisecond(),
-        not_after_unix_ms: says.not_after.as_millisecond(),
+        not_before_unix_ms: details.not_before.as_millisecond(),
+        not_after_unix_ms: details.not_after.as_millisecond(),
         is_own: is_own(&stored.metadata),
         change,
         answered_request: annotation(ANSWERED_REQUEST).cloned().unwrap_or_default(),

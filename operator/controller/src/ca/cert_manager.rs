@@ -191,7 +191,7 @@ fn answer(status: &Value) -> Answer {
     let of = |kind: &str| {
         conditions().find(|condition| condition["type"] == kind && condition["status"] == "True")
     };
-    let said = |condition: &Value| {
+    let message_of = |condition: &Value| {
         let message = condition["message"].as_str().unwrap_or_default().trim();
         if message.is_empty() {
             "it gives no reason.".to_owned()
@@ -202,11 +202,11 @@ fn answer(status: &Value) -> Answer {
     let ready = conditions().find(|condition| condition["type"] == "Ready");
     let refused = of("Denied").or_else(|| of("InvalidRequest"));
     match (refused, ready) {
-        (Some(refused), _) => Answer::Refused(format!("it was refused: {}", said(refused))),
+        (Some(refused), _) => Answer::Refused(format!("it was refused: {}", message_of(refused))),
         (_, Some(ready)) if ready["reason"] == "Failed" => {
-            Answer::Refused(format!("it has failed: {}", said(ready)))
+            Answer::Refused(format!("it has failed: {}", message_of(ready)))
         }
-        (_, Some(ready)) => Answer::Pending(format!("it is not signed yet: {}", said(ready))),
+        (_, Some(ready)) => Answer::Pending(format!("it is not signed yet: {}", message_of(ready))),
         _ => Answer::Pending(
             "it has no answer yet: is cert-manager running, and is the request approved?".to_owned(),
         ),

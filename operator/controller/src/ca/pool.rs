@@ -114,15 +114,15 @@ fn check_certificate(
     let unusable = ObservedCertificate { not_before_unix_ms: 0, not_after_unix_ms: 0, is_usable: false };
     let Some(chain) = certificates_from_pem(certificate).ok() else { return unusable };
     let Some((leaf, intermediates)) = chain.split_first() else { return unusable };
-    let Ok(says) = describe(leaf) else { return unusable };
+    let Ok(details) = describe(leaf) else { return unusable };
     // The planner checks expiry, so verify the certificate as of the start of its validity.
     let fits = || {
-        let found = roots?.check_leaf(leaf, intermediates, says.not_before).ok()?;
+        let found = roots?.check_leaf(leaf, intermediates, details.not_before).ok()?;
         Some(found.as_str() == uri && SigningKey::from_pem(key).ok()?.is_of(leaf).ok()?)
     };
     ObservedCertificate {
-        not_before_unix_ms: says.not_before.as_millisecond(),
-        not_after_unix_ms: says.not_after.as_millisecond(),
+        not_before_unix_ms: details.not_before.as_millisecond(),
+        not_after_unix_ms: details.not_after.as_millisecond(),
         is_usable: fits().unwrap_or(false),
     }
 }

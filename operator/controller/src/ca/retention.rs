@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_authority_stays_or_goes_as_the_manifest_says_now() {
+    async fn the_owner_of_the_authority_follows_the_current_retention_setting() {
         let (server, authorities) = with_peers(&["ledger-peers-0"]).await;
         let goes = AuthorityPlan { is_deleted_with_network: true, ..keep() };
         assert_eq!((settle(&server, &authorities, &keep()).await, owner_uids(&server)), (0, Vec::new()));

@@ -206,8 +206,8 @@ async fn an_authority_is_made_once_and_every_peer_gets_a_certificate_that_fits()
         let seen = &observed.certificates[peer];
         assert!(seen.is_usable && seen.not_after_unix_ms == day(30).as_millisecond(), "{peer}: {seen:?}");
         let certificate = ByteText::of(&values(&server, SECRET)[&format!("{peer}.crt")]).0;
-        let says = describe(&certificates_from_pem(certificate.as_bytes()).unwrap()[0]).unwrap();
-        assert_eq!(says.dns_names, [format!("{peer}.ledger-peers.default.svc")]);
+        let details = describe(&certificates_from_pem(certificate.as_bytes()).unwrap()[0]).unwrap();
+        assert_eq!(details.dns_names, [format!("{peer}.ledger-peers.default.svc")]);
     }
 }
 
@@ -255,7 +255,7 @@ async fn scaling_keeps_the_keys_that_stay_and_drops_those_that_go() {
 }
 
 #[tokio::test]
-async fn what_does_not_belong_to_its_peer_does_not_fit() {
+async fn a_certificate_of_another_peer_or_with_a_broken_key_is_unusable() {
     let (server, authorities) = with_peers(&["ledger-peers-0", "ledger-peers-1", "ledger-peers-2"]).await;
     {
         let mut server = server.lock().unwrap();
@@ -335,7 +335,7 @@ async fn a_root_is_changed_in_turns_and_a_stale_operator_issues_nothing_of_the_o
 }
 
 #[tokio::test]
-async fn roots_of_others_are_trusted_and_what_is_none_is_refused() {
+async fn a_federated_root_is_trusted_and_an_invalid_one_is_refused() {
     let (server, authorities) = with_peers(&["ledger-peers-0"]).await;
     let other = Authority::generate("elsewhere.org", day(0), ROOT_VALIDITY).unwrap();
     let with =
@@ -364,7 +364,7 @@ fn put_authority(server: &Shared, authority: &Authority) {
 }
 
 #[tokio::test]
-async fn a_root_that_somebody_brought_is_adopted_and_one_that_cannot_sign_is_named_and_left_alone() {
+async fn a_user_provided_root_is_adopted_and_one_that_cannot_sign_is_reported_and_left_alone() {
     let server = Shared::default();
     let authorities = Authorities::new(client(&server));
     let own = Authority::generate("example.org", day(0), ROOT_VALIDITY).unwrap();
@@ -412,7 +412,7 @@ async fn a_root_that_somebody_brought_is_adopted_and_one_that_cannot_sign_is_nam
 }
 
 #[tokio::test]
-async fn a_secret_that_is_somebody_elses_or_has_changed_is_not_written() {
+async fn a_foreign_or_changed_secret_is_not_written() {
     let (server, authorities) = with_peers(&["ledger-peers-0"]).await;
     let plan = || [pool(&["ledger-peers-0", "ledger-peers-1"], &["ledger-peers-1"])];
     let secret = server.lock().unwrap().secrets[SECRET].clone();

@@ -65,8 +65,8 @@ async fn review(client: &Client, token: &str) -> Result<TokenPod, Refusal> {
     let name = user.username.unwrap_or_default();
     let namespace = name.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split(':').next());
     let extra = user.extra.unwrap_or_default();
-    let said = |key: &str| extra.get(&format!("authentication.kubernetes.io/{key}"))?.first().cloned();
-    let pod = namespace.zip(said("pod-name")).zip(said("pod-uid"));
+    let extra_value = |key: &str| extra.get(&format!("authentication.kubernetes.io/{key}"))?.first().cloned();
+    let pod = namespace.zip(extra_value("pod-name")).zip(extra_value("pod-uid"));
     let ((namespace, name), uid) = pod.ok_or(Refusal::NotOfAPod)?;
     Ok(TokenPod { namespace: namespace.to_owned(), name, uid })
 }

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_of_events_in_either_form_is_told() {
+    fn the_newest_event_is_chosen_in_either_timestamp_format() {
         let json = r#"{"items": [
             {"reason": "FailedCreate", "message": "old", "lastTimestamp": "2026-01-01T00:00:01Z"},
             {"reason": "FailedCreate", "message": "new", "eventTime": "2026-01-01T00:00:02.000000Z",
@@ -191,7 +191,7 @@ mod tests {
         };
         let made = r#"{"reason": "SuccessfulCreate", "message": "m", "firstTimestamp": "2026-01-01T00:00:40Z", "lastTimestamp": "2026-01-01T00:00:40Z"}"#;
         let now: Timestamp = "2026-01-01T00:01:00Z".parse().expect("a time");
-        let told = |items: &[&str]| {
+        let lasting_reason = |items: &[&str]| {
             let events = format!(r#"{{"items": [{}]}}"#, items.join(","));
             let events: Events = serde_json::from_str(&events).expect("events");
             lasting(events, &SET_REASONS, now.as_millisecond()).map(|trouble| trouble.reason)
@@ -199,15 +199,19 @@ mod tests {
         let old = failed("2026-01-01T00:00:00Z", "2026-01-01T00:00:30Z");
         let again = failed("2026-01-01T00:00:00Z", "2026-01-01T00:00:50Z");
         let just_now = failed("2026-01-01T00:00:58Z", "2026-01-01T00:00:58Z");
-        assert_eq!(told(&[&old]).as_deref(), Some("FailedCreate"), "nothing else has happened since");
-        assert_eq!(told(&[&old, made]), None, "it got on since");
-        assert_eq!(told(&[made, &again]).as_deref(), Some("FailedCreate"), "it fails again");
-        assert_eq!(told(&[made, &just_now]), None, "a race of a second");
         assert_eq!(
-            told(&[&old, &just_now]).as_deref(),
+            lasting_reason(&[&old]).as_deref(),
+            Some("FailedCreate"),
+            "nothing else has happened since"
+        );
+        assert_eq!(lasting_reason(&[&old, made]), None, "it got on since");
+        assert_eq!(lasting_reason(&[made, &again]).as_deref(), Some("FailedCreate"), "it fails again");
+        assert_eq!(lasting_reason(&[made, &just_now]), None, "a race of a second");
+        assert_eq!(
+            lasting_reason(&[&old, &just_now]).as_deref(),
             Some("FailedCreate"),
             "each attempt has its own Event"
         );
-        assert_eq!(told(&[]), None);
+        assert_eq!(lasting_reason(&[]), None);
     }
 }

@@ -233,8 +233,8 @@ fn container_failure(container: &ContainerStatus) -> Option<FailureReason> {
     if reason == CRASHES {
         // The kubelet's message has a time that changes with each attempt.
         message.push_str(" ends soon after each start");
-    } else if let Some(told) = waiting.and_then(|waiting| waiting.message.as_ref()) {
-        message = format!("{message}: {told}");
+    } else if let Some(detail) = waiting.and_then(|waiting| waiting.message.as_ref()) {
+        message = format!("{message}: {detail}");
     }
     if let Some(last) = last_end(container) {
         let how = last.reason.as_deref().unwrap_or("ended");
@@ -361,8 +361,8 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_loop_tells_its_last_words_also_between_two_crashes() {
-        let told = |started: bool, restarts: u32, state: &Value, last: &Value| {
+    fn a_crash_loop_is_reported_with_its_termination_message_also_between_crashes() {
+        let trouble_of = |started: bool, restarts: u32, state: &Value, last: &Value| {
             let container = json!({"name": "peer", "started": started, "restartCount": restarts, "state": state, "lastState": last});
             observed(&json!({"containerStatuses": [container]})).trouble
         };
@@ -376,19 +376,19 @@ mod tests {
             json!({"waiting": {"reason": "CrashLoopBackOff", "message": "back-off 40s"}}),
             json!({"running": {}}),
         );
-        let crashes = told(false, 4, &waits, &end(0)).expect("it crashes");
+        let crashes = trouble_of(false, 4, &waits, &end(0)).expect("it crashes");
         assert_eq!(crashes.reason, "CrashLoopBackOff");
         assert_eq!(
             crashes.message,
             "container peer ends soon after each start (last: Error, exit code 2): error: no certificate"
         );
-        assert_eq!(told(false, 5, &runs, &end(0)).as_ref(), Some(&crashes), "it runs for a moment");
-        assert_eq!(told(false, 5, &end(0), &end(0)).as_ref(), Some(&crashes), "it has just ended");
-        assert_eq!(told(true, 5, &runs, &end(0)), None, "it serves");
-        assert_eq!(told(false, 1, &runs, &end(0)), None, "it has crashed once");
-        assert_eq!(told(false, 5, &runs, &end(20)), None, "it has run for long");
+        assert_eq!(trouble_of(false, 5, &runs, &end(0)).as_ref(), Some(&crashes), "it runs for a moment");
+        assert_eq!(trouble_of(false, 5, &end(0), &end(0)).as_ref(), Some(&crashes), "it has just ended");
+        assert_eq!(trouble_of(true, 5, &runs, &end(0)), None, "it serves");
+        assert_eq!(trouble_of(false, 1, &runs, &end(0)), None, "it has crashed once");
+        assert_eq!(trouble_of(false, 5, &runs, &end(20)), None, "it has run for long");
         let done = json!({"terminated": {"reason": "Completed", "exitCode": 0}});
-        assert_eq!(told(false, 3, &done, &end(0)), None, "a container that prepares the pod is done");
+        assert_eq!(trouble_of(false, 3, &done, &end(0)), None, "a container that prepares the pod is done");
     }
 
     #[test]

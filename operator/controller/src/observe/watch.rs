@@ -277,11 +277,11 @@ mod tests {
 
     /// Total time without a watch, if the watch fails `times` times, each time after running for `stands`.
     async fn blind(stands: Duration, times: u32) -> Duration {
-        let nobody = tower::service_fn(|_: http::Request<kube::client::Body>| async {
-            Err::<http::Response<kube::client::Body>, _>(std::io::Error::other("nobody is asked"))
+        let failing_service = tower::service_fn(|_: http::Request<kube::client::Body>| async {
+            Err::<http::Response<kube::client::Body>, _>(std::io::Error::other("this test sends no request"))
         });
         let watches = Watches {
-            client: Client::new(nobody, "default"),
+            client: Client::new(failing_service, "default"),
             cache: Arc::default(),
             started: Arc::default(),
             queue: Arc::default(),
@@ -363,13 +363,13 @@ mod tests {
             event(manifest("many", 6, serde_json::json!({"replicas": "many"}))),
             event(manifest("three", 7, serde_json::json!({"replicas": 3}))),
         ];
-        let told = |name: &str, field: Option<&str>| (name.to_owned(), field.map(str::to_owned));
+        let entry = |name: &str, field: Option<&str>| (name.to_owned(), field.map(str::to_owned));
         let wanted = [
-            told("many", Some("spec.replicas")),
-            told("one", None),
-            told("packed", Some("spec.links.compression")),
-            told("three", None),
-            told("two", None),
+            entry("many", Some("spec.replicas")),
+            entry("one", None),
+            entry("packed", Some("spec.links.compression")),
+            entry("three", None),
+            entry("two", None),
         ];
         assert_eq!(watched(list, events).await, wanted);
     }

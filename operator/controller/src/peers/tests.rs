@@ -206,7 +206,7 @@ async fn a_peer_under_another_name_is_not_asked() {
 }
 
 #[tokio::test]
-async fn what_a_peer_says_comes_as_one_line() {
+async fn a_refusal_or_a_wrong_name_from_a_peer_becomes_a_one_line_error() {
     let (peers, scope, address, _) = setup("ledger-peers-0", Behaviour::Refuses).await;
     let error = peers.reload(&scope, &address, "").await.unwrap_err().to_string();
     assert_eq!(error, "ledger-peers-0 refuses: tls.key is not usable");
@@ -216,7 +216,7 @@ async fn what_a_peer_says_comes_as_one_line() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_a_sentence_within_seconds() {
+async fn an_address_without_a_peer_is_unreachable_within_seconds() {
     let (peers, scope, mut address, _) = setup("ledger-peers-0", Behaviour::Answers).await;
     address.address = IpAddr::V4(Ipv4Addr::new(127, 99, 99, 99));
     let started = Stopwatch::start();
@@ -226,7 +226,7 @@ async fn nobody_there_is_a_sentence_within_seconds() {
 }
 
 #[tokio::test]
-async fn who_does_not_trust_the_operator_says_so() {
+async fn a_peer_with_a_certificate_of_another_authority_is_refused() {
     let (theirs, ours) = (with_authority().await, with_authority().await);
     let peer = FakePeer { behaviour: Behaviour::Answers, connections: Arc::default() };
     let port = serve(&theirs, "ledger-peers-0", peer).await;
@@ -253,20 +253,20 @@ fn fits(text: &str) -> bool {
 
 proptest! {
     #[test]
-    fn whatever_a_peer_reports_fits_a_condition(said in prop::array::uniform5(text()), other: bool) {
+    fn any_text_in_a_report_is_made_short_and_printable(texts in prop::array::uniform5(text()), other: bool) {
         let peer = PeerAddress {
             pod: "peers-0".to_owned(),
             pod_uid: "1".to_owned(),
             uri: URI.to_owned(),
             address: [192, 0, 2, 7].into(),
         };
-        let [uri, software, state, store_fault, reload_fault] = said;
+        let [uri, software, state, store_fault, reload_fault] = texts;
         let uri = if other { uri } else { URI.to_owned() };
         let report = v1::PeerReport { uri, software, state, store_fault, reload_fault, ..v1::PeerReport::default() };
         match observed(&peer, &report) {
             Ok(seen) => {
-                let said = [Some(seen.software), Some(seen.state), seen.store_fault, seen.reload_fault];
-                prop_assert!(said.iter().flatten().all(|text| fits(text)), "{said:?}");
+                let texts = [Some(seen.software), Some(seen.state), seen.store_fault, seen.reload_fault];
+                prop_assert!(texts.iter().flatten().all(|text| fits(text)), "{texts:?}");
             }
             Err(PeerError::Broken { why, .. }) => {
                 prop_assert!(other && fits(why.trim_start_matches("it reports as ")), "{why}");

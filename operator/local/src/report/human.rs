@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_without_peers_says_how_to_get_some() {
+    fn a_network_without_peers_shows_how_to_add_some() {
         let ready = Event::Ready {
             network: "quickstart".into(),
             seconds: 0.0,

@@ -149,8 +149,8 @@ fn why_stuck(member: &Member<'_>, observed: &ObservedNetwork, deadline_ms: u64) 
         (None, Some(Ok(_))) => None,
         (_, answer) => is_late(pod.created_unix_ms).then(|| {
             let trouble = pod.trouble.as_ref().map(|trouble| &trouble.message);
-            let told = answer.as_ref().and_then(|answer| answer.as_ref().err());
-            let why = trouble.or(told).map_or("its pod is not ready", String::as_str);
+            let call_error = answer.as_ref().and_then(|answer| answer.as_ref().err());
+            let why = trouble.or(call_error).map_or("its pod is not ready", String::as_str);
             format!("peer {name} does not answer: {}", without_full_stop(why))
         }),
     }

@@ -197,8 +197,8 @@ impl<'a> Member<'a> {
 
     /// Whether the peer has finished a drain and has not restarted since. A restart ends the drain.
     pub(crate) fn is_drained(&self) -> bool {
-        let told = self.pod.and_then(|pod| pod.drain.as_ref()).is_some_and(|drain| drain.is_drained);
-        told && self.report().is_none_or(|report| report.state == "draining")
+        let has_finished = self.pod.and_then(|pod| pod.drain.as_ref()).is_some_and(|drain| drain.is_drained);
+        has_finished && self.report().is_none_or(|report| report.state == "draining")
     }
 
     /// Whether removing the peer loses no transaction: it has handed over, never held any, or the user has deleted its volume claim.

@@ -29,11 +29,11 @@ pub(super) fn find(network: &Validated, observed: &ObservedNetwork, members: &Me
     found.extend(observed.refused.iter().map(refused));
     for (pool, current) in &observed.pools {
         let lacks_pods = members.all.iter().any(|it| it.pool == pool && it.is_in_set && it.pod.is_none());
-        if let Some(told) = current.trouble.as_ref().filter(|_| lacks_pods) {
-            let (reason, remedy) = explain_controller(told);
+        if let Some(failure) = current.trouble.as_ref().filter(|_| lacks_pods) {
+            let (reason, remedy) = explain_controller(failure);
             let message = format!(
                 "Pods of pool {pool} are not created: {}. {remedy}",
-                without_full_stop(&told.message)
+                without_full_stop(&failure.message)
             );
             found.push(trouble(reason, message));
         }
@@ -69,7 +69,7 @@ fn trouble(reason: &str, message: String) -> Finding {
 fn refused(refused: &RefusedObject) -> Finding {
     let RefusedObject { object, reason, message } = refused;
     let quota = message.contains("exceeded quota");
-    let (told, remedy) = match (object.kind.as_str(), reason.as_str()) {
+    let (finding_reason, remedy) = match (object.kind.as_str(), reason.as_str()) {
         _ if quota => ("QuotaExceeded", "Raise the namespace's quota, or ask for less."),
         ("StatefulSet", "Invalid") => ("InvalidPodTemplate", "Correct podTemplate or placement of the pool."),
         (_, "Invalid") => ("ObjectInvalid", "Correct the manifest where the message names it."),
@@ -84,15 +84,15 @@ fn refused(refused: &RefusedObject) -> Finding {
         object.name,
         without_full_stop(message)
     );
-    trouble(told, message)
+    trouble(finding_reason, message)
 }
 
 /// Why a StatefulSet's controller creates no pods.
 fn explain_controller(failure: &FailureReason) -> (&str, &'static str) {
-    let says = |words: &str| failure.message.contains(words);
-    if says("exceeded quota") {
+    let mentions = |words: &str| failure.message.contains(words);
+    if mentions("exceeded quota") {
         ("QuotaExceeded", "Raise the namespace's quota, or ask for fewer or smaller peers.")
-    } else if says("PodSecurity") {
+    } else if mentions("PodSecurity") {
         ("PodSecurity", "Correct podTemplate so that it fits the namespace's Pod Security standard.")
     } else {
         (&failure.reason, "Fix what the message names; the operator tries again.")
@@ -105,11 +105,11 @@ fn find_pod_problems(members: &Members<'_>, now_unix_ms: i64) -> Vec<Finding> {
     for member in &members.all {
         let Some(pod) = member.pod.filter(|pod| !pod.is_ready && !pod.is_terminating) else { continue };
         let age = member.readiness_age_ms(now_unix_ms);
-        let (reason, told, remedy) = match &pod.trouble {
-            Some(told) if told.reason == "Unschedulable" && age < SCHEDULING_MS => continue,
-            Some(told) => {
-                let (reason, remedy) = explain_pod(told);
-                (reason, without_full_stop(&told.message), remedy)
+        let (reason, why, remedy) = match &pod.trouble {
+            Some(failure) if failure.reason == "Unschedulable" && age < SCHEDULING_MS => continue,
+            Some(failure) => {
+                let (reason, remedy) = explain_pod(failure);
+                (reason, without_full_stop(&failure.message), remedy)
             }
             None if age > STARTING_MS => {
                 let remedy = "Look at its logs: `kubectl logs POD -c peer`.";
@@ -117,17 +117,17 @@ fn find_pod_problems(members: &Members<'_>, now_unix_ms: i64) -> Vec<Finding> {
             }
             None => continue,
         };
-        by_reason.entry(reason).or_default().push((member, told, remedy));
+        by_reason.entry(reason).or_default().push((member, why, remedy));
     }
-    let told = by_reason.into_iter().map(|(reason, pods)| {
+    let findings = by_reason.into_iter().map(|(reason, pods)| {
         let (first, why, remedy) = &pods[0];
-        let who = match pods.len() {
+        let subject = match pods.len() {
             1 => format!("Peer {} does not run", first.name),
             count => format!("{} do not run, such as {}", count_peers(count), first.name),
         };
-        trouble(reason, format!("{who}: {why}. {}", remedy.replace("POD", &first.name)))
+        trouble(reason, format!("{subject}: {why}. {}", remedy.replace("POD", &first.name)))
     });
-    told.collect()
+    findings.collect()
 }
 
 fn explain_pod(failure: &FailureReason) -> (&str, &'static str) {
@@ -146,19 +146,19 @@ fn explain_pod(failure: &FailureReason) -> (&str, &'static str) {
 
 /// Reason and remedy for the scheduler's message (the `ErrReason...` texts of kube-scheduler's plugins), most specific first.
 fn unschedulable(message: &str) -> (&'static str, &'static str) {
-    let says = |words: &[&str]| words.iter().any(|words| message.contains(words));
+    let mentions = |words: &[&str]| words.iter().any(|words| message.contains(words));
     let make_room = "Make room on the nodes, or ask for less in resources and placement.";
-    if says(&["didn't match PersistentVolume's node affinity", "volume node affinity conflict"]) {
+    if mentions(&["didn't match PersistentVolume's node affinity", "volume node affinity conflict"]) {
         let remedy = "The peer's volume is on a node that accepts no pods now: bring that node back (`kubectl get nodes`, `kubectl \
                        uncordon NODE`). If the node is lost, so is the volume: delete the volume claim state-POD and the pod POD.";
         ("VolumeNodeAway", remedy)
-    } else if says(&["PersistentVolume", "volume"]) {
+    } else if mentions(&["PersistentVolume", "volume"]) {
         ("VolumeNotBound", "Give the cluster volumes that fit storage, or correct storage.className.")
-    } else if says(&["Insufficient", "Too many pods"]) {
+    } else if mentions(&["Insufficient", "Too many pods"]) {
         ("Unschedulable", make_room)
-    } else if says(&["were unschedulable"]) {
+    } else if mentions(&["were unschedulable"]) {
         ("Unschedulable", "Nodes are cordoned: uncordon them (`kubectl uncordon NODE`), or add others.")
-    } else if says(&["untolerated taint", "had taint"]) {
+    } else if mentions(&["untolerated taint", "had taint"]) {
         let remedy =
             "Bring back the nodes that are not ready, or tolerate their taints in placement.tolerations.";
         ("Unschedulable", remedy)
@@ -174,14 +174,14 @@ fn find_unconfirmed_deletions(members: &Members<'_>, now_unix_ms: i64) -> Option
     let late: Vec<&Member<'_>> = members.all.iter().filter(is_late).collect();
     let first = late.first()?;
     let node = first.pod.and_then(|pod| pod.node.as_deref()).unwrap_or("NODE");
-    let who = match late.len() {
+    let subject = match late.len() {
         1 => format!("The pod of peer {} was", first.name),
         count => format!("The pods of {}, such as {}, were", count_peers(count), first.name),
     };
     let message = format!(
-        "{who} deleted, and node {node} does not confirm that it has ended, so that it is not created again. Bring the node back. If it is \
-         off for good, tell Kubernetes: `kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`, or `kubectl \
-         delete pod {} --force`; do neither while the peer may still run there.",
+        "{subject} deleted, and node {node} does not confirm that it has ended, so that it is not created again. Bring the node back. If \
+         it is off for good, tell Kubernetes: `kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`, or \
+         `kubectl delete pod {} --force`; do neither while the peer may still run there.",
         first.name
     );
     Some(trouble("PodNeverEnds", message))

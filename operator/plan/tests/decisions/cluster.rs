@@ -43,7 +43,7 @@ pub(crate) struct Cluster {
     /// Pods that a rollout has replaced.
     pub(crate) replaced: Vec<String>,
     pub(crate) status: Option<SorchaPeerNetworkStatus>,
-    said: String,
+    history: String,
     pods_made: u32,
     start_ms: i64,
 }
@@ -53,7 +53,7 @@ impl Cluster {
     pub(crate) fn at_rest(manifest: SorchaPeerNetwork) -> Self {
         let mut cluster = Self::empty(manifest);
         cluster.run(12);
-        cluster.said.clear();
+        cluster.history.clear();
         cluster.start_ms = cluster.observed.now_unix_ms;
         cluster
     }
@@ -71,15 +71,16 @@ impl Cluster {
             faults: Faults::default(),
             replaced: Vec::new(),
             status: None,
-            said: String::new(),
+            history: String::new(),
             pods_made: 0,
             start_ms,
         }
     }
 
-    pub(crate) fn say(&mut self, what: &str) {
+    /// Adds a line to the transcript.
+    pub(crate) fn record(&mut self, line: &str) {
         let seconds = (self.observed.now_unix_ms - self.start_ms) / 1000;
-        writeln!(self.said, "{seconds:>5} s  {what}").expect("text takes text");
+        writeln!(self.history, "{seconds:>5} s  {line}").expect("writing to a String cannot fail");
     }
 
     /// The recorded history, followed by the current conditions.
@@ -88,12 +89,12 @@ impl Cluster {
         let now: Vec<String> = conditions
             .map(|it| format!("{}={} {}: {}", it.type_, it.status, it.reason, it.message))
             .collect();
-        format!("{}\n{}\n", self.said.trim_end(), now.join("\n"))
+        format!("{}\n{}\n", self.history.trim_end(), now.join("\n"))
     }
 
     pub(crate) fn condition(&self, type_: &str) -> (String, String) {
         let status = self.status.as_ref().expect("it was planned at least once");
-        let it = status.conditions.iter().find(|it| it.type_ == type_).expect("it is always told");
+        let it = status.conditions.iter().find(|it| it.type_ == type_).expect("the condition is always set");
         (it.status.clone(), it.reason.clone())
     }
 
@@ -117,7 +118,7 @@ impl Cluster {
         let after = status(&network, &plan, &self.observed, self.status.as_ref());
         for note in events(self.status.as_ref(), &after) {
             let mark = if note.is_warning { "!" } else { "-" };
-            self.say(&format!("{mark} {}: {}", note.reason, note.note));
+            self.record(&format!("{mark} {}: {}", note.reason, note.note));
         }
         self.status = Some(after);
         self.certify(&plan);
@@ -167,7 +168,7 @@ impl Cluster {
 
     /// Executes a rotation step. Roots are plain numbers here.
     fn rotate(&mut self, step: &RotationStep) {
-        self.say(&format!("  root: {step:?}"));
+        self.record(&format!("  root: {step:?}"));
         let RootSecret::Usable(authority) = &mut self.observed.authority.root else {
             panic!("a root that is not there")
         };
@@ -209,12 +210,12 @@ impl Cluster {
         let spec = &object["spec"];
         let pool =
             object["metadata"]["labels"]["sorcha.org/pool"].as_str().expect("it has a pool").to_owned();
-        let said: Vec<String> = {
+        let lines: Vec<String> = {
             let there = self.observed.pools.entry(pool.clone()).or_default();
-            let mut said = Vec::new();
+            let mut lines = Vec::new();
             let replicas = u32::try_from(spec["replicas"].as_u64().unwrap_or_default()).unwrap_or_default();
             if there.replicas != replicas {
-                said.push(format!("  pool {pool}: {} -> {replicas} pods", there.replicas));
+                lines.push(format!("  pool {pool}: {} -> {replicas} pods", there.replicas));
             }
             there.replicas = replicas;
             let stopped = object["metadata"]["annotations"]["sorcha.org/stopped-peers"].as_str();
@@ -224,7 +225,7 @@ impl Cluster {
             let revision = hex::encode(Sha256::digest(spec["template"].to_string()));
             let revision = revision[..6].to_owned();
             if there.update_revision.as_ref().is_some_and(|old| *old != revision) {
-                said.push(format!("  pool {pool}: the template changes"));
+                lines.push(format!("  pool {pool}: the template changes"));
             }
             there.update_revision = Some(revision);
             let rendered = object["metadata"]["annotations"]["sorcha.org/rendered"].as_str();
@@ -236,30 +237,30 @@ impl Cluster {
                 there.immutable["volumeClaimTemplates"][0]["status"] =
                     serde_json::json!({"phase": "Pending"});
             }
-            said
+            lines
         };
-        for line in said {
-            self.say(&line);
+        for line in lines {
+            self.record(&line);
         }
     }
 
     fn carry_out(&mut self, step: &Step) {
         match step {
             Step::RecreateSet { set, why, .. } => {
-                self.say(&format!("  {why}"));
+                self.record(&format!("  {why}"));
                 for (pool, there) in &mut self.observed.pools {
                     if set.ends_with(pool.as_str()) {
                         there.immutable = Value::Null;
                     }
                 }
             }
-            Step::ConfirmUnused { pod, .. } => self.say(&format!("  {pod} is looked at once more")),
+            Step::ConfirmUnused { pod, .. } => self.record(&format!("  {pod} is looked at once more")),
             Step::ConfirmGone { claim } => {
                 assert!(self.observed.claims.iter().all(|it| it.name != *claim), "{claim} is there");
             }
             Step::MarkClaim { claim, is_handed_over } => {
                 let is = if *is_handed_over { "is" } else { "is no longer" };
-                self.say(&format!("  claim {claim} {is} marked as handed over"));
+                self.record(&format!("  claim {claim} {is} marked as handed over"));
                 for it in self.observed.claims.iter_mut().filter(|it| it.name == *claim) {
                     it.is_handed_over = *is_handed_over;
                 }
@@ -270,30 +271,30 @@ impl Cluster {
                 }
             }
             Step::RemovePod { pod, why, .. } => {
-                self.say(&format!("  {why}"));
+                self.record(&format!("  {why}"));
                 self.delete_pod(pod);
             }
             Step::GrowClaim { claim, size } => {
-                self.say(&format!("  claim {claim} grows to {size}"));
+                self.record(&format!("  claim {claim} grows to {size}"));
                 for it in self.observed.claims.iter_mut().filter(|it| it.name == *claim) {
                     it.requested.clone_from(size);
                 }
             }
-            Step::Reload { peer, .. } => self.say(&format!("  {} takes its files again", peer.pod)),
+            Step::Reload { peer, .. } => self.record(&format!("  {} takes its files again", peer.pod)),
             Step::Drain { peer, leave, leaving } => self.drain(&peer.pod, *leave, leaving.len()),
             Step::Resume(peer) => {
-                self.say(&format!("  {} is told that it stays", peer.pod));
+                self.record(&format!("  {} is told that it stays", peer.pod));
                 if let Some(pod) = self.pod(&peer.pod) {
                     pod.drain = None;
                 }
             }
             Step::ReplacePod { pod, why, .. } => {
-                self.say(&format!("  {why}"));
+                self.record(&format!("  {why}"));
                 self.replaced.push(pod.clone());
                 self.delete_pod(pod);
             }
             Step::Prune(object) => {
-                self.say(&format!("  {} {} is deleted", object.kind, object.name));
+                self.record(&format!("  {} {} is deleted", object.kind, object.name));
                 self.observed.owned.retain(|it| it != object);
                 if let Some(pool) = object.name.strip_suffix("-tls") {
                     self.observed.authority.certificates.retain(|peer, _| !peer.starts_with(pool));
@@ -316,7 +317,7 @@ impl Cluster {
         it.drain = Some(ObservedDrain { since_unix_ms: since, is_leaving: leave, is_drained: done, reason });
         if began {
             let of = if leaving > 0 { format!(", {leaving} leave") } else { String::new() };
-            self.say(&format!("  {pod} is drained{of}"));
+            self.record(&format!("  {pod} is drained{of}"));
         }
     }
 
@@ -332,7 +333,7 @@ impl Cluster {
 
     /// `kubectl delete sts --cascade=orphan`.
     pub(crate) fn delete_set(&mut self, pool: &str) {
-        self.say(&format!("the StatefulSet of pool {pool} is deleted, and its pods stay"));
+        self.record(&format!("the StatefulSet of pool {pool} is deleted, and its pods stay"));
         let there = self.observed.pools.get_mut(pool).expect("it is there");
         let mut pods = std::mem::take(&mut there.pods);
         for pod in pods.values_mut() {

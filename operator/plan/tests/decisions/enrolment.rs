@@ -40,23 +40,23 @@ fn a_lost_authority_is_not_made_anew_under_peers_that_trust_it() {
     cluster.observed.authority.root = RootSecret::Absent;
     let plan = cluster.plan();
     assert!(!plan.authority.create);
-    let told = plan.findings.iter().find(|it| it.reason == "AuthorityMissing").expect("it is told");
-    assert!(told.message.contains("delete the ConfigMap net-trust"), "{}", told.message);
+    let finding = plan.findings.iter().find(|it| it.reason == "AuthorityMissing").expect("it is reported");
+    assert!(finding.message.contains("delete the ConfigMap net-trust"), "{}", finding.message);
 }
 
 #[test]
-fn a_root_changes_by_what_the_peers_say() {
+fn a_rotation_with_enrolment_advances_on_the_reports_of_the_peers() {
     let mut cluster = Cluster::at_rest(manifest(ENROL));
     let annotations = cluster.manifest.metadata.annotations.get_or_insert_default();
     annotations.insert(ANNOTATION_ROTATE.to_owned(), "1".to_owned());
     cluster.run(12);
-    let told = cluster.transcript();
+    let transcript = cluster.transcript();
     let RootSecret::Usable(authority) = &cluster.observed.authority.root else { panic!("it is there") };
-    assert_eq!((authority.root.as_str(), authority.bundle.as_str()), ("2", "2"), "{told}");
+    assert_eq!((authority.root.as_str(), authority.bundle.as_str()), ("2", "2"), "{transcript}");
 }
 
 #[test]
-fn an_operator_that_gives_no_certificates_says_so() {
+fn an_operator_with_enrolment_turned_off_reports_it() {
     let mut cluster = Cluster::empty(manifest(ENROL));
     cluster.observed.enrolment_server.clear();
     cluster.run(1);
@@ -64,7 +64,7 @@ fn an_operator_that_gives_no_certificates_says_so() {
 }
 
 #[test]
-fn where_the_manifest_says_nothing_peers_go_on_as_they_are() {
+fn an_unset_delivery_keeps_the_current_one() {
     const SILENT: &str = "replicas: 3";
     let is_secret = |cluster: &Cluster| !cluster.plan().certificates.is_empty();
     for (before, expected) in [(SECRET, true), (ENROL, false), (SILENT, false)] {
@@ -82,12 +82,16 @@ fn where_the_manifest_says_nothing_peers_go_on_as_they_are() {
 }
 
 #[test]
-fn a_peer_that_cannot_renew_is_told_of() {
+fn a_peer_that_cannot_renew_is_reported() {
     let mut cluster = Cluster::at_rest(manifest(ENROL));
     let pod = cluster.pod("net-peers-1").expect("it is there");
     let report = pod.peer.as_mut().expect("it was asked").as_mut().expect("it answers");
     report.reload_fault = Some("the certificate is not renewed, though it was revoked: no way".to_owned());
-    let told = cluster.plan().findings;
-    let told = told.iter().find(|it| it.reason == "NotRenewed").expect("it is told");
-    assert!(told.message.contains("net-peers-1") && told.message.contains("no way"), "{}", told.message);
+    let findings = cluster.plan().findings;
+    let finding = findings.iter().find(|it| it.reason == "NotRenewed").expect("it is reported");
+    assert!(
+        finding.message.contains("net-peers-1") && finding.message.contains("no way"),
+        "{}",
+        finding.message
+    );
 }

@@ -27,7 +27,7 @@ fn manifest(spec: &str) -> SorchaPeerNetwork {
 /// Replaces the spec of the cluster's manifest.
 fn change(cluster: &mut Cluster, spec: &str) {
     cluster.manifest.spec = manifest(spec).spec;
-    cluster.say(&format!("the manifest says: {}", spec.replace('\n', "; ")));
+    cluster.record(&format!("the manifest says: {}", spec.replace('\n', "; ")));
 }
 
 /// The operator holds the peers' keys.

@@ -38,7 +38,7 @@ fn volumes_whose_peers_handed_nothing_over_get_their_peers_back() {
 }
 
 #[test]
-fn volumes_that_were_handed_over_bring_nobody_back() {
+fn volumes_that_were_handed_over_bring_no_peer_back() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 5"));
     change(&mut cluster, "replicas: 3");
     cluster.run(4);
@@ -126,7 +126,7 @@ fn an_image_that_crashes_is_not_kept_for_a_set_that_is_made_again() {
 }
 
 #[test]
-fn volumes_of_a_pool_that_was_deleted_by_hand_are_told_of() {
+fn volumes_of_a_pool_that_was_deleted_by_hand_are_reported() {
     for gives_up in [false, true] {
         let mut cluster = Cluster::at_rest(manifest("replicas: 3\npools: [{name: more, replicas: 2}]"));
         change(&mut cluster, "replicas: 3");
@@ -148,7 +148,7 @@ fn volumes_of_a_pool_that_was_deleted_by_hand_are_told_of() {
 }
 
 #[test]
-fn a_pool_that_goes_does_not_say_how_the_others_get_certificates() {
+fn a_removed_pool_does_not_decide_how_other_pools_get_certificates() {
     const MORE: &str = "replicas: 3\ntls: {delivery: enrol}\npools: [{name: more, replicas: 2}]";
     let mut cluster = Cluster::at_rest(manifest(MORE));
     cluster.faults.clinging.extend(["net-more-0", "net-more-1"]);

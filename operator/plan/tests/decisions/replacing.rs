@@ -71,7 +71,7 @@ fn a_template_with_which_a_leaving_peer_does_not_start_is_given_to_no_other() {
 }
 
 #[test]
-fn nobody_is_replaced_while_a_peer_is_cut_off() {
+fn no_other_peer_is_replaced_while_one_is_cut_off() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     cluster.faults.apart.insert("net-peers-0");
     change(&mut cluster, "replicas: 3\nimage: sorcha-peer:2");
@@ -79,7 +79,7 @@ fn nobody_is_replaced_while_a_peer_is_cut_off() {
     assert_eq!(
         cluster.replaced,
         ["net-peers-0"],
-        "who lacks something anyway goes first, and does not come back"
+        "the peer without links is replaced first, and does not recover"
     );
     assert_eq!(cluster.condition("Degraded"), ("True".to_owned(), "RolloutStopped".to_owned()));
     assert_eq!(cluster.condition("Linked").0, "False");
@@ -103,7 +103,7 @@ fn silent_peers_are_not_replaced_though_the_cluster_calls_them_ready() {
 }
 
 #[test]
-fn a_rollout_that_a_silent_peer_stops_says_how_many_peers_are_done() {
+fn a_rollout_that_a_silent_peer_stops_reports_how_many_peers_are_done() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     change(&mut cluster, "replicas: 3\nimage: sorcha-peer:2");
     cluster.run(2);
@@ -117,7 +117,7 @@ fn a_rollout_that_a_silent_peer_stops_says_how_many_peers_are_done() {
 }
 
 #[test]
-fn a_single_peer_is_replaced_though_nobody_else_holds_what_it_holds() {
+fn a_single_peer_is_replaced_though_it_holds_the_only_copy_of_transactions() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 1"));
     cluster.faults.holding.insert("net-peers-0");
     change(&mut cluster, "replicas: 1\nimage: sorcha-peer:2");
@@ -128,7 +128,7 @@ fn a_single_peer_is_replaced_though_nobody_else_holds_what_it_holds() {
 }
 
 #[test]
-fn a_revision_that_its_controller_has_not_seen_replaces_nobody() {
+fn a_revision_that_its_controller_has_not_seen_replaces_no_peer() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
     change(&mut cluster, "replicas: 3\nimage: sorcha-peer:2");
     cluster.tick();
@@ -136,8 +136,8 @@ fn a_revision_that_its_controller_has_not_seen_replaces_nobody() {
     assert_eq!(cluster.plan().steps, []);
     // The conditions must not report the change as complete yet.
     cluster.tick();
-    let told = [cluster.condition("Ready"), cluster.condition("Progressing")];
-    assert_eq!(told.map(|(holds, _)| holds), ["False", "True"]);
+    let conditions = [cluster.condition("Ready"), cluster.condition("Progressing")];
+    assert_eq!(conditions.map(|(holds, _)| holds), ["False", "True"]);
     assert_eq!(cluster.status.expect("it was planned").pools[0].updated_replicas, 0);
 }
 

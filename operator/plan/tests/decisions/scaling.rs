@@ -34,12 +34,12 @@ fn a_changed_mind_lets_peers_stay() {
 }
 
 #[test]
-fn a_drain_that_does_not_end_is_told_and_loses_nothing_until_somebody_gives_the_volume_up() {
+fn a_stuck_drain_is_reported_and_keeps_its_peer_until_the_user_gives_up_the_volume() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 5\nshutdown: {drainDeadline: 1m}"));
     cluster.faults.clinging.insert("net-peers-3");
     change(&mut cluster, "replicas: 3\nshutdown: {drainDeadline: 1m}");
     cluster.run(12);
-    assert_eq!(cluster.observed.pools["peers"].replicas, 4, "who has handed over may go, who has not stays");
+    assert_eq!(cluster.observed.pools["peers"].replicas, 4, "only peers that have handed over are removed");
     assert_eq!(cluster.condition("Degraded"), ("True".to_owned(), "DrainStuck".to_owned()));
     for claim in cluster.observed.claims.iter_mut().filter(|claim| claim.name == "state-net-peers-3") {
         claim.is_terminating = true;
@@ -101,7 +101,7 @@ fn a_whole_network_is_stopped_without_draining_and_keeps_every_volume() {
 }
 
 #[test]
-fn the_last_pool_with_peers_is_not_taken_away_with_what_it_holds() {
+fn the_last_pool_with_peers_is_not_removed() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 0\npools: [{name: more, replicas: 2}]"));
     change(&mut cluster, "replicas: 0");
     cluster.run(3);
@@ -213,7 +213,7 @@ fn a_network_that_stops_keeps_volumes_that_were_not_seen_lately() {
 }
 
 #[test]
-fn a_network_that_starts_smaller_than_it_was_tells_of_the_volumes_left() {
+fn a_network_that_starts_smaller_than_it_was_reports_the_volumes_left() {
     const SMALL: &str = "replicas: 3\nstorage: {retain: {onScaleDown: false}}";
     let mut cluster = Cluster::at_rest(manifest("replicas: 5\nstorage: {retain: {onScaleDown: false}}"));
     change(&mut cluster, "replicas: 0\nstorage: {retain: {onScaleDown: false}}");
@@ -280,6 +280,6 @@ fn a_peer_that_leaves_counts_though_its_pod_cannot_be_made() {
     assert_eq!(plan.objects.pools[0].stateful_set["spec"]["replicas"], 3, "its volume may hold something");
     let network = sorcha_operator_plan::validate(&cluster.manifest).expect("the manifest is right");
     let status = sorcha_operator_plan::status::status(&network, &plan, &cluster.observed, None);
-    let ready = status.conditions.iter().find(|it| it.type_ == "Ready").expect("it is told");
+    let ready = status.conditions.iter().find(|it| it.type_ == "Ready").expect("it is reported");
     assert_eq!((&*ready.status, &*ready.reason), ("False", "PeersLeaving"));
 }

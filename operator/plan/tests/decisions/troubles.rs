@@ -13,7 +13,7 @@ fn object(kind: &str, name: &str) -> ObjectName {
     ObjectName { kind: kind.to_owned(), name: name.to_owned() }
 }
 
-fn told(reason: &str, message: &str) -> FailureReason {
+fn failure(reason: &str, message: &str) -> FailureReason {
     FailureReason { reason: reason.to_owned(), message: message.to_owned() }
 }
 
@@ -23,7 +23,7 @@ fn degraded(spoil: impl FnOnce(&mut Cluster)) -> String {
     spoil(&mut cluster);
     let network = validate(&cluster.manifest).expect("the manifest is right");
     let status = status(&network, &cluster.plan(), &cluster.observed, None);
-    let it = status.conditions.iter().find(|it| it.type_ == "Degraded").expect("it is always told");
+    let it = status.conditions.iter().find(|it| it.type_ == "Degraded").expect("the condition is always set");
     format!("{} {}: {}", it.status, it.reason, it.message)
 }
 
@@ -33,7 +33,7 @@ fn stop_pod(cluster: &mut Cluster, trouble: FailureReason) {
 }
 
 #[test]
-fn each_trouble_says_what_to_do() {
+fn each_failure_is_reported_with_a_remedy() {
     let mut lines = vec![
         degraded(|_| {}),
         degraded(|it| {
@@ -45,44 +45,47 @@ fn each_trouble_says_what_to_do() {
             let object = object("StatefulSet", "net-peers");
             it.observed.refused.push(RefusedObject { object, reason: "Invalid".to_owned(), message });
         }),
-        degraded(|it| stop_pod(it, told("ErrImageNeverPull", "container peer: image is not present"))),
+        degraded(|it| stop_pod(it, failure("ErrImageNeverPull", "container peer: image is not present"))),
         degraded(|it| {
-            stop_pod(it, told("Unschedulable", "0/3 nodes are available: unbound PersistentVolumeClaims"));
+            stop_pod(it, failure("Unschedulable", "0/3 nodes are available: unbound PersistentVolumeClaims"));
         }),
-        degraded(|it| stop_pod(it, told("Unschedulable", "0/3 nodes are available: Insufficient cpu"))),
+        degraded(|it| stop_pod(it, failure("Unschedulable", "0/3 nodes are available: Insufficient cpu"))),
         degraded(|it| {
             let why = "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match PersistentVolume's node affinity";
-            stop_pod(it, told("Unschedulable", why));
+            stop_pod(it, failure("Unschedulable", why));
         }),
         degraded(|it| {
             stop_pod(
                 it,
-                told("Unschedulable", "0/2 nodes are available: 2 node(s) had volume node affinity conflict"),
+                failure(
+                    "Unschedulable",
+                    "0/2 nodes are available: 2 node(s) had volume node affinity conflict",
+                ),
             );
         }),
         degraded(|it| {
-            stop_pod(it, told("Unschedulable", "0/1 nodes are available: 1 node(s) were unschedulable"));
+            stop_pod(it, failure("Unschedulable", "0/1 nodes are available: 1 node(s) were unschedulable"));
         }),
         degraded(|it| {
             let why =
                 "0/1 nodes are available: 1 node(s) had untolerated taint {node.kubernetes.io/unreachable: }";
-            stop_pod(it, told("Unschedulable", why));
+            stop_pod(it, failure("Unschedulable", why));
         }),
         degraded(|it| {
-            stop_pod(it, told("FailedMount", "MountVolume.SetUp failed : secret \"password\" not found"));
+            stop_pod(it, failure("FailedMount", "MountVolume.SetUp failed : secret \"password\" not found"));
         }),
-        degraded(|it| stop_pod(it, told("CrashLoopBackOff", "container peer: back-off restarting"))),
-        degraded(|it| {
-            it.delete_pod("net-peers-2");
-            let pool = it.observed.pools.get_mut("peers").expect("it is there");
-            pool.trouble =
-                Some(told("FailedCreate", "pods \"net-peers-2\" is forbidden: exceeded quota: small"));
-        }),
+        degraded(|it| stop_pod(it, failure("CrashLoopBackOff", "container peer: back-off restarting"))),
         degraded(|it| {
             it.delete_pod("net-peers-2");
             let pool = it.observed.pools.get_mut("peers").expect("it is there");
             pool.trouble =
-                Some(told("FailedCreate", "pods \"net-peers-2\" is forbidden: violates PodSecurity"));
+                Some(failure("FailedCreate", "pods \"net-peers-2\" is forbidden: exceeded quota: small"));
+        }),
+        degraded(|it| {
+            it.delete_pod("net-peers-2");
+            let pool = it.observed.pools.get_mut("peers").expect("it is there");
+            pool.trouble =
+                Some(failure("FailedCreate", "pods \"net-peers-2\" is forbidden: violates PodSecurity"));
         }),
         degraded(|it| {
             it.observed.authority.root =
@@ -126,7 +129,7 @@ fn a_lost_authority_is_not_made_anew_while_its_certificates_are_in_use() {
 }
 
 #[test]
-fn certificates_are_renewed_with_a_third_of_their_life_left_and_told_to_the_peer() {
+fn certificates_are_renewed_with_a_third_of_their_life_left_and_the_peer_reloads() {
     let mut cluster = Cluster::at_rest(manifest(SECRET));
     let day = 24 * 3600 * 1000;
     cluster.observed.now_unix_ms += 19 * day;
@@ -144,7 +147,7 @@ fn certificates_are_renewed_with_a_third_of_their_life_left_and_told_to_the_peer
 }
 
 #[test]
-fn who_is_revoked_gets_a_new_certificate_and_all_peers_are_told() {
+fn a_revoked_peer_gets_a_new_certificate_and_all_peers_reload() {
     let mut cluster = Cluster::at_rest(manifest(SECRET));
     // The clock of these tests began on 1972-09-27.
     cluster.observed.now_unix_ms += 2 * 24 * 3600 * 1000;
@@ -159,9 +162,9 @@ fn who_is_revoked_gets_a_new_certificate_and_all_peers_are_told() {
     }
     let plan = cluster.plan();
     assert_eq!(plan.certificates[0].issue, [peer]);
-    let tells =
+    let is_reload =
         |step: &&Step| matches!(step, Step::Reload { denied, .. } if denied.starts_with("revoke spiffe://"));
-    assert_eq!(plan.steps.iter().filter(tells).count(), 3);
+    assert_eq!(plan.steps.iter().filter(is_reload).count(), 3);
 }
 
 #[test]
@@ -178,7 +181,7 @@ fn a_peer_that_is_revoked_by_its_uri_gets_a_new_certificate() {
 }
 
 #[test]
-fn a_wrong_manifest_keeps_what_is_known_and_is_told_once() {
+fn an_invalid_manifest_keeps_the_known_status_and_is_reported_once() {
     let cluster = Cluster::at_rest(manifest(SECRET));
     let network = validate(&cluster.manifest).expect("the manifest is right");
     let before = status(&network, &cluster.plan(), &cluster.observed, None);
@@ -201,7 +204,7 @@ fn a_wrong_manifest_keeps_what_is_known_and_is_told_once() {
 }
 
 #[test]
-fn a_pod_whose_node_is_dead_is_told_of_after_its_grace_period() {
+fn a_pod_whose_node_is_dead_is_reported_after_its_grace_period() {
     for names in [&["net-peers-1"][..], &["net-peers-0", "net-peers-2"]] {
         let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
         let now = cluster.observed.now_unix_ms;
@@ -210,16 +213,19 @@ fn a_pod_whose_node_is_dead_is_told_of_after_its_grace_period() {
             (pod.is_terminating, pod.ends_unix_ms, pod.node) =
                 (true, Some(now + 30_000), Some("worker-2".to_owned()));
         }
-        let told = |cluster: &Cluster| {
+        let degraded_condition = |cluster: &Cluster| {
             let network = validate(&cluster.manifest).expect("the manifest is right");
             let status = status(&network, &cluster.plan(), &cluster.observed, None);
-            let it =
-                status.conditions.into_iter().find(|it| it.type_ == "Degraded").expect("it is always told");
+            let it = status
+                .conditions
+                .into_iter()
+                .find(|it| it.type_ == "Degraded")
+                .expect("the condition is always set");
             (it.reason, it.message)
         };
-        assert_eq!(told(&cluster).0, "AsWanted", "it may take its time");
+        assert_eq!(degraded_condition(&cluster).0, "AsWanted", "it may take its time");
         cluster.observed.now_unix_ms += 61_000;
-        let (reason, message) = told(&cluster);
+        let (reason, message) = degraded_condition(&cluster);
         assert_eq!(reason, "PodNeverEnds");
         let taint = "kubectl taint nodes worker-2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute";
         assert!(
@@ -230,8 +236,8 @@ fn a_pod_whose_node_is_dead_is_told_of_after_its_grace_period() {
 }
 
 #[test]
-fn transactions_of_a_lost_authority_are_told_of() {
-    let told = |origin: &str, spoil: &dyn Fn(&mut Cluster)| {
+fn transactions_of_a_lost_authority_are_reported() {
+    let with_quarantined = |origin: &str, spoil: &dyn Fn(&mut Cluster)| {
         degraded(|it| {
             let pod = it.pod("net-peers-0").expect("it is there");
             if let Some(Ok(report)) = &mut pod.peer {
@@ -242,21 +248,21 @@ fn transactions_of_a_lost_authority_are_told_of() {
     };
     let own = "spiffe://sorcha.local/net/net-peers-2";
     assert!(
-        told(own, &|_| {})
+        with_quarantined(own, &|_| {})
             .starts_with("True TransactionsQuarantined: Transactions are quarantined at 1 peer"),
         "{}",
-        told(own, &|_| {})
+        with_quarantined(own, &|_| {})
     );
     assert!(
-        told("spiffe://other.example/net/a", &|_| {}).starts_with("False"),
+        with_quarantined("spiffe://other.example/net/a", &|_| {}).starts_with("False"),
         "others' are kept aside rightly"
     );
     assert!(
-        told("spiffe://sorcha.local/network/net-peers-2", &|_| {}).starts_with("False"),
+        with_quarantined("spiffe://sorcha.local/network/net-peers-2", &|_| {}).starts_with("False"),
         "another network's"
     );
     let revoke = |it: &mut Cluster| {
         it.manifest.spec.revoked = vec![RevokedPeer { peer: "net-peers-2".to_owned(), issued_before: None }];
     };
-    assert!(told(own, &revoke).starts_with("False"), "so are those of revoked peers");
+    assert!(with_quarantined(own, &revoke).starts_with("False"), "so are those of revoked peers");
 }

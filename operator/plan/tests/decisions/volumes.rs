@@ -21,7 +21,7 @@ fn the_same_size_in_other_words_is_no_change() {
 }
 
 #[test]
-fn volumes_that_cannot_grow_are_told_and_left() {
+fn volumes_that_cannot_grow_are_reported_and_left_unchanged() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 2"));
     for claim in &mut cluster.observed.claims {
         claim.can_grow = Some(false);
@@ -33,7 +33,7 @@ fn volumes_that_cannot_grow_are_told_and_left() {
 }
 
 #[test]
-fn a_volume_that_is_lost_is_told() {
+fn a_lost_volume_is_reported() {
     let mut cluster = Cluster::at_rest(manifest("replicas: 2"));
     cluster.observed.claims[0].trouble = Some(sorcha_operator_plan::observed::FailureReason {
         reason: "VolumeLost".to_owned(),

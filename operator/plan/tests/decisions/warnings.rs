@@ -48,7 +48,7 @@ fn harmless_values_get_no_warning() {
 }
 
 #[test]
-fn what_going_back_takes_is_said_before_the_first_peer_is_replaced() {
+fn an_image_change_warns_about_rollback_before_the_first_peer_is_replaced() {
     for paused in [false, true] {
         let mut cluster = Cluster::at_rest(manifest("replicas: 3"));
         change(&mut cluster, &format!("replicas: 3\nimage: sorcha-peer:2\npaused: {paused}"));

@@ -78,7 +78,7 @@ fn file(name: &str) -> Response {
 async fn guard(request: Request, next: Next) -> Response {
     match refusal(request.headers()) {
         None => next.run(request).await,
-        Some(sentence) => DashboardError::Refused(sentence).into_response(),
+        Some(message) => DashboardError::Refused(message).into_response(),
     }
 }
 

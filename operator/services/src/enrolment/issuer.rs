@@ -78,11 +78,11 @@ impl CertificateIssuer {
                 Ok(response)
             }
             Err(refusal) => {
-                let (reason, sentence) = (refusal.reason(), refusal.sentence());
+                let (reason, message) = (refusal.reason(), refusal.message());
                 self.source.count(reason);
-                warn!(%source, network, ?asked, proof, reason, "no certificate was issued: {sentence}");
+                warn!(%source, network, ?asked, proof, reason, "no certificate was issued: {message}");
                 if let Some((peer, manifest)) = proven {
-                    let note = format!("{} gets no certificate: {sentence}.", peer.peer());
+                    let note = format!("{} gets no certificate: {message}.", peer.peer());
                     let note = Note { is_warning: true, reason: "EnrolmentRefused".to_owned(), note };
                     self.source.record_event(&caller.place, &manifest, &note).await;
                 }
@@ -217,7 +217,7 @@ fn renewing_peer(
     now: Timestamp,
 ) -> Result<SpiffeId, Refusal> {
     let (leaf, intermediates) = chain.split_first().ok_or(Refusal::NoProof)?;
-    let says = describe(leaf)?;
+    let details = describe(leaf)?;
     let seen = &signer.seen;
     let roots = format!("{}{}", seen.bundle, seen.retired);
     let roots = TrustBundle::from_pem(roots.as_bytes())
@@ -225,15 +225,15 @@ fn renewing_peer(
     let found = roots.with_revocations(denied.revoked.clone()).check_chain(
         leaf,
         intermediates,
-        now.min(says.not_after),
+        now.min(details.not_after),
     )?;
     // A stolen key of a former root can sign certificates with any date. Later dates are refused here, and earlier ones expire,
     // so the key is useless after 60 days.
     let is_former = hex::encode(found.root_sha256) != seen.root;
-    if is_former && signer.signs_since.is_some_and(|since| says.not_before > since) {
+    if is_former && signer.signs_since.is_some_and(|since| details.not_before > since) {
         return Err(Refusal::AfterItsRoot);
     }
-    let ended = says.not_after.min(says.not_before + LEAF_VALIDITY + BACKDATED);
+    let ended = details.not_after.min(details.not_before + LEAF_VALIDITY + BACKDATED);
     if now > ended + RENEWAL_GRACE {
         return Err(Refusal::GraceOver { ended });
     }

@@ -114,18 +114,18 @@ impl Refusal {
     }
 
     /// The message on one line and of bounded length, since parts of it come from the request.
-    pub fn sentence(&self) -> String {
+    pub fn message(&self) -> String {
         printable(&error_chain(self))
     }
 
     /// The response to the peer. Only the operator's log has the errors of the API server and the authority.
     pub fn status(&self) -> Status {
-        let sentence = match self {
+        let message = match self {
             Self::ApiServer(_) | Self::Authority(_) | Self::Issue(_) => {
                 "the operator cannot issue certificates now: its log says why; try again later".to_owned()
             }
-            _ => self.sentence(),
+            _ => self.message(),
         };
-        Status::new(self.kind().1, sentence)
+        Status::new(self.kind().1, message)
     }
 }

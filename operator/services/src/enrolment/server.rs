@@ -111,8 +111,8 @@ impl EndpointCache {
                 .and_then(NetworkRef::from_server_name)
                 .ok_or("the server name (SNI) is not that of a network")?;
             let endpoint = self.endpoint(&place).await.map_err(|refusal| {
-                warn!(source = %from.ip(), network = %place, reason = refusal.reason(), "no peer can be enrolled: {}", refusal.sentence());
-                refusal.sentence()
+                warn!(source = %from.ip(), network = %place, reason = refusal.reason(), "no peer can be enrolled: {}", refusal.message());
+                refusal.message()
             })?;
             let tls = start.into_stream(endpoint.config).await.map_err(text)?;
             Ok::<_, String>((tls, place, endpoint.roots))

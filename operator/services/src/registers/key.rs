@@ -51,11 +51,12 @@ impl DeclarationKey {
     /// `None` unless this network's operator has signed it, with a certificate that was valid then.
     pub(super) fn verify(&self, reported: &v1::SignedDeclaration) -> Option<VerifiedDeclaration> {
         let signed = declaration::from_proto(reported).ok()?;
-        let said = &signed.declaration;
-        let issued = Timestamp::from_millisecond(said.issued_unix_ms.try_into().ok()?).ok()?;
+        let content = &signed.declaration;
+        let issued = Timestamp::from_millisecond(content.issued_unix_ms.try_into().ok()?).ok()?;
         let chain = self.roots.check_chain(&signed.certificate, NO_INTERMEDIATES, issued).ok()?;
         chain.key.verify(&[DECLARATION_DOMAIN, &signed.signed[..]].concat(), &signed.signature).ok()?;
-        let is_own = chain.uri.as_str() == self.uri && *said.signer == *self.uri && said.is_of_operator();
+        let is_own =
+            chain.uri.as_str() == self.uri && *content.signer == *self.uri && content.is_of_operator();
         is_own.then(|| VerifiedDeclaration {
             signed: Arc::new(signed),
             is_of_signing_root: chain.root_sha256 == self.signing_root,

@@ -113,14 +113,14 @@ mod tests {
             parsed(&["--metrics-address=:7461", "--peer-architectures=AMD64 arm64"]).expect("it can be read");
         assert_eq!(args.metrics_address, "[::]:7461".parse().expect("an address"));
         assert_eq!(args.peer_architectures(), ["amd64", "arm64"]);
-        for (arg, says) in [
+        for (arg, expected) in [
             ("--lease-seconds=4s", "write whole seconds from 5 to 300"),
             ("--lease-seconds=soon", "such as 30s"),
             ("--leader-elect=perhaps", "write on or off"),
             ("--metrics-address=7461", "the port is missing"),
         ] {
             let error = parsed(&[arg]).expect_err(arg).to_string();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

@@ -59,7 +59,7 @@ async fn ask(
     request: http::request::Builder,
     body: &[u8],
 ) -> Result<(StatusCode, Bytes), Failure> {
-    let failed = |says: String| Failure::Unreachable(format!("the peer {peer} {says}"));
+    let failed = |problem: String| Failure::Unreachable(format!("the peer {peer} {problem}"));
     let asking = async {
         let forwarded = pods.portforward(peer, &[PORT_API]).await;
         let mut forwarded =

@@ -196,8 +196,8 @@ impl SmokeTest<'_> {
                 tokio::time::sleep(POLL_INTERVAL).await;
             };
             if found != body {
-                let says = format!("holds {} other bytes as the transaction {id}", found.len());
-                return Err(Failure::Failed(format!("the peer {other} {says}")));
+                let problem = format!("holds {} other bytes as the transaction {id}", found.len());
+                return Err(Failure::Failed(format!("the peer {other} {problem}")));
             }
         }
         (self.report)(&format!("read at all of them after {:.1} s", began.elapsed().as_secs_f64()));
