@@ -242,7 +242,7 @@ impl Bench {
         let mut operator = Operator::start(&self.setup)?;
         wait::until("an operator that is ready", LIMIT, || {
             if operator.ended().is_some() {
-                return Some(Err(anyhow::anyhow!("it ended: {}", operator.last_words())));
+                return Some(Err(anyhow::anyhow!("it ended: {}", operator.log_tail())));
             }
             operator.ask("/readyz").filter(|(code, _)| *code == 200).map(|_| Ok(()))
         })??;

@@ -28,9 +28,6 @@ use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format};
 use tokio::time::Instant;
 
-/// The highest number of holders (peers that have a transaction on disk) that a peer counts for one transaction.
-pub const HOLDERS_MAX: u32 = 64;
-
 /// Prints a list: the whole `value` for programs; for people a row for each item, or the sentence `none`.
 fn print_list<T: Serialize, I>(
     console: &mut Console<'_>,

@@ -13,13 +13,14 @@ use sorcha_cli::text::duration;
 use sorcha_cli::{Console, Failure, Format, escape};
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{SubmitEnd, SubmitPart, SubmitResponse, SubmitStart};
+use sorcha_settings::HOLDERS_MAX;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc::{self, error::SendTimeoutError};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use crate::client::{Ask, Client};
-use crate::{HOLDERS_MAX, registers};
+use crate::registers;
 
 /// Bytes read and sent at a time.
 const PART_BYTES: usize = 256 * 1024;

@@ -254,10 +254,10 @@ impl TransportKind {
 
 /// Named bounds (ARCHITECTURE.md, invariant 6). Each says its policy at the bound.
 pub mod bounds {
+    pub use sorcha_settings::HOLDERS_MAX;
+
     /// From this many peers on they form a grid, and a peer links to some of the others; below, to all (docs/internals/dissemination.md).
     pub const GRID_PEERS_MIN: usize = 24;
-    /// Other peers that are counted as holders of one transaction; further ones are not, and no caller can wait for more.
-    pub const HOLDERS_MAX: usize = 64;
     /// Bytes of a body that travel within one push; larger ones are announced and fetched (docs/internals/dissemination.md).
     pub const PUSH_BODY_BYTES_MAX: usize = 4 * 1024;
     /// Bytes of one chunk of a body; all but the last are exactly this.

@@ -6,16 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_client::HOLDERS_MAX;
-use sorcha_peer_core::types::bounds;
 use sorcha_peer_node::handle::NodeHandle;
+use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::excerpt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
 
 use crate::error::ApiError;
-
-// The client cannot depend on the core, so it repeats the limit.
-const _: () = assert!(HOLDERS_MAX as usize == bounds::HOLDERS_MAX);
 
 /// The longest wait for holders.
 pub(crate) const WAIT_MS_MAX: u64 = 3_600_000;

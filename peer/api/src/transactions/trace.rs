@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use sorcha_client::HOLDERS_MAX;
 use sorcha_peer_node::handle::history::ArrivalPath;
 use sorcha_proto::v1;
+use sorcha_settings::HOLDERS_MAX;
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};

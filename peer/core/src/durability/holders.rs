@@ -110,7 +110,7 @@ impl Holders {
     /// Notes that the submitter of a transaction is about to wait for holders. The next [`Self::due`] asks for them, so that the question
     /// travels right behind the push.
     pub(crate) fn expect_wait(&mut self, id: TxId, wanted: u32, is_pushed_whole: bool) {
-        self.expected.push(ExpectedWait { id, wanted: (wanted as usize).min(HOLDERS_MAX), is_pushed_whole });
+        self.expected.push(ExpectedWait { id, wanted: wanted.min(HOLDERS_MAX) as usize, is_pushed_whole });
     }
 
     /// Skips the first query for the expected waits that are `is_pushed_whole`, if there are at least `count_min`: the acknowledgements of
@@ -176,7 +176,7 @@ impl Holders {
         wait: Duration,
         now: Time,
     ) -> Option<HoldersAnswer> {
-        let wanted = (wanted as usize).min(HOLDERS_MAX);
+        let wanted = wanted.min(HOLDERS_MAX) as usize;
         let full = self.waits.len() >= WAITS_MAX;
         let known = self.known.get(&id).map_or(0, |entry| entry.peers.len());
         if known >= wanted || wait.is_zero() || full {
@@ -200,7 +200,7 @@ impl Holders {
     /// Records that `peer` holds a transaction. Returns the answers to the waits that this completes.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId, now: Time) -> Vec<HoldersAnswer> {
         let Some(entry) = self.known.get_mut(id) else { return Vec::new() };
-        if entry.peers.len() >= HOLDERS_MAX || entry.peers.contains(&peer.prefix()) {
+        if entry.peers.len() >= HOLDERS_MAX as usize || entry.peers.contains(&peer.prefix()) {
             return Vec::new();
         }
         entry.peers.push(peer.prefix());

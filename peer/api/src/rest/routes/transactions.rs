@@ -5,9 +5,9 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderValue, header};
-use sorcha_client::HOLDERS_MAX;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
+use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::parse_time;
 
 use crate::auth::access::Permission;
