@@ -13,6 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 use tonic_health::server::HealthReporter;
 use tower::Service as _;
 
+use crate::auth::access::Access;
 use crate::rest::route::{RequestBody, Route};
 use crate::state::LocalApi;
 use crate::testing::TestPeer;
@@ -101,7 +102,9 @@ impl Default for Api {
 impl Api {
     /// Sends a request and reads the response. Panics on an internal server error.
     pub fn ask(&self, request: &Request<'_>) {
-        let Some(request) = build_request(&self.routes, request) else { return };
+        let Some(mut request) = build_request(&self.routes, request) else { return };
+        // The routers are called without authentication, which grants the rights.
+        request.extensions_mut().insert(Access::Full);
         let shown = format!("{} {}", request.method(), request.uri());
         let mut app = self.app.clone();
         let answered = async {

@@ -27,21 +27,20 @@ pub(crate) enum Permission {
 }
 
 /// The rights of a caller.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) enum Access {
     /// The caller has the token of `listen.tokenFile`, or the peer has no `listen.applicationsFile`.
-    #[default]
     Full,
     /// The caller has the token of an application in this file.
     Application(Arc<Application>, Arc<ApplicationsFile>),
-    /// The caller has no valid token, and the peer has `listen.applicationsFile`.
+    /// The caller has no valid token, and the peer has `listen.applicationsFile`. Only `Permission::Public` is granted.
     Anonymous,
 }
 
 impl Access {
-    /// The rights that authentication has found for a request.
+    /// The rights that authentication has found for a request. A request that has not passed it has none.
     pub(crate) fn of(extensions: &Extensions) -> Self {
-        extensions.get::<Self>().cloned().unwrap_or_default()
+        extensions.get::<Self>().cloned().unwrap_or(Self::Anonymous)
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -190,5 +189,19 @@ impl Access {
                 return error;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_has_not_passed_authentication_has_no_rights() {
+        let access = Access::of(&Extensions::new());
+        for needed in [Permission::Application, Permission::Admin] {
+            assert!(access.check_permission(needed, "route").is_err(), "{needed:?}");
+        }
+        assert!(!access.may_read("orders") && !access.may_write("orders"));
     }
 }

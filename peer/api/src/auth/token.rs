@@ -95,11 +95,16 @@ pub(crate) async fn authenticate(auth: &ApiAuth, request: &mut Request) {
         };
         request.extensions_mut().insert(ConnectInfo(caller));
         request.extensions_mut().insert(access);
-    } else if caller == Caller::Remote && auth.token_file.is_some() {
+        return;
+    }
+    if caller == Caller::Remote && auth.token_file.is_some() {
         let is_valid = auth.has_token(request.headers()).await;
         let caller = if is_valid { Caller::Authenticated } else { Caller::Unauthenticated };
         request.extensions_mut().insert(ConnectInfo(caller));
     }
+    // Without applications, all callers that a port admits have the same rights. The local API and the dashboard admit by `Caller`; the
+    // metrics are open to every machine.
+    request.extensions_mut().insert(Access::Full);
 }
 
 /// The refusal for a caller that is neither on this machine nor has a token.
@@ -154,6 +159,16 @@ mod tests {
         std::fs::write(file.path(), vec![b'x'; TOKEN_BYTES_MAX + 1]).expect("written");
         assert!(!accepts(&format!("Bearer {}", "x".repeat(TOKEN_BYTES_MAX + 1))).await);
         assert!(!ApiAuth::default().has_token(&HeaderMap::new()).await);
+    }
+
+    #[tokio::test]
+    async fn without_applications_authentication_grants_all_rights() {
+        for caller in [Caller::Local, Caller::Remote] {
+            let mut request = Request::new(axum::body::Body::empty());
+            request.extensions_mut().insert(ConnectInfo(caller));
+            authenticate(&ApiAuth::default(), &mut request).await;
+            assert!(Access::of(request.extensions()).is_full(), "{caller:?}");
+        }
     }
 
     #[tokio::test]

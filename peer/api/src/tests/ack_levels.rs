@@ -9,6 +9,7 @@ use sorcha_proto::v1::submit_part::Part;
 use tonic::Code;
 
 use crate::LocalApi;
+use crate::auth::access::Access;
 use crate::publish::ack_level::AckLevel;
 use crate::publish::body_budget::BodyBudget;
 use crate::publish::submit::{self, CompleteSubmission};
@@ -38,7 +39,9 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
     let peer = TestPeer::start().await;
     let body_budget = BodyBudget::new(BYTES, BYTES);
     let api = LocalApi::new(peer.node.clone(), peer.readiness.clone(), peer.shutdown.clone());
-    let context = api.context(&http::Extensions::new());
+    let mut extensions = http::Extensions::new();
+    extensions.insert(Access::Full);
+    let context = api.context(&extensions);
     let level = AckLevel::new(&peer.node, Some(1), 20_000).expect("a level");
     let body = body_budget.reserve(noise(BYTES as usize).into()).expect("room");
     let submitting = async {
