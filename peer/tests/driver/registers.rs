@@ -10,7 +10,9 @@ use sorcha_peer_core::event::SubmitRefused;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_node::presence::reports::Reports;
-use sorcha_peer_node::registers::{RegisterChange, RegisterError, Role, maintain_declarations};
+use sorcha_peer_node::registers::{
+    RegisterChange, RegisterEditor, RegisterError, Role, maintain_declarations,
+};
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::{Authority, IssueRequest, files};
@@ -21,6 +23,10 @@ use super::{HEARTBEAT, TEST_TIMEOUT, TestPeer, World, operate};
 
 const ORDERS: &str = "example.org/orders";
 const BOB: &str = "spiffe://example.org/net/bob";
+
+fn editor(peer: &TestPeer) -> RegisterEditor<'_> {
+    RegisterEditor::new(&peer.node)
+}
 
 fn create(members: &[&str]) -> RegisterChange {
     let members = members.iter().map(ToString::to_string).collect();
@@ -52,15 +58,15 @@ async fn a_removed_writer_keeps_what_the_owner_holds_and_publishes_no_more() {
     alice.until("a link", |status| status.peers_linked == 1 && status.peers_known == 1).await;
     let submit = || bob.node.submit(ORDERS.to_owned(), Bytes::from_static(b"order"), String::new());
     assert!(matches!(submit().await, Err(SubmitRefused::Undeclared { .. })));
-    alice.node.change_register("orders", create(&["b*"])).await.expect("created");
+    editor(&alice).change("orders", create(&["b*"])).await.expect("created");
     wait_for_orders(&bob, |view| view.is_member).await;
     let id = submit().await.expect("accepted").id;
     assert_eq!(bob.node.holders(id, 1, TEST_TIMEOUT).await, Ok(1));
-    let refused = bob.node.change_register("orders", remove("alice", true)).await;
+    let refused = editor(&bob).change("orders", remove("alice", true)).await;
     assert!(matches!(refused, Err(RegisterError::NotAllowed(_))), "{refused:?}");
 
     for _ in 0..2 {
-        let view = alice.node.change_register(ORDERS, remove("bob", false)).await.expect("removed");
+        let view = editor(&alice).change(ORDERS, remove("bob", false)).await.expect("removed");
         assert_eq!(view.declaration.number, 2);
         assert_eq!(view.declaration.last_valid(BOB).map(|last| last.sequence), Some(1));
     }
@@ -72,18 +78,18 @@ async fn a_removed_writer_keeps_what_the_owner_holds_and_publishes_no_more() {
 async fn concurrent_changes_of_one_register_follow_each_other() {
     let world = World::new();
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
-    let created = join_all((0..4).map(|_| alice.node.change_register("orders", create(&[])))).await;
+    let created = join_all((0..4).map(|_| editor(&alice).change("orders", create(&[])))).await;
     assert_eq!(created.iter().filter(|result| matches!(result, Err(RegisterError::Exists(_)))).count(), 3);
     let add = |number: u32| {
         let peers = vec![format!("shop-{number}")];
-        alice.node.change_register("orders", RegisterChange::Add { peers, is_writer: true, is_owner: false })
+        editor(&alice).change("orders", RegisterChange::Add { peers, is_writer: true, is_owner: false })
     };
     assert!(join_all((0..8).map(add)).await.iter().all(Result::is_ok));
 
     // No other member is linked, so this peer cannot know the last transaction of a writer.
-    let refused = alice.node.change_register("orders", remove("shop-0", false)).await;
+    let refused = editor(&alice).change("orders", remove("shop-0", false)).await;
     assert!(matches!(refused, Err(RegisterError::NotReady(_))), "{refused:?}");
-    let view = alice.node.change_register("orders", remove("shop-0", true)).await.expect("forced");
+    let view = editor(&alice).change("orders", remove("shop-0", true)).await.expect("forced");
     assert_eq!((view.declaration.number, view.declaration.with_role(Role::Member).count()), (10, 8));
 }
 
@@ -93,7 +99,7 @@ async fn an_owner_removes_a_revoked_peer_and_signs_again_under_a_new_root() {
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let tls = tls_of(&alice);
     let upkeep = tokio::spawn(maintain_declarations(alice.node.clone(), Arc::clone(&tls)));
-    alice.node.change_register("orders", create(&["bob"])).await.expect("created");
+    editor(&alice).change("orders", create(&["bob"])).await.expect("created");
     tls.push_denied(b"revoke bob".to_vec()).expect("taken");
     tls.reload(Timestamp::now()).expect("loaded");
     wait_for_orders(&alice, |view| !view.declaration.has(BOB, Role::Member)).await;
@@ -118,7 +124,7 @@ async fn a_report_reveals_nothing_of_private_transactions() {
         Arc::new(Reports::new(node, transport, Readiness::default(), String::new(), HEARTBEAT))
     };
     let serving = tokio::spawn(reports_of(&alice).serve());
-    alice.node.change_register("orders", create(&[])).await.expect("created");
+    editor(&alice).change("orders", create(&[])).await.expect("created");
     alice.submit("open").await;
     alice
         .node
@@ -146,7 +152,7 @@ async fn the_operator_gets_all_registers_in_pages() {
     let world = World::new();
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let names: Vec<String> = (10..80).map(|number| format!("example.org/shop-{number}")).collect();
-    let created = join_all(names.iter().map(|name| alice.node.change_register(name, create(&[])))).await;
+    let created = join_all(names.iter().map(|name| editor(&alice).change(name, create(&[])))).await;
     assert!(created.iter().all(Result::is_ok));
     let mut operator = operate(&world, "operator", alice.at).await;
     let (mut after, mut reported) = (String::new(), Vec::new());
@@ -164,7 +170,7 @@ async fn the_operator_gets_all_registers_in_pages() {
 async fn the_operator_can_tell_private_transactions_from_those_that_every_peer_holds() {
     let world = World::new();
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
-    alice.node.change_register("orders", create(&[])).await.expect("created");
+    editor(&alice).change("orders", create(&[])).await.expect("created");
     alice.submit("open").await;
     let submitted = alice.node.submit(ORDERS.to_owned(), Bytes::from_static(b"private"), String::new());
     submitted.await.expect("accepted");

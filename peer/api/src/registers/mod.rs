@@ -10,7 +10,7 @@ use sorcha_peer_core::types::PeerId;
 use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::registers::{
-    DECODED_MAX, RegisterChange, ShutOut, recover_register, resolve_short_names,
+    DECODED_MAX, RegisterChange, RegisterEditor, ShutOut, recover_register, resolve_short_names,
 };
 use sorcha_proto::v1;
 use sorcha_registers::{Change, Declaration, RegisterId, Role, full_name, trust_domain_of};
@@ -159,7 +159,7 @@ async fn apply(
     mut change: RegisterChange,
 ) -> Result<v1::RegisterInfo, ApiError> {
     let name_warnings = resolve_short_names(&context.node, name, &mut change).await?;
-    let view = context.node.change_register(name, change).await?;
+    let view = RegisterEditor::new(&context.node).change(name, change).await?;
     let mut info = describe_with_history(context, &view).await?;
     info.warnings.extend(name_warnings);
     Ok(info)

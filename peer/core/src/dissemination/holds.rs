@@ -61,7 +61,7 @@ pub(crate) fn answer(link: LinkId, ids: Vec<TxId>, tables: &mut Tables<'_>, net:
     if pending + stored.len() == ids.len() {
         return net.links.send(link, SendPriority::Push, Message::Holds { ids: stored }, net.ctx);
     }
-    let Some(ids) = session.begin_lookup(ids) else { return };
+    let Some(ids) = session.transactions.begin_lookup(ids) else { return };
     let op = tables.operations.begin(DisseminationOperation::AnswerHolds { link, ids: ids.clone() }, net.ctx);
     net.ctx.output(Output::Lookup { op, ids });
 }
@@ -75,7 +75,7 @@ pub(crate) fn answer_from_store(
     net: &mut Network<'_>,
 ) {
     let Some(session) = net.links.get_mut(link) else { return };
-    let more = session.end_lookup();
+    let more = session.transactions.end_lookup();
     let may_reveal = |held: &StoredAs| match held {
         StoredAs::Absent => false,
         StoredAs::Open => true,

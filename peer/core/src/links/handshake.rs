@@ -118,7 +118,7 @@ pub(crate) fn receive_hello(
     session.incarnation = theirs.incarnation;
     session.capabilities = Capabilities::negotiate(&ours, theirs);
     let references = ctx.config.references_after.filter(|_| theirs.references);
-    session.refers_from = references.map(|after| ctx.now.time + after);
+    session.transactions.refers_from = references.map(|after| ctx.now.time + after);
     if !session.dialled {
         let hello = Hello { session: theirs.session, ..ours };
         links.send(link, SendPriority::Control, Message::Hello(hello), ctx);
@@ -149,7 +149,7 @@ pub(crate) fn check_frame(
         // Not acknowledged: that would mean that the frame was understood.
         Message::Unknown => return None,
         Message::Announce { .. } => {
-            links.get_mut(link)?.announces_sparsely = frame.sequence == 0;
+            links.get_mut(link)?.transactions.announces_sparsely = frame.sequence == 0;
             AckTiming::Lazily
         }
         _ => AckTiming::Soon,

@@ -1,5 +1,6 @@
 //! `Session`: the state of one link (a connection to another peer): what the remote peer's hello has announced, sequence numbers, and the
-//! parts in `session/`, which track acknowledgements in both directions and liveness. `Links` holds all sessions and sends their frames.
+//! parts in `session/`, which track acknowledgements in both directions, liveness, transactions and private registers. `Links` holds all
+//! sessions and sends their frames.
 //!
 //! Most frames are acknowledged on arrival, a transaction only when it is durable here.
 
@@ -8,8 +9,8 @@ mod capabilities;
 mod in_flight;
 mod liveness;
 mod registers;
+mod transactions;
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use litemap::LiteMap;
@@ -23,6 +24,7 @@ use self::liveness::Liveness;
 pub(super) use self::liveness::{CHECKS_PER_INTERVAL, LivenessVerdict};
 use self::registers::LinkRegisters;
 pub(crate) use self::registers::RemovalNotice;
+use self::transactions::LinkTransactions;
 use super::budget::{self, Bulk};
 use super::clock::peer_fault;
 use super::rtt::Rtt;
@@ -32,12 +34,8 @@ use crate::envelope::Header;
 use crate::event::{LinkOrigin, LinkUp, TransportKind};
 use crate::message::{Frame, LinkPeer, Message, Push};
 use crate::register::RegisterId;
-use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{Address, LinkId, Now, Time, TxId};
 use crate::view::{LinkView, Size};
-
-/// Refused transactions remembered on one link. Guess: an honest mistake affects every transaction, and each is resent within seconds.
-const REFUSED_MAX: usize = 64;
 
 /// All sessions. Looked up for every frame. Links mostly arrive in id order, and a sorted list is faster to search than a tree.
 pub(super) type Sessions = LiteMap<LinkId, Box<Session>>;
@@ -115,17 +113,8 @@ pub(crate) struct Session {
     /// The link was opened to a bootstrap address or to check that its peer is alive, not because the grid of rows needs it.
     pub(crate) visit: bool,
     pub(crate) capabilities: Capabilities,
-    /// The remote peer's last announcement had no sequence number, which means that it went to only a few peers.
-    pub(crate) announces_sparsely: bool,
+    pub(crate) transactions: LinkTransactions,
     pub(crate) registers: LinkRegisters,
-    /// From when envelopes sent here may carry a certificate reference. `None`: references are not supported, or no hello has arrived.
-    pub(super) refers_from: Option<Time>,
-    /// `Some` while a store lookup for the remote peer is pending: the ids that it has asked about since. One lookup runs at a time.
-    questions: Option<Vec<TxId>>,
-    /// This peer's own transaction that was pushed last, with or without its body.
-    pub(crate) last_own: Option<TxId>,
-    /// The latest transactions from the remote peer that this peer refused, so that each counts against it only once.
-    refused: VecDeque<TxId>,
 }
 
 impl Session {
@@ -274,7 +263,8 @@ impl Session {
 
     /// Whether this peer's own transaction is the last one pushed on this link, or a recent one that is still unacknowledged.
     pub(crate) fn was_sent(&self, id: &TxId) -> bool {
-        self.last_own.as_ref() == Some(id) || self.in_flight.recent_own().any(|own| own == *id)
+        self.transactions.last_pushed_own.as_ref() == Some(id)
+            || self.in_flight.recent_own().any(|own| own == *id)
     }
 
     /// Of this peer's own transactions that were pushed whole and are still unacknowledged, the last recent one that `matches`.
@@ -323,48 +313,9 @@ impl Session {
         std::mem::replace(&mut self.fetches, wants)
     }
 
-    /// Whether an envelope sent on this link now may carry a certificate reference.
-    pub(crate) fn reads_references(&self, now: Time) -> bool {
-        self.refers_from.is_some_and(|from| from <= now)
-    }
-
-    /// The remote peer could not resolve a certificate reference: it gets full certificates until `from`.
-    pub(crate) fn refer_later(&mut self, from: Option<Time>) {
-        self.refers_from = self.refers_from.and(from);
-    }
-
-    /// The remote peer asks which of these ids are stored. Returns the ids to look up now, or queues them if a lookup is pending.
-    pub(crate) fn begin_lookup(&mut self, ids: Vec<TxId>) -> Option<Vec<TxId>> {
-        let Some(questions) = &mut self.questions else {
-            self.questions = Some(Vec::new());
-            return Some(ids);
-        };
-        let room = IDS_PER_FRAME_MAX - questions.len();
-        questions.extend(ids.into_iter().take(room));
-        None
-    }
-
-    /// Ends the pending lookup. Returns the ids that were queued meanwhile.
-    pub(crate) fn end_lookup(&mut self) -> Vec<TxId> {
-        self.questions.take().unwrap_or_default()
-    }
-
     /// This peer dialled, and the remote peer has not sent its hello yet.
     pub(crate) fn is_unfinished_dial(&self) -> bool {
         self.phase == LinkPhase::AwaitingHello && self.dialled
-    }
-
-    /// Records a refused transaction. Returns whether it counts against the remote peer, which it does only once: an unacknowledged
-    /// transaction is resent, and an honest mistake must not lead to a ban that way.
-    pub(crate) fn refuse(&mut self, id: TxId) -> bool {
-        if self.refused.contains(&id) {
-            return false;
-        }
-        if self.refused.len() >= REFUSED_MAX {
-            self.refused.pop_front();
-        }
-        self.refused.push_back(id);
-        true
     }
 }
 

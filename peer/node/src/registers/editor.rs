@@ -1,5 +1,5 @@
 //! Changes a private register: locks it, signs its next declaration (the history of its members, writers and owners), and hands that to the
-//! core, which stores and spreads it. The local API calls `change_register`; `upkeep` uses `Editor` directly.
+//! core, which stores and spreads it. The local API calls `RegisterEditor::change`; `upkeep` and `recovery` edit a `LockedRegister`.
 //!
 //! Removing a writer makes its transactions after the last one stored here invalid. Unless it is forced or no other member remains, such a
 //! change therefore needs this peer to have caught up with another member, and one that a person asks for must pass `writer_removal`.
@@ -22,43 +22,61 @@ use tokio::time::{Instant, sleep};
 use super::change::{Candidates, RegisterChange, RegisterError};
 use super::shut_out::ShutOut;
 use super::writer_removal::{find_risk, removed_writers};
-use crate::handle::NameGuard;
-use crate::handle::NodeHandle;
+use crate::handle::{NameGuard, NodeHandle};
 
 /// How long the removal of a writer waits for this peer to catch up (guess: enough for one reconciliation, and short enough for a person to
 /// wait).
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
-impl NodeHandle {
+/// Changes the private registers of a running peer.
+#[derive(Debug, Clone, Copy)]
+pub struct RegisterEditor<'a> {
+    node: &'a NodeHandle,
+}
+
+impl<'a> RegisterEditor<'a> {
+    /// All editors of one peer share its locks, so the changes of a register run one at a time.
+    pub fn new(node: &'a NodeHandle) -> Self {
+        Self { node }
+    }
+
     /// Changes a private register, and waits until that is durable here. `name` may lack the trust domain. A change that changes nothing
     /// makes no declaration.
-    pub async fn change_register(
-        &self,
-        name: &str,
-        change: RegisterChange,
-    ) -> Result<RegisterView, RegisterError> {
-        let name = full_name(name, trust_domain_of(&self.identity().uri));
+    pub async fn change(self, name: &str, change: RegisterChange) -> Result<RegisterView, RegisterError> {
+        let name = full_name(name, trust_domain_of(&self.node.identity().uri));
         let name = name.map_err(|error| RegisterError::Invalid(error.to_string()))?;
         let until = Instant::now() + CATCH_UP_TIMEOUT;
         loop {
             let attempt = async {
                 if let RegisterChange::Add { peers, .. } = &change {
-                    Editor::open(self, &name).await?.remove_predecessors(peers).await?;
+                    self.lock(&name).await?.remove_predecessors(peers).await?;
                 }
-                Editor::open(self, &name).await?.apply(&change).await
+                self.lock(&name).await?.apply(&change).await
             };
             match attempt.await {
                 Err(RegisterError::NotReady(_)) if Instant::now() < until => sleep(CATCH_UP_INTERVAL).await,
                 Err(error) => return Err(error),
-                Ok(()) => return self.register(name.clone()).await?.ok_or_else(|| not_found(&name)),
+                Ok(()) => return self.node.register(name.clone()).await?.ok_or_else(|| not_found(&name)),
             }
         }
+    }
+
+    /// Waits for other changes of the register with this full name, and reads it.
+    pub(super) async fn lock(self, name: &'a str) -> Result<LockedRegister<'a>, RegisterError> {
+        let node = self.node;
+        let tls = node.register_settings().tls.as_ref();
+        let tls = tls.ok_or_else(|| {
+            RegisterError::Failed("this peer has no key to sign declarations with".to_owned())
+        })?;
+        let guard = node.register_locks().lock(name).await;
+        let view = node.register(name.to_owned()).await?;
+        Ok(LockedRegister { node, name, credentials: tls.current(), view, guard })
     }
 }
 
 /// A register that is locked for one change.
-pub(super) struct Editor<'a> {
+pub(super) struct LockedRegister<'a> {
     node: &'a NodeHandle,
     name: &'a str,
     credentials: Arc<Credentials>,
@@ -67,18 +85,7 @@ pub(super) struct Editor<'a> {
     guard: NameGuard,
 }
 
-impl<'a> Editor<'a> {
-    /// Waits for other changes of the register with this full name, and reads it.
-    pub(super) async fn open(node: &'a NodeHandle, name: &'a str) -> Result<Self, RegisterError> {
-        let tls = node.register_settings().tls.as_ref();
-        let tls = tls.ok_or_else(|| {
-            RegisterError::Failed("this peer has no key to sign declarations with".to_owned())
-        })?;
-        let guard = node.register_locks().lock(name).await;
-        let view = node.register(name.to_owned()).await?;
-        Ok(Self { node, name, credentials: tls.current(), view, guard })
-    }
-
+impl LockedRegister<'_> {
     /// Removes the earlier machines of these names, if the network has removed them and the register has not yet. Adding a name that is
     /// still listed would change nothing, and the pending removal would then hit the new machine.
     async fn remove_predecessors(self, added: &[String]) -> Result<(), RegisterError> {

@@ -15,6 +15,7 @@ mod upkeep;
 mod writer_removal;
 
 pub use change::{RegisterChange, RegisterError};
+pub use editor::RegisterEditor;
 pub use known_peers::DECODED_MAX;
 pub use last_owner::registers_without_other_owner;
 pub use name_list::summarize_names;

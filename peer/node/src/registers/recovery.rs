@@ -6,7 +6,7 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_registers::{PeerPattern, Role, full_name, trust_domain_of};
 
 use super::change::RegisterError;
-use super::editor::{Editor, not_found};
+use super::editor::{LockedRegister, RegisterEditor, not_found};
 use super::name_list::summarize_names;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
@@ -22,10 +22,10 @@ pub async fn recover_register(
     let own = node.identity().uri.as_str();
     let name =
         full_name(name, trust_domain_of(own)).map_err(|error| RegisterError::Invalid(error.to_string()))?;
-    let editor = Editor::open(node, &name).await?;
-    let view = editor.view.clone().ok_or_else(|| not_found(&name))?;
+    let locked = RegisterEditor::new(node).lock(&name).await?;
+    let view = locked.view.clone().ok_or_else(|| not_found(&name))?;
     if let Some(owner) = owner {
-        consent(editor, &view, owner).await?;
+        consent(locked, &view, owner).await?;
     } else {
         let claim = view.for_claim.recovered(own, wall_now().as_unix_ms())?;
         let owners = summarize_names(ShutOut::at(node).remaining_owners(&view.for_claim));
@@ -35,12 +35,12 @@ pub async fn recover_register(
                  member must consent"
             )));
         }
-        editor.sign(claim).await?;
+        locked.sign(claim).await?;
     }
     node.register(name.clone()).await?.ok_or_else(|| not_found(&name))
 }
 
-async fn consent(editor: Editor<'_>, view: &RegisterView, owner: &str) -> Result<(), RegisterError> {
+async fn consent(locked: LockedRegister<'_>, view: &RegisterView, owner: &str) -> Result<(), RegisterError> {
     let (known, name) = (&view.declaration, &view.declaration.name);
     // Owners are of the register's trust domain, also when a partner names one.
     let pattern = PeerPattern::parse(owner, trust_domain_of(name), &known.network)
@@ -49,7 +49,7 @@ async fn consent(editor: Editor<'_>, view: &RegisterView, owner: &str) -> Result
         return Err(RegisterError::Invalid(format!("{pattern} is a pattern: name one peer as the owner")));
     };
     if let Some(offered) = view.offered.iter().find(|one| &*one.declaration.signer == owner) {
-        return editor.admit(offered.clone()).await;
+        return locked.admit(offered.clone()).await;
     }
     if known.recoveries > 0 && known.has(owner, Role::Owner) {
         return Ok(());

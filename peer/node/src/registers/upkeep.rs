@@ -17,7 +17,7 @@ use sorcha_registers::{Edit, Role, SignedDeclaration};
 use tokio::time::timeout;
 
 use super::change::RegisterError;
-use super::editor::Editor;
+use super::editor::RegisterEditor;
 use super::shut_out::ShutOut;
 use crate::handle::NodeHandle;
 
@@ -78,9 +78,9 @@ async fn update_all(node: &NodeHandle, credentials: Arc<Credentials>) -> Vec<Reg
 }
 
 async fn update(node: NodeHandle, name: String, rules: Arc<DeclarationRules>) -> Result<(), RegisterError> {
-    let editor = Editor::open(&node, &name).await?;
+    let locked = RegisterEditor::new(&node).lock(&name).await?;
     // Another owner may have done it meanwhile.
-    let Some(view) = &editor.view else { return Ok(()) };
+    let Some(view) = &locked.view else { return Ok(()) };
     let Some(edit) = rules.next_edit(view) else { return Ok(()) };
     let now = Arc::clone(&view.declaration);
     let removed: Vec<&str> =
@@ -88,7 +88,7 @@ async fn update(node: NodeHandle, name: String, rules: Arc<DeclarationRules>) ->
     let peers = removed.join(", ");
     // Not forced: an owner that was away would invalidate transactions that other members hold. The delay is safe, because a peer that is
     // shut out gets no links meanwhile.
-    editor.declare(&now, edit, false).await?;
+    locked.declare(&now, edit, false).await?;
     if !peers.is_empty() {
         tracing::info!(
             register = name,

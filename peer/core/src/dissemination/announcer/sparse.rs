@@ -94,7 +94,7 @@ pub(super) fn announce_in_row(
     // The transaction was fetched from a peer that announces sparsely: the whole row may have missed the push, and few of its peers
     // have had an announcement.
     let row_may_lack = !incoming.pushed
-        && net.links.active_link_to(&incoming.from).is_some_and(|from| from.announces_sparsely);
+        && net.links.active_link_to(&incoming.from).is_some_and(|from| from.transactions.announces_sparsely);
     if row_may_lack {
         return successors.for_each(|to| queue.add(to.link, salt, short, now + BATCH_DELAY));
     }

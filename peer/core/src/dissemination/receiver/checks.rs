@@ -16,7 +16,7 @@ use crate::types::{LinkId, PeerId, TxId, WallTime};
 pub(crate) fn refuse(link: LinkId, id: TxId, kind: EvidenceKind, detail: String, net: &mut Network<'_>) {
     net.ctx.signal(Signal::Arrived { id, is_kept: false });
     let Some(session) = net.links.get_mut(link) else { return };
-    if session.refuse(id) {
+    if session.transactions.refuse(id) {
         net.ctx.report(session.peer.id, kind, detail);
     }
 }

@@ -206,7 +206,7 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
     net.links.send(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
-    session.last_own = last_own.or(session.last_own);
+    session.transactions.last_pushed_own = last_own.or(session.transactions.last_pushed_own);
     if may_retry || own.is_some() {
         net.ctx.wake_at(Timer::Resend, session.watch(net.ctx.now.time, 0, retry, own));
     }

@@ -56,7 +56,9 @@ impl Server {
             items.extend(ids.map(if net.ctx.registers.is_empty() { by_id } else { Item::Announced }));
         }
         if let Some(session) = net.links.get_mut(link).filter(|_| whole) {
-            session.refer_later(net.ctx.config.references_after.map(|after| net.ctx.now.time + after));
+            session
+                .transactions
+                .refer_later(net.ctx.config.references_after.map(|after| net.ctx.now.time + after));
         }
         self.queue_bulk(link, items.into_iter(), true, tables, net);
     }

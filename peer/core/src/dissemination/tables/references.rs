@@ -84,7 +84,7 @@ pub(crate) fn carried_on(
     links: &Links,
     ctx: &Context,
 ) -> Carried {
-    let is_read = links.get(link).is_some_and(|session| session.reads_references(ctx.now.time));
+    let is_read = links.get(link).is_some_and(|session| session.transactions.reads_references(ctx.now.time));
     match reference {
         Some(reference) if is_read => Carried::Referring(reference.clone()),
         _ => Carried::Whole(envelope.clone()),

@@ -107,15 +107,6 @@ fn a_link_whose_answers_take_long_is_given_longer_and_not_for_ever() {
 }
 
 #[test]
-fn one_refused_transaction_counts_once_however_often_it_is_sent() {
-    let mut session = session();
-    let id = |number: u64| TxId::of_header(&number.to_le_bytes());
-    assert_eq!((0..100).filter(|_| session.refuse(id(1))).count(), 1);
-    assert!((2..1000).all(|number| session.refuse(id(number))));
-    assert_eq!(session.refused.len(), REFUSED_MAX);
-}
-
-#[test]
 fn signs_of_life_are_not_numbered() {
     let mut session = session();
     let ping = session.ping(0, at(0));
