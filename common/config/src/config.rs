@@ -72,7 +72,7 @@ pub struct Config {
     /// `links.climbAfter`.
     pub climb_after: Duration,
     /// `links.rungs`, best first, one at least.
-    pub rungs: Vec<Rung>,
+    pub transports: Vec<LinkTransport>,
     /// `links.uploadMax`, bytes a second.
     pub upload_max: Option<u64>,
     /// `links.downloadMax`, bytes a second.
@@ -139,9 +139,9 @@ pub enum Compression {
     None,
 }
 
-/// The transports of a link, best first.
+/// The transports of a link, best first: the values of `links.rungs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Rung {
+pub enum LinkTransport {
     /// `stream`.
     Stream,
     /// `exchange`.
@@ -193,7 +193,12 @@ pub(crate) fn build(
     let is_compressed = values.take::<String>("links.compression") != "none";
     let logs_json = values.take::<String>("log.format") == "json";
     let words: Vec<String> = values.take("links.rungs");
-    let rungs = [("stream", Rung::Stream), ("exchange", Rung::Exchange), ("rest", Rung::Rest)].into_iter();
+    let transports = [
+        ("stream", LinkTransport::Stream),
+        ("exchange", LinkTransport::Exchange),
+        ("rest", LinkTransport::Rest),
+    ]
+    .into_iter();
     let config = Config {
         network_id: values.take("networkId"),
         trust_domain: values.take("trustDomain"),
@@ -231,7 +236,10 @@ pub(crate) fn build(
         },
         compression: if is_compressed { Compression::Lz4 } else { Compression::None },
         climb_after: values.take("links.climbAfter"),
-        rungs: rungs.filter(|(word, _)| words.iter().any(|it| it == word)).map(|(_, rung)| rung).collect(),
+        transports: transports
+            .filter(|(word, _)| words.iter().any(|it| it == word))
+            .map(|(_, transport)| transport)
+            .collect(),
         upload_max: values.take_optional("links.uploadMax"),
         download_max: values.take_optional("links.downloadMax"),
         proxy,

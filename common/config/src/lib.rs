@@ -17,7 +17,7 @@ pub mod reference;
 use std::collections::BTreeMap;
 
 pub use check::{ApiAddress, RegisterHome};
-pub use config::{Compression, Config, LogFormat, Nat, Registers, Rung, Traces, Values};
+pub use config::{Compression, Config, LinkTransport, LogFormat, Nat, Registers, Traces, Values};
 pub use file::ConfigFile;
 pub use problem::{Origin, Problem, Problems};
 pub use reference::{bridge_reference_markdown, reference_markdown};
@@ -54,7 +54,7 @@ pub struct Surroundings {
 
 /// A valid configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Loaded {
+pub struct LoadedConfig {
     /// Every value typed and in range.
     pub config: Config,
     /// Ignored and doubtful values, for the log and the status.
@@ -75,13 +75,13 @@ pub struct Setting {
 }
 
 /// Reads the YAML text of a file. The error lists all problems.
-pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<Loaded, Problems> {
+pub fn load(yaml: &str, surroundings: &Surroundings, mode: Mode) -> Result<LoadedConfig, Problems> {
     let (mut problems, mut warnings) = (Vec::new(), Vec::new());
     let raw_values = read(&PEER, yaml, surroundings, mode, &mut problems, &mut warnings)?;
     match config::build(&raw_values, surroundings, &mut problems, &mut warnings) {
         Some(config) if problems.is_empty() => {
             let settings = raw_values::effective_settings(&raw_values, &config.name);
-            Ok(Loaded { config, warnings, settings })
+            Ok(LoadedConfig { config, warnings, settings })
         }
         _ => Err(Problems::new(problems)),
     }

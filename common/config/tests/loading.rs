@@ -7,7 +7,7 @@ use std::time::Duration;
 use sorcha_config::problem::Origin;
 use sorcha_config::proxy::{Credentials, Proxy};
 use sorcha_config::{
-    ApiAddress, Compression, ConfigFile, LogFormat, Mode, Nat, Rung, Surroundings, Traces, load,
+    ApiAddress, Compression, ConfigFile, LinkTransport, LogFormat, Mode, Nat, Surroundings, Traces, load,
     reference_markdown,
 };
 use sorcha_settings::SETTINGS;
@@ -48,7 +48,10 @@ fn the_least_file_takes_every_default() {
     assert_eq!(config.shutdown_deadline, Duration::from_secs(10));
     let nat = Nat { detect: true, stun_servers: Vec::new(), answer_stun: true, port_mapping: false };
     assert_eq!((config.nat, config.traces), (nat, None));
-    assert_eq!((config.rungs, config.proxy), (vec![Rung::Stream, Rung::Exchange, Rung::Rest], None));
+    assert_eq!(
+        (config.transports, config.proxy),
+        (vec![LinkTransport::Stream, LinkTransport::Exchange, LinkTransport::Rest], None)
+    );
     assert!(config.site.is_empty() && config.advertise.is_empty() && config.bootstrap.is_empty());
 }
 
@@ -123,7 +126,7 @@ fn a_file_built_in_memory_says_what_it_was_built_of() {
     assert_eq!((config.upload_max, config.download_max), (Some(512 << 10), Some(2 << 20)));
     assert_eq!((config.compression, config.climb_after), (Compression::None, Duration::from_secs(120)));
     assert_eq!((config.durable, config.submit_bytes_max), (false, 2 << 20));
-    assert_eq!(config.rungs, [Rung::Stream, Rung::Rest]);
+    assert_eq!(config.transports, [LinkTransport::Stream, LinkTransport::Rest]);
     let proxy = config.proxy.unwrap();
     assert_eq!(proxy.address, "proxy.example:3128");
     assert_eq!(proxy.credentials, Credentials::Directory("/run/proxy".into()));

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use sorcha_config::{Config, Loaded, Mode, Surroundings, load};
+use sorcha_config::{Config, LoadedConfig, Mode, Surroundings, load};
 
 const LEAST: &str = "networkId: net\ntrustDomain: example.org\nname: alice\n";
 
-fn loaded(yaml: &str, variables: &[(&str, &str)]) -> Loaded {
+fn loaded(yaml: &str, variables: &[(&str, &str)]) -> LoadedConfig {
     let environment: BTreeMap<String, String> =
         variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let surroundings = Surroundings { environment, host_name: None };

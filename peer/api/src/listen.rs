@@ -60,7 +60,7 @@ enum Socket {
 
 /// The address of a listener, against which the `Host` header of a request is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bound {
+pub enum BoundAddress {
     /// This address and port.
     Tcp(SocketAddr),
     /// A Unix socket, which no browser reaches.
@@ -89,10 +89,10 @@ impl Listener {
     }
 
     /// The address, with the real port if port 0 was requested.
-    pub fn bound(&self) -> io::Result<Bound> {
+    pub fn bound_address(&self) -> io::Result<BoundAddress> {
         match &self.socket {
-            Socket::Tcp(listener) => Ok(Bound::Tcp(listener.local_addr()?)),
-            Socket::Unix { .. } => Ok(Bound::Unix),
+            Socket::Tcp(listener) => Ok(BoundAddress::Tcp(listener.local_addr()?)),
+            Socket::Unix { .. } => Ok(BoundAddress::Unix),
         }
     }
 }
@@ -173,7 +173,7 @@ impl axum::serve::Listener for Listener {
         }
     }
 
-    /// Unused: see [`Listener::bound`].
+    /// Unused: see [`Listener::bound_address`].
     fn local_addr(&self) -> io::Result<Caller> {
         Ok(Caller::Local)
     }
@@ -251,7 +251,7 @@ mod tests {
     #[tokio::test]
     async fn a_port_in_use_is_named() {
         let first = Listener::bind(&ApiAddress::Tcp(([127, 0, 0, 1], 0).into())).await.expect("free");
-        let Bound::Tcp(address) = first.bound().expect("bound") else { panic!("TCP") };
+        let BoundAddress::Tcp(address) = first.bound_address().expect("bound") else { panic!("TCP") };
         let refused = Listener::bind(&ApiAddress::Tcp(address)).await.expect_err("in use");
         assert!(refused.to_string().starts_with(&format!("{address} is in use")), "{refused}");
     }

@@ -23,7 +23,7 @@ use sorcha_peer_core::view::{DrainView, LinkView, OutboxView, PeerView, Quaranti
 use sorcha_peer_net::reach::ReachHandle;
 use sorcha_peer_net::transport::Traffic;
 use sorcha_peer_node::handle::history::NodeEvent;
-use sorcha_peer_node::handle::{Command, NodeHandle, PeerInfo, SubmitSettings};
+use sorcha_peer_node::handle::{Command, NodeHandle, PeerWithTraffic, SubmitSettings};
 use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::{Certificate, Readiness};
 use sorcha_peer_node::testing::{INCARNATION, arrive, envelope, identity, status_view, store_options};
@@ -37,7 +37,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::LocalApi;
 use crate::admin::AdminState;
 use crate::auth::token::ApiAuth;
-use crate::listen::{Bound, Listener};
+use crate::listen::{BoundAddress, Listener};
 
 /// Longest body that the test peer accepts.
 pub(crate) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -45,7 +45,7 @@ pub(crate) const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Two peers, one of them linked. Their site has an escape sequence that must not reach a terminal.
-fn peers() -> Vec<PeerInfo> {
+fn peers() -> Vec<PeerWithTraffic> {
     let peer = |name: &str, link, last_error: Option<&str>| {
         let uri = format!("spiffe://test.local/test/{name}");
         let peer = PeerView {
@@ -63,7 +63,7 @@ fn peers() -> Vec<PeerInfo> {
             points: 12,
             is_banned: false,
         };
-        PeerInfo { peer, traffic: Traffic { sent: 4_096, received: 77 } }
+        PeerWithTraffic { peer, traffic: Traffic { sent: 4_096, received: 77 } }
     };
     let link = LinkView {
         link: LinkId(1),
@@ -262,7 +262,9 @@ impl TestPeer {
 /// A listener on a free port, and its address.
 async fn listener() -> (Listener, String) {
     let listener = Listener::bind(&ApiAddress::Tcp(([127, 0, 0, 1], 0).into())).await.expect("a free port");
-    let Bound::Tcp(address) = listener.bound().expect("bound") else { panic!("TCP was asked for") };
+    let BoundAddress::Tcp(address) = listener.bound_address().expect("bound") else {
+        panic!("TCP was asked for")
+    };
     (listener, address.to_string())
 }
 

@@ -12,7 +12,7 @@ use crate::types::{Address, PeerId, WallTime};
 
 /// How the core behaves.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Config {
+pub struct ProtocolConfig {
     /// Network id; links and envelopes of another one are refused.
     pub network: String,
     /// Addresses that other peers are told to dial, best first (at most `RECORD_ADDRESSES_MAX`); empty: no peer can dial this one.
@@ -75,7 +75,7 @@ pub struct Config {
 }
 
 /// The settings' defaults, and fixed values for fields that have no setting.
-impl Default for Config {
+impl Default for ProtocolConfig {
     fn default() -> Self {
         let number = |key| setting(key).default_number();
         let duration = |key| Duration::from_millis(number(key));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::config::{Config, Identity};
+use crate::config::{Identity, ProtocolConfig};
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
 use crate::message::Push;
 use crate::refused_registers::RefusedRegisters;
@@ -107,7 +107,7 @@ pub(crate) enum Signal {
 /// State shared by all subsystems.
 #[derive(Debug)]
 pub(crate) struct Context {
-    pub(crate) config: Config,
+    pub(crate) config: ProtocolConfig,
     /// SPIFFE URI of this peer.
     pub(crate) uri: String,
     pub(crate) me: PeerId,
@@ -134,7 +134,7 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(
-        config: Config,
+        config: ProtocolConfig,
         identity: Identity,
         incarnation: u64,
         seed: u64,

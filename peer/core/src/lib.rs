@@ -57,7 +57,7 @@ pub mod rules {
     pub use crate::grid::{rank, row};
 }
 
-pub use config::{Config, Identity};
+pub use config::{Identity, ProtocolConfig};
 pub use event::{Input, Output};
 pub use membership::KnownRecords;
 pub use peer::{Peer, Start};

@@ -30,7 +30,7 @@ use self::bans::BanEnforcer;
 use self::rounds::Rounds;
 pub use self::start::Start;
 pub use self::views::Views;
-use crate::config::{Config, Identity};
+use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::{self, Dissemination};
 use crate::durability::Durability;
@@ -38,7 +38,7 @@ use crate::event::{DialError, Event, EvidenceKind, Input, Output, Privacy, Wake}
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
 use crate::membership::{self, Membership, SignReason};
 use crate::register_table::RegisterTable;
-use crate::registers::{Registers, Source};
+use crate::registers::{DeclarationSource, Registers};
 use crate::submission::Submissions;
 use crate::sync::{self, Reconciliation};
 use crate::timers::Timer;
@@ -64,7 +64,7 @@ pub struct Peer {
 
 impl Peer {
     /// A peer that has just started; its first outputs wait in `poll_output`.
-    pub fn new(config: Config, identity: Identity, start: Start, now: Now) -> Self {
+    pub fn new(config: ProtocolConfig, identity: Identity, start: Start, now: Now) -> Self {
         let Start { incarnation, seed, known, held, outbox, floor, bans, registers } = start;
         let store = StoreStatus::new(held, floor);
         let mut peer = Self {
@@ -141,7 +141,7 @@ impl Peer {
                 durability.await_holders(token, id, wanted, wait, links, ctx);
             }
             Input::Declare { token, declaration } => {
-                registers.receive_declaration(declaration, Source::Caller(token), links, ctx);
+                registers.receive_declaration(declaration, DeclarationSource::Caller(token), links, ctx);
             }
             Input::TrustDomains { domains } => submissions.set_trust_domains(domains, ctx),
             Input::Removals { removed_at } => {

@@ -6,7 +6,7 @@ use sorcha_peer_core::ban::{Ban, BannedBy, Subject};
 use sorcha_peer_core::event::{LinkOrigin, LinkUp, TransportKind};
 use sorcha_peer_core::message::{GoodbyeReason, LinkPeer, Message};
 use sorcha_peer_core::types::{Address, LinkId, Now, PeerId, Time, WallTime};
-use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
+use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
 
 const ATTACKER: &str = "spiffe://test/test/attacker";
 
@@ -18,7 +18,7 @@ fn at(seconds: u64) -> Now {
 }
 
 fn peer(bans: Vec<Ban>) -> Peer {
-    let config = Config { network: "test".into(), ..Config::default() };
+    let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
     let identity = Identity { uri: "spiffe://test/test/me".into() };
     Peer::new(config, identity, Start { incarnation: 1, seed: 1, bans, ..Start::default() }, at(0))
 }

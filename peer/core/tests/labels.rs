@@ -8,7 +8,7 @@ use sorcha_peer_core::event::{Submit, SubmitRefused};
 use sorcha_peer_core::label::{Spelling, has_private_form};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, Now};
-use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
+use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
 
 const ORDERS: &str = "acme.example/orders";
 
@@ -96,7 +96,7 @@ fn only_a_domain_and_one_name_have_the_form_of_a_private_name() {
 }
 
 /// Submits at a peer that reaches no other, and waits for a minute. Returns the refusal, unless the transaction is signed.
-fn refusal(config: &Config, label: &str, input: fn(Submit) -> Input) -> Option<SubmitRefused> {
+fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> Option<SubmitRefused> {
     let identity = Identity { uri: "spiffe://own.example/net/me".to_owned() };
     let mut now = Now::default();
     let mut peer = Peer::new(config.clone(), identity, Start::default(), now);
@@ -117,15 +117,15 @@ fn refusal(config: &Config, label: &str, input: fn(Submit) -> Input) -> Option<S
 
 #[test]
 fn a_peer_that_has_not_reached_its_network_refuses_only_new_labels_of_private_form() {
-    let alone = Config {
+    let alone = ProtocolConfig {
         open_labels: vec!["listed.example/news".to_owned()],
         kept_labels: ["own.example/kept".to_owned()].into(),
         used_labels: ["used.example/news".to_owned(), "partner.example/news".to_owned()].into(),
         trust_domains: vec!["partner.example".to_owned()],
-        ..Config::default()
+        ..ProtocolConfig::default()
     };
     assert_eq!(refusal(&alone, ORDERS, Input::Submit), None);
-    let offline = Config { bootstrap: vec![Address::new("192.0.2.1:7450")], ..alone };
+    let offline = ProtocolConfig { bootstrap: vec![Address::new("192.0.2.1:7450")], ..alone };
     assert!(matches!(refusal(&offline, ORDERS, Input::Submit), Some(SubmitRefused::MayBePrivate { .. })));
     for label in ["partner.example/news", "\"own.example/new\""] {
         assert!(matches!(refusal(&offline, label, Input::Submit), Some(SubmitRefused::Undeclared { .. })));
@@ -139,11 +139,11 @@ fn a_peer_that_has_not_reached_its_network_refuses_only_new_labels_of_private_fo
 
 #[test]
 fn with_only_listed_registers_even_a_kept_label_is_refused() {
-    let config = Config {
+    let config = ProtocolConfig {
         open_labels: vec!["news".to_owned()],
         kept_labels: ["prices".to_owned()].into(),
         allows_only_listed: true,
-        ..Config::default()
+        ..ProtocolConfig::default()
     };
     assert_eq!(refusal(&config, "news", Input::Submit), None);
     for label in ["", "News", "prices"] {

@@ -16,7 +16,7 @@ use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::Scope;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Address, LinkId, Now, PeerId, Time, TxId, WallTime};
-use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
+use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
 
 const OTHER: &str = "spiffe://test/test/other";
 
@@ -33,7 +33,7 @@ struct Script {
 
 impl Script {
     fn new() -> Self {
-        let config = Config { network: "test".into(), ..Config::default() };
+        let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
         let identity = Identity { uri: "spiffe://test/test/me".into() };
         let start = Start { incarnation: WALL_MS, seed: 1, ..Start::default() };
         let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(WALL_MS) };

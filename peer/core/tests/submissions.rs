@@ -7,7 +7,7 @@ use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::event::{Event, StoreFault, Submit, SubmitRefused};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{Now, OpId};
-use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
+use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
 
 fn drain(peer: &mut Peer) -> Vec<Output> {
     std::iter::from_fn(|| peer.poll_output()).collect()
@@ -17,7 +17,7 @@ fn drain(peer: &mut Peer) -> Vec<Output> {
 fn a_key_that_cannot_be_looked_up_is_refused_and_may_be_tried_again() {
     let now = Now::default();
     let identity = Identity { uri: "spiffe://one.test/net/me".to_owned() };
-    let mut peer = Peer::new(Config::default(), identity, Start::default(), now);
+    let mut peer = Peer::new(ProtocolConfig::default(), identity, Start::default(), now);
     drain(&mut peer);
     for (token, works) in [(1, false), (2, true)] {
         peer.handle(
@@ -50,7 +50,7 @@ fn a_key_that_cannot_be_looked_up_is_refused_and_may_be_tried_again() {
 fn a_number_is_given_again_only_where_nothing_can_have_been_written() {
     let now = Now::default();
     let identity = Identity { uri: "spiffe://one.test/net/me".to_owned() };
-    let mut peer = Peer::new(Config::default(), identity, Start::default(), now);
+    let mut peer = Peer::new(ProtocolConfig::default(), identity, Start::default(), now);
     drain(&mut peer);
     let faults = [StoreFault::Full, StoreFault::Busy, StoreFault::Failed, StoreFault::Full];
     let mut numbers = Vec::new();
@@ -80,7 +80,7 @@ fn a_store_that_refuses_or_is_busy_is_not_reported_as_failed() {
         (StoreFault::Refused("not held any more".to_owned()), false),
     ] {
         let identity = Identity { uri: "spiffe://one.test/net/me".to_owned() };
-        let mut peer = Peer::new(Config::default(), identity, Start::default(), Now::default());
+        let mut peer = Peer::new(ProtocolConfig::default(), identity, Start::default(), Now::default());
         drain(&mut peer);
         peer.handle(Now::default(), Input::Persisted { op: OpId(u64::MAX), result: Err(fault.clone()) });
         let outputs = drain(&mut peer);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use network::Network;
 use sorcha_peer_core::chunk_set::ChunkSet;
-use sorcha_peer_core::config::Config;
+use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_core::event::Event;
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::payload::Payload;
@@ -17,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const ORIGIN: usize = 1;
 const CHUNKS: usize = 64;
 
-fn linked(peers: usize, adjust: impl Fn(usize, &mut Config)) -> Network {
+fn linked(peers: usize, adjust: impl Fn(usize, &mut ProtocolConfig)) -> Network {
     let mut network = Network::with(peers, |at, config| {
         config.swarm_chunks_min = Some(0);
         adjust(at, config);

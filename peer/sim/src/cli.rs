@@ -49,7 +49,8 @@ enum Command {
     /// Inject random faults into a small network and check that all properties hold
     Soak(Box<SoakArgs>),
     /// Inject each known bug in turn and verify that the checker of `soak` catches it
-    Plants(PlantsArgs),
+    #[command(name = "plants")]
+    InjectedFaults(InjectedFaultsArgs),
 }
 
 /// Flags of `reach`.
@@ -123,7 +124,7 @@ struct SoakArgs {
 
 /// Flags of `plants`.
 #[derive(Debug, Args)]
-struct PlantsArgs {
+struct InjectedFaultsArgs {
     /// Seeds within which each fault must be caught (1 to 1000)
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=1000))]
     seeds: u64,
@@ -218,12 +219,12 @@ impl Command {
                 show(out, output, &report)?;
                 Ok(!report.failed())
             }
-            Self::Plants(args) => {
-                let mut plants = Vec::new();
+            Self::InjectedFaults(args) => {
+                let mut faults = Vec::new();
                 for injected in InjectedFault::value_variants().iter().copied() {
-                    plants.push(InjectedFaultReport::of(injected, &args.soak(injected).run()?));
+                    faults.push(InjectedFaultReport::of(injected, &args.soak(injected).run()?));
                 }
-                let report = InjectedFaultsReport { plants };
+                let report = InjectedFaultsReport { faults };
                 show(out, output, &report)?;
                 Ok(report.all_caught())
             }
@@ -231,7 +232,7 @@ impl Command {
     }
 }
 
-impl PlantsArgs {
+impl InjectedFaultsArgs {
     fn soak(&self, injected: InjectedFault) -> Soak {
         Soak {
             seeds: self.seeds,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
-use sorcha_config::{Loaded, Mode};
+use sorcha_config::{LoadedConfig, Mode};
 use sorcha_peer_api::dashboard::settings::{SettingJson, absolute_path};
 
 use super::config_file::load;
@@ -46,7 +46,7 @@ struct Checked {
 }
 
 pub(super) fn check(file: &Path, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
-    let Loaded { config, warnings, .. } = load(file, None, Mode::Check)?;
+    let LoadedConfig { config, warnings, .. } = load(file, None, Mode::Check)?;
     let referenced_files::Findings { faults, missing } = referenced_files::check(&config, file);
     let has_directory = config.tls_directory.exists();
     let (certificate, failure) = match has_directory.then(|| cert::check_certificate(&config)).transpose() {

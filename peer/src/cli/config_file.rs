@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use sorcha_cli::Failure;
 use sorcha_config::problem::{Origin, Problem};
 use sorcha_config::proxy::Proxy;
-use sorcha_config::{FILE_BYTES_MAX, Loaded, Mode, Surroundings};
+use sorcha_config::{FILE_BYTES_MAX, LoadedConfig, Mode, Surroundings};
 use sorcha_peer_api::dashboard::settings::{absolute_path, is_path};
 use sorcha_pki::SpiffeId;
 use sorcha_text::decode_text;
@@ -27,7 +27,7 @@ const STORE_FILE: &str = "store.redb";
 
 /// Reads a file; the environment takes precedence over it, and `name` over both. Reports all problems at once, one per
 /// line.
-pub(super) fn load(file: &Path, name: Option<&str>, mode: Mode) -> Result<Loaded, Failure> {
+pub(super) fn load(file: &Path, name: Option<&str>, mode: Mode) -> Result<LoadedConfig, Failure> {
     load_with_digest(file, name, mode).map(|(loaded, _)| loaded)
 }
 
@@ -36,7 +36,7 @@ pub(super) fn load_with_digest(
     file: &Path,
     name: Option<&str>,
     mode: Mode,
-) -> Result<(Loaded, [u8; 32]), Failure> {
+) -> Result<(LoadedConfig, [u8; 32]), Failure> {
     let shown = file.display();
     let bytes = read_input(file).map_err(|error| {
         let name = match mode {
@@ -76,7 +76,7 @@ pub(super) fn is_undialable(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| is_no_machine(address.ip().to_canonical()))
 }
 
-fn warn_of_undialable_addresses(loaded: &mut Loaded) {
+fn warn_of_undialable_addresses(loaded: &mut LoadedConfig) {
     let Some(setting) = loaded.settings.iter().find(|setting| setting.key == "advertise") else { return };
     for address in loaded.config.advertise.iter().filter(|address| is_undialable(address)) {
         let message = format!(
@@ -91,7 +91,7 @@ fn warn_of_undialable_addresses(loaded: &mut Loaded) {
 }
 
 /// Warns of a path that only a shell or Windows understands, which is a relative path here.
-fn warn_of_foreign_paths(loaded: &mut Loaded) {
+fn warn_of_foreign_paths(loaded: &mut LoadedConfig) {
     for setting in loaded.settings.iter().filter(|setting| is_path(setting.key)) {
         let path = setting.value.as_str();
         let is_drive = |path: &[u8]| path[0].is_ascii_alphabetic() && path[1] == b':' && path[2] == b'\\';
@@ -134,7 +134,7 @@ fn is_read(variable: &str) -> bool {
 
 /// Earlier versions took quotes, comments and line ends for a part of the state directory's name. A store in such a
 /// directory is used until it is moved.
-fn find_store(loaded: &mut Loaded, raw: &Path) {
+fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
     let wanted = absolute_path(&loaded.config.state_directory);
     let old = absolute_path(raw);
     if old == wanted || !old.join(STORE_FILE).exists() {

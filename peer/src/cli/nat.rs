@@ -9,7 +9,7 @@ use serde::Serialize;
 use sorcha_cli::runtime::stop_signal;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use sorcha_peer_net::nat::interfaces::{self, LocalAddress, Scope};
+use sorcha_peer_net::nat::interfaces::{self, AddressScope, LocalAddress};
 use sorcha_peer_net::nat::mapping::{self, Gateway, PortMapping};
 use sorcha_peer_net::nat::stun::{self, NatBehaviour, NatInfo, NatKind, NatReport, ServerResult};
 use tokio::sync::watch;
@@ -127,8 +127,8 @@ pub(super) async fn test_mapping(port: u16) -> PortMapping {
 }
 
 fn mapping_summary(external: SocketAddr) -> String {
-    let next = match Scope::of(external.ip()) {
-        Some(Scope::Global) => "unless there is another firewall in front of it",
+    let next = match AddressScope::of(external.ip()) {
+        Some(AddressScope::Global) => "unless there is another firewall in front of it",
         _ => "but that address is private too, so there is another NAT in front of it",
     };
     format!("The router forwards {external} to this machine: others can dial a peer there, {next}.")

@@ -10,7 +10,7 @@ use rustix::process::{Resource, getrlimit};
 use rustls::ClientConfig;
 use sorcha_cli::checks::Checks;
 use sorcha_cli::{Console, Failure, Format, progress, text};
-use sorcha_config::{ApiAddress, Config, Loaded, Mode};
+use sorcha_config::{ApiAddress, Config, LoadedConfig, Mode};
 use sorcha_peer_api::listen;
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_peer_identity::tls::Credentials;
@@ -56,7 +56,7 @@ pub(super) async fn preflight(
                 checks.fail("configuration", line);
             }
         }
-        Ok(Loaded { config, warnings, .. }) => {
+        Ok(LoadedConfig { config, warnings, .. }) => {
             let shown = args.file.display();
             checks.ok("configuration", format!("{shown} is valid, for {}", config.uri()));
             for warning in &warnings {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use sorcha_config::Loaded;
+use sorcha_config::LoadedConfig;
 use sorcha_config::problem::Origin;
 
 /// Survives a reboot.
@@ -23,7 +23,7 @@ fn choose_directory<'a>(default: &'a Path, former: &'a Path) -> &'a Path {
 }
 
 /// Sets `tls.directory` if the configuration does not.
-pub(super) fn resolve(loaded: &mut Loaded) {
+pub(super) fn resolve(loaded: &mut LoadedConfig) {
     let setting = loaded.settings.iter_mut().find(|setting| setting.key == "tls.directory");
     let Some(setting) = setting.filter(|setting| setting.origin == Origin::Nowhere) else { return };
     loaded.config.tls_directory = default();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sorcha_config::{ApiAddress, Config, Setting};
 use sorcha_peer_api::admin::AdminState;
 use sorcha_peer_api::auth::ApiAuth;
-use sorcha_peer_api::listen::{BindError, Bound, Listener};
+use sorcha_peer_api::listen::{BindError, BoundAddress, Listener};
 use sorcha_peer_api::{LocalApi, dashboard, serve_admin, serve_local};
 use sorcha_peer_node::presence::reports::Reports;
 use tokio::task::JoinHandle;
@@ -69,9 +69,9 @@ impl ApiServers {
 async fn bind(key: &str, address: &ApiAddress) -> Result<(Listener, String), RunError> {
     let listener = Listener::bind(address).await;
     let listener = listener.map_err(|error| RunError::Machine(format!("{key}: {error}")))?;
-    let address = match listener.bound()? {
-        Bound::Tcp(address) => address.to_string(),
-        Bound::Unix => address.to_string(),
+    let address = match listener.bound_address()? {
+        BoundAddress::Tcp(address) => address.to_string(),
+        BoundAddress::Unix => address.to_string(),
     };
     Ok((listener, address))
 }

@@ -1,7 +1,7 @@
 //! Why a peer does not start, and the exit code for that.
 
 use sorcha_cli::console::Failure;
-use sorcha_peer_node::certificates::sources::SourceError;
+use sorcha_peer_node::certificates::sources::CertificateSourceError;
 
 /// Why a peer does not run. Nothing was changed, except possibly the incarnation in the state directory.
 #[derive(Debug, thiserror::Error)]
@@ -14,8 +14,8 @@ pub enum RunError {
     Machine(String),
 }
 
-impl From<SourceError> for RunError {
-    fn from(error: SourceError) -> Self {
+impl From<CertificateSourceError> for RunError {
+    fn from(error: CertificateSourceError) -> Self {
         Self::Configuration(error.to_string())
     }
 }

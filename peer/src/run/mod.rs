@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use sorcha_cli::console::Failure;
-use sorcha_config::{Config, DENIED_FILE, Loaded};
+use sorcha_config::{Config, DENIED_FILE, LoadedConfig};
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::handle::NodeHandle;
 use tokio::runtime::{Builder, Runtime};
@@ -35,9 +35,9 @@ const BLOCKING_THREADS_MAX: usize = 16;
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a peer with the configuration in `file` until a stop is requested.
-pub(crate) fn run(file: &Path, loaded: Loaded, sha256: [u8; 32]) -> Result<(), Failure> {
+pub(crate) fn run(file: &Path, loaded: LoadedConfig, sha256: [u8; 32]) -> Result<(), Failure> {
     sorcha_cli::limits::raise_open_files();
-    let Loaded { config, warnings, settings, .. } = loaded;
+    let LoadedConfig { config, warnings, settings, .. } = loaded;
     log::init(&config.log_level, config.log_format)
         .map_err(|problem| Failure::Usage(format!("{}: {problem}", file.display())))?;
     for warning in &warnings {

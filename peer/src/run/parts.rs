@@ -16,7 +16,7 @@ use sorcha_peer_net::reach::ReachHandle;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_node::bans::{self, BanFile};
 use sorcha_peer_node::driver::{Batch, Completions, Driver, Effects, InputChannels};
-use sorcha_peer_node::handle::history::History;
+use sorcha_peer_node::handle::history::EventHistory;
 use sorcha_peer_node::handle::{Command, NodeHandle, OwnLabels};
 use sorcha_peer_node::members::RosterExchange;
 use sorcha_peer_node::telemetry::metrics::Metrics;
@@ -93,7 +93,7 @@ pub(super) struct MainLoop {
     core: Peer,
     clock: Clock,
     effects: Effects,
-    history: History,
+    history: EventHistory,
     network: mpsc::Receiver<Input>,
     commands: mpsc::Receiver<Command>,
 }

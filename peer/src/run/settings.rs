@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sorcha_config::problem::Origin;
 use sorcha_config::{Compression, Config, Setting};
 use sorcha_peer_api::grpc::operate::TEST_REGISTER;
-use sorcha_peer_core::config as core_config;
+use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
@@ -53,7 +53,7 @@ pub(super) fn transport_config(config: &Config) -> TransportConfig {
         listen: config.listen_peer,
         links_max: config.links_max,
         timeouts: Timeouts { promote_after: config.climb_after, ..Timeouts::default() },
-        transports: config.rungs.iter().copied().map(transport_kind).collect(),
+        transports: config.transports.iter().copied().map(transport_kind).collect(),
         proxy: config.proxy.clone(),
         upload_max: config.upload_max,
         download_max: config.download_max,
@@ -72,11 +72,11 @@ pub(super) fn identity(config: &Config, incarnation: u64) -> Identity {
     }
 }
 
-fn transport_kind(transport: sorcha_config::Rung) -> TransportKind {
+fn transport_kind(transport: sorcha_config::LinkTransport) -> TransportKind {
     match transport {
-        sorcha_config::Rung::Stream => TransportKind::Stream,
-        sorcha_config::Rung::Exchange => TransportKind::Exchange,
-        sorcha_config::Rung::Rest => TransportKind::Rest,
+        sorcha_config::LinkTransport::Stream => TransportKind::Stream,
+        sorcha_config::LinkTransport::Exchange => TransportKind::Exchange,
+        sorcha_config::LinkTransport::Rest => TransportKind::Rest,
     }
 }
 
@@ -103,14 +103,14 @@ pub(super) fn register_settings(
     }
 }
 
-pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSettings) -> core_config::Config {
+pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSettings) -> ProtocolConfig {
     let specific = !config.listen_peer.ip().is_unspecified();
     let mut advertise = config.advertise.clone();
     if advertise.is_empty() && specific {
         advertise.push(std::net::SocketAddr::new(config.listen_peer.ip(), port).to_string());
     }
     let own_labels = registers.own_labels.list();
-    core_config::Config {
+    ProtocolConfig {
         network: config.network_id.clone(),
         advertise: advertise.into_iter().map(Address::new).collect(),
         bootstrap: config.bootstrap.iter().map(Address::new).collect(),
@@ -141,6 +141,6 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         kept_labels: own_labels.before_upgrade,
         used_labels: own_labels.since_upgrade,
         is_declared_by_operator: registers.is_declared_by_operator,
-        ..core_config::Config::default()
+        ..ProtocolConfig::default()
     }
 }

@@ -23,10 +23,10 @@ const UNAWAITED_WAIT_MAX: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// A group with this many awaited operations starts at once (measured with 256 clients at `ack=1`: a limit of 256 gives 15 % fewer answers a
 /// second).
-const GROUP_ENOUGH: usize = 128;
+const FULL_GROUP_OPS: usize = 128;
 /// The same while local clients write too, because their next operation soon starts a group anyway (measured with five peers at 6,000
 /// transactions a second, one run each: 267 instead of 288 µs of processor time).
-const GROUP_ENOUGH_WITH_CLIENTS: usize = 256;
+const FULL_GROUP_OPS_WITH_CLIENTS: usize = 256;
 
 /// An operation with the reply to its caller, if that waits for one.
 pub(super) type Request = (WriteOperation, Option<Reply<Outcome>>);
@@ -79,7 +79,7 @@ impl Default for WriteQueue {
             last_by_client: None,
             committing: 0,
             unawaited_since: None,
-            pacer: GroupPacer::new(INTERVAL_MAX, GROUP_ENOUGH),
+            pacer: GroupPacer::new(INTERVAL_MAX, FULL_GROUP_OPS),
             gathering: 0,
             wakes_at: None,
             reopen: None,
@@ -230,9 +230,9 @@ impl State {
         let recent = self.last_by_client.filter(|last| now < *last + 2 * INTERVAL_MAX);
         self.last_by_client = if by_clients > 0 { Some(now) } else { recent };
         self.pacer.set_full_size(if self.last_by_client.is_some() {
-            GROUP_ENOUGH_WITH_CLIENTS
+            FULL_GROUP_OPS_WITH_CLIENTS
         } else {
-            GROUP_ENOUGH
+            FULL_GROUP_OPS
         });
         let is_last = self.is_closed && self.requests.is_empty();
         NextGroup { requests, reopen: self.reopen.take(), is_last }
@@ -275,7 +275,7 @@ mod tests {
     /// A queue whose groups are an hour apart unless they have 100 operations.
     fn busy_queue() -> WriteQueue {
         let queue = WriteQueue::default();
-        queue.state.lock().pacer = GroupPacer::new(Duration::from_secs(3_600), GROUP_ENOUGH);
+        queue.state.lock().pacer = GroupPacer::new(Duration::from_secs(3_600), FULL_GROUP_OPS);
         (0..100).for_each(|_| push_by_peer(&queue));
         assert_eq!(take(&queue), 100);
         queue
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn while_clients_write_too_a_group_grows_larger() {
-        for (has_clients, enough) in [(false, GROUP_ENOUGH), (true, GROUP_ENOUGH_WITH_CLIENTS)] {
+        for (has_clients, full_size) in [(false, FULL_GROUP_OPS), (true, FULL_GROUP_OPS_WITH_CLIENTS)] {
             let queue = busy_queue();
             if has_clients {
                 push_by_client(&queue);
@@ -305,7 +305,7 @@ mod tests {
             }
             // As if a large group were being committed.
             queue.state.lock().committing = 1000;
-            (1..enough).for_each(|_| push_by_peer(&queue));
+            (1..full_size).for_each(|_| push_by_peer(&queue));
             assert!(!is_due(&queue));
             push_by_peer(&queue);
             assert!(is_due(&queue));

@@ -136,12 +136,12 @@ impl World {
         let started = Transport::start(config, Arc::clone(&tls), inputs.clone(), operator.router());
         let (transport, at) = started.expect("started");
         let clock = Clock::start();
-        let settings = config::Config {
+        let settings = config::ProtocolConfig {
             network: "net".to_owned(),
             advertise: if bootstrap.is_empty() { vec![Address::new(at.to_string())] } else { Vec::new() },
             bootstrap: bootstrap.iter().map(|at| Address::new(at.to_string())).collect(),
             heartbeat_interval: HEARTBEAT,
-            ..config::Config::default()
+            ..config::ProtocolConfig::default()
         };
         let start = sorcha_peer_core::Start {
             incarnation: recovered.incarnation,

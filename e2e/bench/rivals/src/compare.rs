@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::child::LineProcess;
 use crate::contender::Contender;
 use crate::cost::{self, Cores};
 use crate::lines::Conditions;
@@ -12,7 +13,6 @@ use crate::namespace::Namespace;
 use crate::node::{Happened, READY_WITHIN, now_us};
 use crate::plan::{Plan, Wishes};
 use crate::report::{Figures, Idle, Measured, PhaseCost};
-use crate::talk::Talk;
 
 /// How the nodes run.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ const AHEAD: Duration = Duration::from_secs(1);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);
 
 /// Processes of one rival.
-struct Fleet(Vec<Talk>);
+struct Fleet(Vec<LineProcess>);
 
 /// A snapshot of all counters.
 struct Look {
@@ -63,7 +63,7 @@ pub fn run(contender: Contender, wishes: &Wishes, setting: &Setting, directory: 
 
     let begin = now_us() + AHEAD.as_micros() as u64;
     for process in &mut fleet.0 {
-        process.tell(&format!("go {begin}"))?;
+        process.write_line(&format!("go {begin}"))?;
     }
     let mut costs = Vec::new();
     for phase in &plan.phases {
@@ -87,7 +87,7 @@ fn look(namespace: &mut Namespace, fleet: &Fleet) -> Result<Look> {
     Ok(Look {
         at: Instant::now(),
         passed: namespace.passed()?,
-        nodes: cost::cpu(fleet.0.iter().map(Talk::pid))?,
+        nodes: cost::cpu(fleet.0.iter().map(LineProcess::pid))?,
         network: cost::cpu([switch])?,
         cores: Cores::now()?,
     })
@@ -119,12 +119,12 @@ impl Fleet {
             let mut command = namespace.node_command(first)?;
             command.args(["node", "--contender", contender.name(), "--plan"]).arg(plan);
             command.args(["--first", &first.to_string(), "--count", &count.to_string()]);
-            fleet.0.push(Talk::start(command, &format!("a process of {}", contender.name()))?);
+            fleet.0.push(LineProcess::start(command, &format!("a process of {}", contender.name()))?);
             first += count;
         }
         let deadline = Instant::now() + READY_WITHIN + ANSWERS_WITHIN;
         for process in &mut fleet.0 {
-            let line = process.hear(deadline.saturating_duration_since(Instant::now()))?;
+            let line = process.read_line(deadline.saturating_duration_since(Instant::now()))?;
             ensure!(line.trim() == "ready", "a process of {} says '{line}'", contender.name());
         }
         Ok(fleet)

@@ -3,6 +3,7 @@
 //! Needs Linux, root and iproute2: all nodes run in a dedicated network namespace, whose only network is a TUN device that delays every
 //! packet in user space. Nothing leaves the machine. Each rival's configuration is described at the top of its file and in the report.
 
+mod child;
 mod compare;
 mod contender;
 mod cost;
@@ -15,7 +16,6 @@ mod plan;
 mod report;
 mod sorcha;
 mod switch;
-mod talk;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

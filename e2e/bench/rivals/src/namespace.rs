@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
+use crate::child::LineProcess;
 use crate::lines::Conditions;
 use crate::plan::{NETWORK, address};
 use crate::switch::DEVICE;
-use crate::talk::Talk;
 
 /// TCP congestion control: the first of these that the namespace allows, regardless of the system's default. They behave the same for
 /// messages that finish within slow start.
@@ -26,7 +26,7 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct Namespace {
     name: String,
-    switch: Option<Talk>,
+    switch: Option<LineProcess>,
     /// Every node has a line of its own, so the switch must know the sender of each packet.
     is_limited: bool,
 }
@@ -72,8 +72,8 @@ impl Namespace {
         let mut command = namespace.command()?;
         command.args(["switch", "--delay-ms", &conditions.delay.as_millis().to_string()]);
         command.args(conditions.mbps.map(|mbps| format!("--mbps={mbps}")));
-        let mut switch = Talk::start(command, "the switch")?;
-        let line = switch.hear(ANSWERS_WITHIN)?;
+        let mut switch = LineProcess::start(command, "the switch")?;
+        let line = switch.read_line(ANSWERS_WITHIN)?;
         ensure!(line.trim() == "ready", "the switch says '{line}'");
         namespace.switch = Some(switch);
         namespace.route(nodes)?;
@@ -142,7 +142,7 @@ impl Namespace {
 
     /// The process id of the switch.
     pub fn switch_pid(&self) -> Option<u32> {
-        self.switch.as_ref().map(Talk::pid)
+        self.switch.as_ref().map(LineProcess::pid)
     }
 }
 

@@ -6,31 +6,31 @@ use sorcha_text::excerpt;
 use sorcha_web::{is_own_origin, is_this_machine};
 
 use crate::error::ApiError;
-use crate::listen::{Bound, Caller};
+use crate::listen::{BoundAddress, Caller};
 
 /// Checks the Host and Origin headers of requests.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct BrowserGuard {
-    bound: Bound,
+    bound: BoundAddress,
     /// Accepts any host when listening beyond loopback, where the names of this machine are unknown.
     any_host_beyond_loopback: bool,
 }
 
 impl BrowserGuard {
     /// For the local API: accepts loopback names and the listening address.
-    pub(crate) const fn local(bound: Bound) -> Self {
+    pub(crate) const fn local(bound: BoundAddress) -> Self {
         Self { bound, any_host_beyond_loopback: false }
     }
 
     /// For the admin port, which probes and Prometheus reach by other names.
-    pub(crate) const fn admin(bound: Bound) -> Self {
+    pub(crate) const fn admin(bound: BoundAddress) -> Self {
         Self { bound, any_host_beyond_loopback: true }
     }
 
     /// Fails if a request with these headers is refused. A caller with the token may use any host name, because a rebound page does not
     /// have it.
     pub(crate) fn check(&self, caller: Caller, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
-        let Bound::Tcp(listen) = self.bound else { return Ok(()) };
+        let BoundAddress::Tcp(listen) = self.bound else { return Ok(()) };
         let host = match (uri.authority(), headers.get(header::HOST)) {
             (Some(authority), _) => authority.as_str().to_owned(),
             (None, Some(value)) => String::from_utf8_lossy(value.as_bytes()).into_owned(),
@@ -76,8 +76,8 @@ mod tests {
         guard.check(Caller::Local, &Uri::from_static("/v1/status"), &headers).is_ok()
     }
 
-    fn tcp(address: &str) -> Bound {
-        Bound::Tcp(address.parse().expect("an address"))
+    fn tcp(address: &str) -> BoundAddress {
+        BoundAddress::Tcp(address.parse().expect("an address"))
     }
 
     #[test]
@@ -114,6 +114,6 @@ mod tests {
 
     #[test]
     fn a_unix_socket_needs_no_host_header() {
-        assert!(passes(BrowserGuard::local(Bound::Unix), None, None));
+        assert!(passes(BrowserGuard::local(BoundAddress::Unix), None, None));
     }
 }

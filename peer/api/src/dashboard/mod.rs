@@ -20,7 +20,7 @@ use crate::auth::browser_guard::BrowserGuard;
 use crate::auth::token;
 use crate::dashboard::settings::SettingJson;
 use crate::error::{ApiError, ErrorKind};
-use crate::listen::{Bound, Caller};
+use crate::listen::{BoundAddress, Caller};
 use crate::rest;
 use crate::state::LocalApi;
 
@@ -70,7 +70,7 @@ async fn require_local_or_auth(
     if !access.is_full() {
         return token::refusal(access.refuse_administration("the dashboard"), request.headers());
     }
-    let local = BrowserGuard::local(Bound::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))));
+    let local = BrowserGuard::local(BoundAddress::Tcp(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))));
     let error = match caller {
         Caller::Local => local.check(caller, request.uri(), request.headers()).err(),
         // The port's own guard has checked the origin.

@@ -22,7 +22,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Serves the local API (gRPC, REST, health, reflection) until the peer stops. Then ends open streams with a reason, and
 /// returns when the connections are closed or after `SHUTDOWN_TIMEOUT`.
 pub async fn serve_local(listener: Listener, auth: ApiAuth, api: LocalApi) -> Result<(), BindError> {
-    let guard = BrowserGuard::local(listener.bound().map_err(socket_error)?);
+    let guard = BrowserGuard::local(listener.bound_address().map_err(socket_error)?);
     let (readiness, shutdown) = (api.readiness.clone(), api.shutdown.clone());
     let health = HealthReporter::default();
     let app = grpc::router(api.clone(), &health).merge(rest::router(api));
@@ -46,7 +46,7 @@ pub async fn serve_admin(
     dashboard: Router,
     shutdown: CancellationToken,
 ) -> Result<(), BindError> {
-    let guard = BrowserGuard::admin(listener.bound().map_err(socket_error)?);
+    let guard = BrowserGuard::admin(listener.bound_address().map_err(socket_error)?);
     let app = admin::routes(state).merge(dashboard);
     serve(listener, RequestChecks { guard, auth, port: Port::Admin }.protect(app), &shutdown).await
 }

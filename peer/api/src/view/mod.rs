@@ -10,7 +10,7 @@ use sorcha_peer_core::view::{BootstrapView, OutboxView, QuarantineView, State, S
 use sorcha_peer_net::reach::ReachView;
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_node::handle::history::NodeEvent;
-use sorcha_peer_node::handle::{NodeHandle, PeerInfo};
+use sorcha_peer_node::handle::{NodeHandle, PeerWithTraffic};
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_peer_store::StoredTransaction;
 use sorcha_peer_system::clock::wall_now;
@@ -219,7 +219,7 @@ fn bootstrap(view: &BootstrapView) -> v1::BootstrapAddress {
 }
 
 /// One other peer.
-pub(crate) fn peer(known: &PeerInfo) -> v1::PeerInfo {
+pub(crate) fn peer(known: &PeerWithTraffic) -> v1::PeerInfo {
     let view = &known.peer;
     let link = view.link.as_ref();
     let address = link.map(|link| &link.address).or(view.addresses.first());

@@ -8,7 +8,7 @@ use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::scope::Scope;
+use super::scope::AddressScope;
 use crate::types::{PeerId, Time};
 
 /// How long a result counts. Guess: several times the interval at which results are renewed.
@@ -129,7 +129,7 @@ impl DialBackResults {
     pub fn add(&mut self, result: DialBackResult, now: Time) {
         let ip = result.address.ip();
         // A link-local address is useless without its interface. Loopback serves several peers on one machine.
-        if Scope::of(ip).is_none() && !ip.is_loopback() {
+        if AddressScope::of(ip).is_none() && !ip.is_loopback() {
             return;
         }
         self.results.retain(|_, received| now.since(received.at) < RESULT_AGE_MAX);
@@ -152,7 +152,11 @@ impl DialBackResults {
             .into_iter()
             .filter(|(_, [connected, failed])| *connected > 0 && connected >= failed)
             .map(|(address, [connected, _])| {
-                (Scope::of(address.ip()) != Some(Scope::Global), usize::MAX - connected, address)
+                (
+                    AddressScope::of(address.ip()) != Some(AddressScope::Global),
+                    usize::MAX - connected,
+                    address,
+                )
             })
             .collect();
         usable.sort_unstable();

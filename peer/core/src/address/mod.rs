@@ -7,4 +7,4 @@ mod dial_back;
 mod scope;
 
 pub use dial_back::{AddressView, DialBackResult, DialBackResults, Reachability};
-pub use scope::Scope;
+pub use scope::AddressScope;

@@ -4,14 +4,14 @@ use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// From where an address can be reached if no firewall prevents it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scope {
+pub enum AddressScope {
     /// Everywhere.
     Global,
     /// The same network: RFC 1918, RFC 4193, and RFC 6598 (carrier-grade NAT).
     Private,
 }
 
-impl Scope {
+impl AddressScope {
     /// Name in outputs that programs read.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -61,15 +61,15 @@ mod tests {
     fn addresses_are_classified_by_scope() {
         let check = |expected, addresses: &[&str]| {
             for address in addresses {
-                assert_eq!(Scope::of(address.parse().unwrap()), expected, "{address}");
+                assert_eq!(AddressScope::of(address.parse().unwrap()), expected, "{address}");
             }
         };
         check(
-            Some(Scope::Global),
+            Some(AddressScope::Global),
             &["8.8.8.8", "100.63.0.1", "100.128.0.1", "2001:db8::1", "::ffff:8.8.8.8"],
         );
         let private = ["10.1.2.3", "172.16.0.1", "192.168.1.1", "100.64.0.1", "100.127.9.9", "fd00::1"];
-        check(Some(Scope::Private), &private);
+        check(Some(AddressScope::Private), &private);
         let unusable =
             ["127.0.0.1", "169.254.1.1", "0.0.0.0", "224.0.0.1", "255.255.255.255", "::1", "::", "fe80::1"];
         check(None, &unusable);

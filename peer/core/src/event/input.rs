@@ -46,7 +46,7 @@ pub enum Input {
     },
     /// The trust configuration has changed: quarantined transactions are verified again.
     TrustChanged,
-    /// The trust domains that the peer trusts have changed, see [`Config::trust_domains`](crate::Config::trust_domains).
+    /// The trust domains that the peer trusts have changed, see [`ProtocolConfig::trust_domains`](crate::ProtocolConfig::trust_domains).
     TrustDomains {
         /// All of them.
         domains: Vec<String>,

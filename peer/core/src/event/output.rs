@@ -353,7 +353,7 @@ pub enum SubmitRefused {
         /// The submitted label.
         register: String,
     },
-    /// The register is neither private nor listed, see [`Config::allows_only_listed`](crate::Config::allows_only_listed).
+    /// The register is neither private nor listed, see [`ProtocolConfig::allows_only_listed`](crate::ProtocolConfig::allows_only_listed).
     #[error(
         "this peer knows no private register '{register}', and accepts only listed open ones (registers.onlyListed): correct the name, or list it in registers.open"
     )]

@@ -1,4 +1,4 @@
-//! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells the dialer which are due. Each is
+//! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells `DialScheduler` which are due. Each is
 //! dialled until a peer there is linked, and again when no known peer is at that address any more. These links do not count towards those
 //! that a peer needs for spreading transactions, because thousands of peers bootstrap from the same few addresses.
 //!

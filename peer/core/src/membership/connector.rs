@@ -1,4 +1,4 @@
-//! `Connector`: keeps up the links that this peer wants. On `Timer::Dial` it starts the dials of `Dialer` and `CoMembers`, and closes links
+//! `Connector`: keeps up the links that this peer wants. On `Timer::Dial` it starts the dials of `DialScheduler` and `CoMembers`, and closes links
 //! that are no longer needed. It turns dial results, goodbyes and lost links into backoff for the next dials.
 
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::Rng;
 
 use super::co_members::CoMembers;
-use super::dialer::{DIAL_PAUSE, Dial, Dialer, HIGHER_ID_WAIT};
+use super::dial_scheduler::{DIAL_PAUSE, DialPurpose, DialScheduler, HIGHER_ID_WAIT};
 use super::directory::Directory;
 use super::failure::{RECONNECT_DIVISOR, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;
@@ -33,7 +33,7 @@ const DIAL_TIME_MAX: Duration = Duration::from_secs(40);
 /// The dials for the grid and for shared registers.
 #[derive(Debug, Default)]
 pub(crate) struct Connector {
-    pub(crate) dialer: Dialer,
+    pub(crate) dial_scheduler: DialScheduler,
     pub(super) co_members: CoMembers,
 }
 
@@ -45,17 +45,17 @@ impl Connector {
         directory: &Directory,
         ctx: &mut Context,
     ) {
-        self.dialer.bootstrap.replace(bootstrap, &mut ctx.rng);
+        self.dial_scheduler.bootstrap.replace(bootstrap, &mut ctx.rng);
         for (peer, member) in directory.members.iter() {
             let addresses = &member.record.record.addresses;
-            self.dialer.bootstrap.claimed(addresses, peer, ctx.now.time, &mut ctx.rng);
+            self.dial_scheduler.bootstrap.claimed(addresses, peer, ctx.now.time, &mut ctx.rng);
         }
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
     /// A ban has ended: the peer may be dialled at once.
     pub(crate) fn readmit(&mut self, peer: &PeerId, ctx: &Context) {
-        self.dialer.contacts.renewed(peer, ctx.now.time);
+        self.dial_scheduler.contacts.renewed(peer, ctx.now.time);
     }
 
     /// Dials the peers that the grid or the configuration asks for, and those that may be gone. `is_caught_up`: see [`Connector::close_visits`].
@@ -69,12 +69,12 @@ impl Connector {
         if ctx.lifecycle.phase != Phase::Running {
             return;
         }
-        directory.settle_rows(&self.dialer.banned, links, ctx);
+        directory.settle_rows(&self.dial_scheduler.banned, links, ctx);
         self.close_visits(is_caught_up, directory, links, ctx);
-        self.dialer.dial(directory, links, ctx);
-        let dialer = &self.dialer;
-        let may_dial = |peer: &PeerId| !dialer.contacts.dialled.contains(peer);
-        self.co_members.dial(&dialer.banned, may_dial, directory, links, ctx);
+        self.dial_scheduler.dial(directory, links, ctx);
+        let dial_scheduler = &self.dial_scheduler;
+        let may_dial = |peer: &PeerId| !dial_scheduler.contacts.dialled.contains(peer);
+        self.co_members.dial(&dial_scheduler.banned, may_dial, directory, links, ctx);
     }
 
     /// Closes visits (links that the grid does not need) once the grid's links are up and this peer has caught up. Otherwise the
@@ -111,16 +111,16 @@ impl Connector {
     pub(crate) fn dial_answered(&mut self, op: OpId, peer: &LinkPeer, ctx: &mut Context) -> bool {
         self.co_members.dial_ended(op, None);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
-        let (now, dialer) = (ctx.now.time, &mut self.dialer);
-        match dialer.end(op) {
-            Some(Dial::Bootstrap(address)) => {
-                dialer.bootstrap.reached(&address, peer.id, &ctx.me, now, &mut ctx.rng);
-                dialer.invalidate_candidates(ctx);
+        let (now, dial_scheduler) = (ctx.now.time, &mut self.dial_scheduler);
+        match dial_scheduler.end(op) {
+            Some(DialPurpose::Bootstrap(address)) => {
+                dial_scheduler.bootstrap.reached(&address, peer.id, &ctx.me, now, &mut ctx.rng);
+                dial_scheduler.invalidate_candidates(ctx);
                 true
             }
-            Some(Dial::Member { peer, address, visit }) => {
-                dialer.contacts.answered(&peer);
-                dialer.bootstrap.reached(&address, peer, &ctx.me, now, &mut ctx.rng);
+            Some(DialPurpose::Member { peer, address, visit }) => {
+                dial_scheduler.contacts.answered(&peer);
+                dial_scheduler.bootstrap.reached(&address, peer, &ctx.me, now, &mut ctx.rng);
                 visit
             }
             None => false,
@@ -140,14 +140,14 @@ impl Connector {
         self.co_members.dial_ended(op, Some(&error));
         let now = ctx.now.time;
         let is_unfinished = matches!(error, DialError::Unfinished(_));
-        let (address, peer, failures) = match self.dialer.end(op) {
-            Some(Dial::Bootstrap(address)) => {
-                let bootstrap = &mut self.dialer.bootstrap;
+        let (address, peer, failures) = match self.dial_scheduler.end(op) {
+            Some(DialPurpose::Bootstrap(address)) => {
+                let bootstrap = &mut self.dial_scheduler.bootstrap;
                 let failures = bootstrap.failed(&address, error.to_string(), now, &mut ctx.rng);
                 (address, None, failures)
             }
-            Some(Dial::Member { peer, address, .. }) => {
-                let contacts = &mut self.dialer.contacts;
+            Some(DialPurpose::Member { peer, address, .. }) => {
+                let contacts = &mut self.dial_scheduler.contacts;
                 let was_gone = contacts.get(&peer).is_some_and(|contact| contact.is_gone);
                 let failures = if is_unfinished {
                     contacts.unfinished(&peer, error.to_string(), now, &mut ctx.rng)
@@ -163,25 +163,25 @@ impl Connector {
             None => return,
         };
         if is_unfinished {
-            self.dialer.window.unfinished(now);
+            self.dial_scheduler.window.unfinished(now);
         }
         match &peer {
-            Some(peer) => self.dialer.lost(peer, directory, links, ctx),
-            None => self.dialer.invalidate_candidates(ctx),
+            Some(peer) => self.dial_scheduler.lost(peer, directory, links, ctx),
+            None => self.dial_scheduler.invalidate_candidates(ctx),
         }
         ctx.event(Event::DialFailed { address, peer, failures, error });
     }
 
     /// Backs off from a peer that sent no hello or is incompatible.
     pub(crate) fn back_off(&mut self, peer: &PeerId, ctx: &Context) {
-        self.dialer.hold(peer, ctx.now.time + REFUSAL_BACKOFF);
+        self.dial_scheduler.hold(peer, ctx.now.time + REFUSAL_BACKOFF);
     }
 
     /// Handles a link on which the remote peer sent no hello.
     pub(crate) fn hello_timed_out(&mut self, link: LinkId, links: &Links, ctx: &Context) {
         let Some(session) = links.get(link) else { return };
         if session.dialled {
-            self.dialer.window.unfinished(ctx.now.time);
+            self.dial_scheduler.window.unfinished(ctx.now.time);
         }
         self.back_off(&session.peer.id, ctx);
     }
@@ -211,15 +211,15 @@ impl Connector {
             }
             GoodbyeReason::Duplicate => {}
             GoodbyeReason::Unused if is_active => session.closure.unused = true,
-            GoodbyeReason::Shutdown => self.dialer.hold(&peer, ctx.now.time + HIGHER_ID_WAIT),
+            GoodbyeReason::Shutdown => self.dial_scheduler.hold(&peer, ctx.now.time + HIGHER_ID_WAIT),
             _ => {
                 let until = ctx.now.time + ctx.jitter(REFUSAL_BACKOFF);
                 let why = format!("it takes no link: {detail}");
                 if session.is_unfinished_dial() {
                     self.dial_refused(&session.address, peer, &why, until, ctx);
                 }
-                self.dialer.hold(&peer, until);
-                self.dialer.contacts.refused(&peer, why);
+                self.dial_scheduler.hold(&peer, until);
+                self.dial_scheduler.contacts.refused(&peer, why);
             }
         }
         links.close_quietly(link, format!("the other side said goodbye ({reason:?}): {detail}"), ctx);
@@ -229,7 +229,7 @@ impl Connector {
     fn dial_refused(&mut self, address: &Address, peer: PeerId, why: &str, until: Time, ctx: &mut Context) {
         let error = DialError::Unfinished(format!("connect to {address}: {why}"));
         let times = (ctx.now.time, until);
-        let failures = self.dialer.bootstrap.refused(address, error.to_string(), times, &mut ctx.rng);
+        let failures = self.dial_scheduler.bootstrap.refused(address, error.to_string(), times, &mut ctx.rng);
         let (peer, address) = (failures.is_none().then_some(peer), address.clone());
         ctx.event(Event::DialFailed { address, peer, failures: failures.unwrap_or(1), error });
     }
@@ -247,25 +247,25 @@ impl Connector {
         let (peer, now) = (session.peer.id, ctx.now.time);
         let jitter = Duration::from_micros(ctx.rng.random_range(0..REDIAL_JITTER_US));
         let next = now + if ctx.me < peer { jitter } else { HIGHER_ID_WAIT + jitter };
-        let (dialer, mut times_superseded) = (&mut self.dialer, None);
+        let (dial_scheduler, mut times_superseded) = (&mut self.dial_scheduler, None);
         if session.is_unfinished_dial() {
-            dialer.window.unfinished(now);
-            dialer.contacts.unfinished(&peer, reason.to_owned(), now, &mut ctx.rng);
-            dialer.bootstrap.failed(&session.address, reason.to_owned(), now, &mut ctx.rng);
+            dial_scheduler.window.unfinished(now);
+            dial_scheduler.contacts.unfinished(&peer, reason.to_owned(), now, &mut ctx.rng);
+            dial_scheduler.bootstrap.failed(&session.address, reason.to_owned(), now, &mut ctx.rng);
         } else if session.closure.superseded {
             let (times, until) =
-                dialer.contacts.superseded(peer, session.liveness.heard.wall, now, &mut ctx.rng);
-            dialer.bootstrap.lost(&peer, until);
+                dial_scheduler.contacts.superseded(peer, session.liveness.heard.wall, now, &mut ctx.rng);
+            dial_scheduler.bootstrap.lost(&peer, until);
             times_superseded = Some(times);
         } else if session.closure.unused {
             // If all its links were visits, this peer now dials those that its grid needs, possibly the same peers.
-            dialer.contacts.note_closed(peer, session.liveness.heard.wall, next);
+            dial_scheduler.contacts.note_closed(peer, session.liveness.heard.wall, next);
         } else if session.was_active {
             let can_be_dialled = directory.is_reachable(&peer);
-            dialer.contacts.lost(peer, session.liveness.heard.wall, now, next, can_be_dialled);
-            dialer.bootstrap.lost(&peer, next);
+            dial_scheduler.contacts.lost(peer, session.liveness.heard.wall, now, next, can_be_dialled);
+            dial_scheduler.bootstrap.lost(&peer, next);
         }
-        self.dialer.lost(&peer, directory, links, ctx);
+        self.dial_scheduler.lost(&peer, directory, links, ctx);
         ctx.wake_in(Timer::Forget, ctx.config.forget_after / RECONNECT_DIVISOR);
         times_superseded
     }
@@ -280,18 +280,18 @@ impl Connector {
     ) {
         let (peer, now) = (session.peer.id, ctx.now.time);
         if session.was_active {
-            self.dialer.contacts.note_link_duration(peer, now.since(session.since.time));
+            self.dial_scheduler.contacts.note_link_duration(peer, now.since(session.since.time));
         }
         if session.closure.misbehaved {
             // A single protocol error on an established link delays the redial by only a second, so that transfers resume.
             if !session.was_active || ctx.reputation.of(&peer, now) > points(EvidenceKind::Protocol) {
                 let wait = ctx.jitter(REFUSAL_BACKOFF);
-                self.dialer.hold(&peer, now + wait);
+                self.dial_scheduler.hold(&peer, now + wait);
             }
-            self.dialer.contacts.refused(&peer, format!("its link was ended: {reason}"));
+            self.dial_scheduler.contacts.refused(&peer, format!("its link was ended: {reason}"));
         }
         if directory.members.get(&peer).is_none() {
-            self.dialer.contacts.forget(&peer);
+            self.dial_scheduler.contacts.forget(&peer);
         }
     }
 
@@ -305,7 +305,7 @@ impl Connector {
     ) -> Vec<PeerView> {
         let view = |(id, member): (&PeerId, &Member)| {
             let record = &member.record.record;
-            let contact = self.dialer.contacts.get(id);
+            let contact = self.dial_scheduler.contacts.get(id);
             let session = links.active_link_to(id);
             PeerView {
                 id: *id,
@@ -324,7 +324,7 @@ impl Connector {
                     .and_then(|contact| contact.last_error.clone())
                     .or_else(|| self.co_members.last_error(id).filter(|_| session.is_none())),
                 points: ctx.reputation.of(id, now).round() as u32,
-                is_banned: self.dialer.banned.contains(id),
+                is_banned: self.dial_scheduler.banned.contains(id),
             }
         };
         directory.members.iter().map(view).collect()

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use rand::Rng;
 
-use super::dialer::DIAL_PAUSE;
+use super::dial_scheduler::DIAL_PAUSE;
 use super::directory::Directory;
 use super::failure::{Contacts, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;

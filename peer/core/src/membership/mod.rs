@@ -20,7 +20,7 @@
 mod bootstrap;
 mod co_members;
 mod connector;
-mod dialer;
+mod dial_scheduler;
 mod directory;
 mod duplicates;
 mod eviction;
@@ -43,7 +43,7 @@ use std::time::Duration;
 use rand::seq::IndexedRandom;
 
 use self::connector::Connector;
-use self::dialer::{DIAL_PAUSE, HIGHER_ID_WAIT};
+use self::dial_scheduler::{DIAL_PAUSE, HIGHER_ID_WAIT};
 use self::duplicates::Duplicates;
 use self::exchange::Exchange;
 use self::failure::RECONNECT_DIVISOR;
@@ -109,7 +109,7 @@ impl Membership {
 
     /// Loads the records stored by earlier runs and signs this peer's record.
     pub(crate) fn start(&mut self, known: &KnownRecords, banned: BTreeSet<PeerId>, ctx: &mut Context) {
-        self.connector.dialer.banned = banned;
+        self.connector.dial_scheduler.banned = banned;
         ctx.config.advertise.truncate(RECORD_ADDRESSES_MAX);
         self.directory.members.load(known, &ctx.me, ctx.now.time);
         self.connector.set_bootstrap(ctx.config.bootstrap.clone(), &self.directory, ctx);
@@ -141,7 +141,7 @@ impl Membership {
 
     fn update_rows(&mut self, ctx: &mut Context) {
         if self.directory.update_rows(ctx) {
-            self.connector.dialer.invalidate_candidates(ctx);
+            self.connector.dial_scheduler.invalidate_candidates(ctx);
         }
     }
 
@@ -222,7 +222,7 @@ impl Membership {
         let refresh_ms = ctx.config.refresh_interval.as_millis() as u64;
         let old = self.directory.members.get(&peer).map(|member| &member.record);
         // If the member may be gone, other peers are waiting for its record, so it is forwarded promptly.
-        let suspected = self.connector.dialer.contacts.is_suspected(&peer);
+        let suspected = self.connector.dial_scheduler.contacts.is_suspected(&peer);
         let periodic = !suspected && old.is_some_and(|old| record.only_renews(old, refresh_ms));
         let pause = RELAY_PAUSE.min(ctx.config.refresh_interval / 2);
         let is_frequent =
@@ -240,13 +240,13 @@ impl Membership {
                 ctx.event(Event::PeerJoined { peer, uri });
                 let is_first = ctx.me < peer || ctx.config.advertise.is_empty();
                 let wait = if is_first { Duration::ZERO } else { HIGHER_ID_WAIT };
-                self.connector.dialer.contacts.renewed(&peer, now + wait);
+                self.connector.dial_scheduler.contacts.renewed(&peer, now + wait);
             }
             Change::Renewed => {
                 ctx.output(Output::SaveRecord { record: record.clone() });
-                self.connector.dialer.contacts.renewed(&peer, Time::ZERO);
+                self.connector.dial_scheduler.contacts.renewed(&peer, Time::ZERO);
                 if record.record.addresses.is_empty() {
-                    self.connector.dialer.contacts.note_alive(&peer);
+                    self.connector.dial_scheduler.contacts.note_alive(&peer);
                 }
             }
             Change::Left => self.drop_member(record, "it said that it leaves", ctx),
@@ -259,10 +259,15 @@ impl Membership {
             }
         }
         if change != Change::Left {
-            self.connector.dialer.bootstrap.claimed(&record.record.addresses, &peer, now, &mut ctx.rng);
+            self.connector.dial_scheduler.bootstrap.claimed(
+                &record.record.addresses,
+                &peer,
+                now,
+                &mut ctx.rng,
+            );
         }
         self.update_rows(ctx);
-        self.connector.dialer.changed(&peer, &self.directory, links, ctx);
+        self.connector.dial_scheduler.changed(&peer, &self.directory, links, ctx);
         // A report that the peer is missing may have arrived before its record.
         if change == Change::Joined
             && let Some(missing) = self.missing.take_unknown(&peer, now, ctx.config.forget_after)
@@ -291,7 +296,7 @@ impl Membership {
         if !members.wants(record, from) {
             return;
         }
-        let contacts = &self.connector.dialer.contacts;
+        let contacts = &self.connector.dial_scheduler.contacts;
         let is_kept = |peer: &PeerId| {
             links.is_linked(peer)
                 || contacts.dialled.contains(peer)
@@ -314,7 +319,14 @@ impl Membership {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        self.exchange.answer(link, request, &self.directory, &self.connector.dialer.contacts, links, ctx);
+        self.exchange.answer(
+            link,
+            request,
+            &self.directory,
+            &self.connector.dial_scheduler.contacts,
+            links,
+            ctx,
+        );
     }
 
     /// Compares records with a random linked peer, renews this peer's record, and forgets members whose record is too old.
@@ -354,7 +366,7 @@ impl Membership {
 
     /// Processes a report. Returns the peers that are unknown here and were not reported before.
     fn apply_missing(&mut self, peers: &[Missing], links: &mut Links, ctx: &mut Context) -> Vec<Missing> {
-        let (contacts, mut unknown) = (&mut self.connector.dialer.contacts, Vec::new());
+        let (contacts, mut unknown) = (&mut self.connector.dial_scheduler.contacts, Vec::new());
         self.exchange.note_difference();
         for missing in peers {
             if missing.peer == ctx.me {
@@ -371,32 +383,32 @@ impl Membership {
         let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
         // Without any link it is this peer that is cut off.
         if links.linked() > 0 {
-            for peer in self.connector.dialer.contacts.take_not_reconnected(now, forget_after) {
+            for peer in self.connector.dial_scheduler.contacts.take_not_reconnected(now, forget_after) {
                 self.gossip.report_missing(&peer, &self.directory, links, ctx);
             }
-            for peer in self.connector.dialer.contacts.unreachable(now, forget_after) {
+            for peer in self.connector.dial_scheduler.contacts.unreachable(now, forget_after) {
                 self.forget(peer, "it could not be reached", links, ctx);
             }
         }
-        if let Some(since) = self.connector.dialer.contacts.unreachable_since() {
+        if let Some(since) = self.connector.dial_scheduler.contacts.unreachable_since() {
             let earliest = now + forget_after / 32;
             ctx.wake_at(Timer::Forget, earliest.max(since + forget_after / RECONNECT_DIVISOR));
         }
     }
 
     fn forget(&mut self, peer: PeerId, reason: &str, links: &Links, ctx: &mut Context) {
-        self.connector.dialer.contacts.forget(&peer);
+        self.connector.dial_scheduler.contacts.forget(&peer);
         let Some(record) = self.directory.members.forget(&peer, ctx.now.time) else { return };
         self.own_record.note_member_forgotten();
         self.drop_member(&record, reason, ctx);
         self.update_rows(ctx);
-        self.connector.dialer.changed(&peer, &self.directory, links, ctx);
+        self.connector.dial_scheduler.changed(&peer, &self.directory, links, ctx);
     }
 
     /// Deletes a former member's contact and stored record, and emits `PeerLeft`.
     fn drop_member(&mut self, last: &SignedRecord, reason: &str, ctx: &mut Context) {
         let (peer, uri, reason) = (last.peer, last.record.uri.clone(), reason.to_owned());
-        self.connector.dialer.contacts.forget(&peer);
+        self.connector.dial_scheduler.contacts.forget(&peer);
         ctx.output(Output::DeleteRecord { peer });
         ctx.event(Event::PeerLeft { peer, uri, reason });
     }
@@ -406,7 +418,7 @@ impl Membership {
         let now = ctx.now.time;
         let Some(session) = links.get_mut(link) else { return };
         let (peer, dialled) = (session.peer.clone(), session.dialled);
-        self.connector.dialer.contacts.linked(peer.id);
+        self.connector.dial_scheduler.contacts.linked(peer.id);
         session.was_active = true;
         session.reachable = self.directory.members.get(&peer.id).is_none_or(|member| member.is_reachable);
         let ping = session.ping(self.directory.checksum(), now);
@@ -427,13 +439,13 @@ impl Membership {
         }
         let is_first_link = links.linked() == 1;
         if is_first_link {
-            self.connector.dialer.contacts.restart_after_isolation(now);
+            self.connector.dial_scheduler.contacts.restart_after_isolation(now);
         }
         if self.own_record.was_isolated(is_first_link, self.directory.network_size(), ctx) {
             self.sign_record(SignReason::Update, ctx);
         }
         self.exchange.request_records(link, true, &self.directory, links, ctx);
-        self.connector.dialer.recheck_if_degraded(now);
+        self.connector.dial_scheduler.recheck_if_degraded(now);
         ctx.wake_in(Timer::Dial, DIAL_PAUSE);
     }
 
@@ -455,13 +467,14 @@ impl Membership {
 
     /// Emits an event if the state has changed.
     pub(crate) fn note_state(&mut self, links: &Links, ctx: &mut Context) {
-        self.connector.dialer.note_state(None, &self.directory, links, ctx);
+        self.connector.dial_scheduler.note_state(None, &self.directory, links, ctx);
     }
 
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
-        let Connector { dialer, co_members } = &self.connector;
-        let sizes = [self.missing.size(), self.verifications.size(), dialer.size(), co_members.size(ctx)];
+        let Connector { dial_scheduler, co_members } = &self.connector;
+        let sizes =
+            [self.missing.size(), self.verifications.size(), dial_scheduler.size(), co_members.size(ctx)];
         [self.directory.members.sizes(), self.gossip.sizes(), self.duplicates.sizes()]
             .into_iter()
             .flatten()
@@ -472,7 +485,7 @@ impl Membership {
     pub(crate) fn effects_under_way(&self) -> usize {
         self.own_record.operations.len()
             + self.verifications.operations.len()
-            + self.connector.dialer.operations.len()
+            + self.connector.dial_scheduler.operations.len()
             + self.connector.co_members.operations.len()
     }
 

@@ -80,6 +80,6 @@ impl<'a> BanEnforcer<'a> {
         let now = ctx.now.wall;
         handshake::close_banned(links, |peer, address| trust.refusal(peer, address, now), ctx);
         trust.save_bans(ctx);
-        membership.connector.dialer.set_banned(trust.bans.peers(), ctx);
+        membership.connector.dial_scheduler.set_banned(trust.bans.peers(), ctx);
     }
 }

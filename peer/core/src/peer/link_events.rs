@@ -28,7 +28,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
         return membership.connector.back_off(&peer, ctx);
     }
     if links.get(link).is_some_and(|session| session.dialled) {
-        membership.connector.dialer.window.answered();
+        membership.connector.dial_scheduler.window.answered();
     }
     match links.choose_active(&ctx.me, link) {
         None => return,

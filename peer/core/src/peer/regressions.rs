@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Peer;
 use super::rounds::Rounds;
-use crate::config::{Config, Identity};
+use crate::config::{Identity, ProtocolConfig};
 use crate::envelope::{Envelope, Header, SignedRecord};
 use crate::event::{
     Event, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, TransportKind, Verdict,
@@ -33,8 +33,8 @@ fn outputs(peer: &mut Peer) -> Vec<Output> {
     std::iter::from_fn(|| peer.poll_output()).collect()
 }
 
-fn peer(config: Config) -> Peer {
-    let config = Config { network: "test".into(), ..config };
+fn peer(config: ProtocolConfig) -> Peer {
+    let config = ProtocolConfig { network: "test".into(), ..config };
     let identity = Identity { uri: "spiffe://test/test/me".into() };
     let start = Start { incarnation: 1, seed: 1, ..Start::default() };
     Peer::new(config, identity, start, Now { time: Time::ZERO, wall: WallTime::from_unix_ms(900_000) })
@@ -77,7 +77,7 @@ fn hello(network: &str) -> Message {
 }
 
 /// A peer with a single link, number 0, on which it has received a hello.
-fn linked_to(name: &str, config: Config, now: Now) -> Peer {
+fn linked_to(name: &str, config: ProtocolConfig, now: Now) -> Peer {
     let mut peer = peer(config);
     link_up(&mut peer, 0, name, None, now);
     receive(&mut peer, 0, 1, hello("test"), now);
@@ -101,7 +101,7 @@ fn sync(round: u64, ranges: Vec<SyncRange>, want: Vec<TxId>, opening: bool) -> M
 
 /// A peer that is linked to `names` other peers and has received a hello from each; effects are not answered.
 fn in_grid(names: u64, now: Now) -> Peer {
-    let mut peer = peer(Config::default());
+    let mut peer = peer(ProtocolConfig::default());
     let records = (0..names).map(|number| testing::record(&format!("n{number}"), 1, 1));
     peer.membership.insert_unverified(records, &PeerId::of_uri("another"), &mut peer.context);
     for number in 0..names {
@@ -150,7 +150,7 @@ fn a_protocol_error_gets_one_goodbye_with_the_logged_detail() {
         (true, frame(2, seconds), "that is in seconds"),
     ] {
         let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(1_766_392_100_000) };
-        let mut peer = peer(Config::default());
+        let mut peer = peer(ProtocolConfig::default());
         link_up(&mut peer, 1, "other", None, now);
         if sends_hello {
             receive(&mut peer, 1, 1, hello("test"), now);
@@ -170,7 +170,7 @@ fn a_protocol_error_gets_one_goodbye_with_the_logged_detail() {
 
 #[test]
 fn a_ban_names_the_last_evidence() {
-    let mut peer = peer(Config::default());
+    let mut peer = peer(ProtocolConfig::default());
     for link in 1..=10 {
         link_up(&mut peer, link, "other", None, now_at(0));
         peer.handle(now_at(0), Input::BadFrame { link: LinkId(link), error: "hello.rows is 9".into() });
@@ -181,7 +181,7 @@ fn a_ban_names_the_last_evidence() {
 
 #[test]
 fn a_peer_that_sends_no_hello_gets_a_goodbye_with_that_reason() {
-    let mut peer = peer(Config::default());
+    let mut peer = peer(ProtocolConfig::default());
     link_up(&mut peer, 1, "other", None, now_at(0));
     for second in 1..=20 {
         peer.handle(now_at(second * 1000), Input::Tick);
@@ -200,7 +200,7 @@ fn a_goodbye_is_the_reason_though_the_stream_ended_before_it_was_read() {
         (GoodbyeReason::Unspecified, "hello.rows is 9"),
         (GoodbyeReason::Shutdown, ""),
     ] {
-        let mut peer = peer(Config::default());
+        let mut peer = peer(ProtocolConfig::default());
         link_up(&mut peer, 1, "other", None, now_at(0));
         receive(&mut peer, 1, 1, hello("test"), now_at(0));
         receive(&mut peer, 1, 2, Message::Goodbye { reason, detail: detail.into() }, now_at(1));
@@ -224,7 +224,8 @@ fn a_bootstrap_address_whose_peer_takes_no_link_says_why() {
         (GoodbyeReason::Incompatible, "this is network 'other', the other side is of 'test'"),
         (GoodbyeReason::Unspecified, "hello.rows is 9, more than 8"),
     ] {
-        let mut peer = peer(Config { bootstrap: vec![Address::new("boot:1")], ..Config::default() });
+        let mut peer =
+            peer(ProtocolConfig { bootstrap: vec![Address::new("boot:1")], ..ProtocolConfig::default() });
         let dial = first_dial(&mut peer);
         link_up(&mut peer, 0, "boot", dial, now_at(0));
         receive(&mut peer, 0, 1, Message::Goodbye { reason, detail: detail.into() }, now_at(1));
@@ -305,7 +306,7 @@ fn a_head_serves_its_row_though_another_copy_came_first_and_only_once() {
 #[test]
 fn a_round_that_only_sent_is_not_opened_again_at_once() {
     let now = now_at(0);
-    let mut peer = linked_to("other", Config::default(), now);
+    let mut peer = linked_to("other", ProtocolConfig::default(), now);
     let id = PeerId::of_uri("spiffe://test/test/other");
     peer.sync.schedule.enqueue_first(id, false);
     Rounds::of(&mut peer).advance();
@@ -335,7 +336,7 @@ fn inspect(peer: &mut Peer, now: Now) -> Option<Sync> {
 #[test]
 fn a_round_whose_frame_was_lost_is_retried_soon() {
     let now = now_at(0);
-    let config = Config { sync_interval: Duration::from_secs(3600), ..Config::default() };
+    let config = ProtocolConfig { sync_interval: Duration::from_secs(3600), ..ProtocolConfig::default() };
     let mut peer = linked_to("other", config, now);
     peer.sync.schedule.enqueue_first(PeerId::of_uri("spiffe://test/test/other"), false);
     Rounds::of(&mut peer).advance();
@@ -350,7 +351,7 @@ fn a_round_whose_frame_was_lost_is_retried_soon() {
 fn a_peer_at_its_link_limit_does_not_dial() {
     let now = now_at(0);
     let bootstrap = vec![Address::new("boot:1")];
-    let mut peer = peer(Config { links_max: 1, bootstrap, ..Config::default() });
+    let mut peer = peer(ProtocolConfig { links_max: 1, bootstrap, ..ProtocolConfig::default() });
     let dial = first_dial(&mut peer);
     link_up(&mut peer, 0, "other", None, now);
     link_up(&mut peer, 1, "boot", dial, now);
@@ -361,7 +362,8 @@ fn a_peer_at_its_link_limit_does_not_dial() {
 #[test]
 fn a_peer_of_another_network_is_not_dialled_again_at_once() {
     let now = now_at(0);
-    let mut peer = peer(Config { bootstrap: vec![Address::new("boot:1")], ..Config::default() });
+    let mut peer =
+        peer(ProtocolConfig { bootstrap: vec![Address::new("boot:1")], ..ProtocolConfig::default() });
     let dial = first_dial(&mut peer);
     link_up(&mut peer, 0, "boot", dial, now);
     receive(&mut peer, 0, 1, hello("other"), now);
@@ -380,7 +382,7 @@ fn assert_no_dial_for(peer: &mut Peer, ms: u64) {
 #[test]
 fn a_held_back_transaction_is_not_requested_in_every_round() {
     let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(1_000) };
-    let mut peer = linked_to("other", Config::default(), now);
+    let mut peer = linked_to("other", ProtocolConfig::default(), now);
     receive(&mut peer, 0, 2, Push { hops: 0, ..testing::push(1, 10) }.into(), now);
     assert_eq!(
         peer.dissemination.intake.held_back().into_iter().collect::<Vec<_>>(),
@@ -401,7 +403,7 @@ fn wanted_of(peer: &mut Peer, sequence: u64, id: TxId, now: Now) -> Option<Vec<T
 #[test]
 fn a_transaction_that_a_round_found_but_did_not_deliver_is_requested_by_id() {
     let now = now_at(0);
-    let mut peer = linked_to("other", Config::default(), now);
+    let mut peer = linked_to("other", ProtocolConfig::default(), now);
     let id = testing::envelope(1, 10).id();
     assert_eq!(wanted_of(&mut peer, 2, id, now), Some(vec![id]));
     peer.handle(now_at(5_000), Input::Tick);
@@ -415,7 +417,7 @@ fn a_transaction_that_a_round_found_but_did_not_deliver_is_requested_by_id() {
 #[test]
 fn a_forged_record_is_evidence_against_its_sender() {
     let now = now_at(0);
-    let mut peer = linked_to("liar", Config::default(), now);
+    let mut peer = linked_to("liar", ProtocolConfig::default(), now);
     let records = vec![testing::record("victim", 1, 1)];
     receive(&mut peer, 0, 2, Message::Records { records, news: true, routed: false }, now);
     for output in outputs(&mut peer) {
@@ -520,7 +522,7 @@ fn a_full_member_table_evicts_an_unlinked_member_and_reports_it() {
 #[test]
 fn a_link_is_renewed_if_the_certificate_of_its_peer_changed_while_it_was_dialled() {
     let renewals = |ready_ms: u64| {
-        let mut peer = peer(Config::default());
+        let mut peer = peer(ProtocolConfig::default());
         let first = testing::record("other", 1, 1);
         let certificate = Bytes::from_static(b"renewed");
         let renewed = SignedRecord { certificate, ..SignedRecord::clone(&testing::record("other", 1, 2)) };

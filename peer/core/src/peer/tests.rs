@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::Peer;
 use crate::chunk_set::ChunkSet;
-use crate::config::{Config, Identity};
+use crate::config::{Identity, ProtocolConfig};
 use crate::envelope::{Carried, Envelope, Header, SignedRecord};
 use crate::event::{
     DialError, Input, LinkOrigin, LinkUp, Loaded, Output, RangeDetail, RangeView, StoreFault, Submit,
@@ -329,11 +329,11 @@ fn blames(peer: &mut Peer) -> bool {
 fn a_second_hello_is_a_fault_but_a_hello_on_a_closing_link_is_not() {
     let start = Start { incarnation: 1, ..Start::default() };
     let (wall, mut seconds) = (WallTime::from_unix_ms(WALL_MS), 0);
-    let config = Config { network: "test".into(), ..Config::default() };
+    let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
     let interval = config.heartbeat_interval;
     let mut peer =
         Peer::new(config, Identity { uri: link_peer(0).uri }, start, Now { time: Time::ZERO, wall });
-    let dials_at_once = peer.membership.connector.dialer.window.width;
+    let dials_at_once = peer.membership.connector.dial_scheduler.window.width;
     let mut at = |later: Duration| {
         seconds += later.as_secs();
         Now { time: Time::ZERO + Duration::from_secs(seconds), wall }
@@ -356,14 +356,17 @@ fn a_second_hello_is_a_fault_but_a_hello_on_a_closing_link_is_not() {
     let closed = std::iter::from_fn(|| peer.poll_output())
         .any(|output| matches!(output, Output::Close { link: LinkId(2), .. }));
     assert!(closed, "no hello arrives on it");
-    assert_eq!(peer.membership.connector.dialer.window.width, dials_at_once, "this peer did not dial it");
+    assert_eq!(
+        peer.membership.connector.dial_scheduler.window.width, dials_at_once,
+        "this peer did not dial it"
+    );
     peer.handle(at(Duration::ZERO), hello_frame(2, 1));
     assert!(!blames(&mut peer));
 }
 
 #[test]
 fn a_local_stall_does_not_count_against_linked_peers() {
-    let config = Config { network: "test".into(), ..Config::default() };
+    let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
     let (start, interval) = (Start { incarnation: 1, ..Start::default() }, config.heartbeat_interval);
     let now = |time| Now { time: Time::ZERO + time, wall: WallTime::from_unix_ms(WALL_MS) };
     let mut peer = Peer::new(config, Identity { uri: link_peer(0).uri }, start, now(Duration::ZERO));
@@ -389,7 +392,7 @@ fn a_local_stall_does_not_count_against_linked_peers() {
 fn an_undialable_peer_refutes_a_missing_report_with_a_newer_record() {
     let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(WALL_MS) };
     let identity = Identity { uri: link_peer(0).uri };
-    let config = Config { network: "test".into(), ..Config::default() };
+    let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
     let mut peer = Peer::new(config, identity, Start { incarnation: 1, ..Start::default() }, now);
     // Numbers of the records that it signs.
     let signed = |peer: &mut Peer| {
@@ -433,7 +436,7 @@ fn a_peer_reported_missing_before_its_record_arrives_is_suspected_at_once() {
     let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(WALL_MS) };
     let is_suspected = |heard_of: &[u8]| {
         let identity = Identity { uri: link_peer(0).uri };
-        let config = Config { network: "test".into(), ..Config::default() };
+        let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
         let mut peer = Peer::new(config, identity, Start { incarnation: 1, ..Start::default() }, now);
         settle(&mut peer, now, true);
         peer.handle(now, Input::LinkUp(accepted(1)));
@@ -450,7 +453,7 @@ fn a_peer_reported_missing_before_its_record_arrives_is_suspected_at_once() {
             Message::Records { records: vec![testing::record("n2", 1, 1)], news: false, routed: false },
         );
         settle(&mut peer, now, true);
-        peer.membership.connector.dialer.contacts.is_suspected(&link_peer(2).id)
+        peer.membership.connector.dial_scheduler.contacts.is_suspected(&link_peer(2).id)
     };
     assert!(!is_suspected(&[3]));
     assert!(is_suspected(&[2, 3]));
@@ -460,11 +463,11 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
     #[test]
     fn no_input_panics_or_breaks_a_bound(steps in proptest::collection::vec(step(), 1..80)) {
-        let config = Config {
+        let config = ProtocolConfig {
             network: "test".into(),
             bootstrap: vec![Address::new("n0:1")],
             links_max: 6,
-            ..Config::default()
+            ..ProtocolConfig::default()
         };
         let mut now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(WALL_MS) };
         let identity = Identity { uri: link_peer(0).uri };

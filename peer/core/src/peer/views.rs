@@ -30,7 +30,7 @@ impl Views<'_> {
         let (directory, grid) = (&membership.directory, &membership.directory.wanted);
         let peers_known = directory.network_size() - 1;
         StatusView {
-            state: membership.connector.dialer.state(None, directory, links, ctx),
+            state: membership.connector.dial_scheduler.state(None, directory, links, ctx),
             peers_known,
             peers_linked: links.linked(),
             rows: grid.rows,
@@ -45,7 +45,7 @@ impl Views<'_> {
             drain: durability.drain_view(links, ctx),
             quarantined: trust.quarantine.len(),
             bans: trust.bans.len(),
-            bootstrap: membership.connector.dialer.bootstrap.views(&ctx.me),
+            bootstrap: membership.connector.dial_scheduler.bootstrap.views(&ctx.me),
             links: [
                 TransportKind::Stream,
                 TransportKind::Exchange,

@@ -36,14 +36,14 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Where a declaration came from.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Source {
+pub(crate) enum DeclarationSource {
     /// The local API or the operator, which waits for the reply with this token.
     Caller(u64),
     /// Another peer. `is_witness`: it says that it stored the declaration before it learnt of any removal of the signer.
     Link { link: LinkId, peer: PeerId, is_witness: bool },
 }
 
-impl Source {
+impl DeclarationSource {
     /// How a declaration from here is admitted, and what its certificate must satisfy. `known`: what this peer knows of the register.
     fn admission_rules(
         self,
@@ -72,7 +72,7 @@ impl Source {
 /// The purpose of a pending effect.
 #[derive(Debug)]
 pub(crate) enum DeclarationOperation {
-    Verify(Arc<SignedDeclaration>, Source),
+    Verify(Arc<SignedDeclaration>, DeclarationSource),
     /// `token`: of the caller that waits.
     Save {
         id: RegisterId,
@@ -107,7 +107,7 @@ impl Registers {
     pub(crate) fn receive_declaration(
         &mut self,
         signed: Arc<SignedDeclaration>,
-        source: Source,
+        source: DeclarationSource,
         links: &mut Links,
         ctx: &mut Context,
     ) {
@@ -127,7 +127,9 @@ impl Registers {
         let (provenance, check) =
             source.admission_rules(&signed, known.as_ref().map(|known| &**known.merged()), links, ctx);
         match source {
-            Source::Link { link, .. } if known.is_some_and(|known| known.knows(&signed, provenance)) => {
+            DeclarationSource::Link { link, .. }
+                if known.is_some_and(|known| known.knows(&signed, provenance)) =>
+            {
                 // A peer that sends a declaration by which both are members may not know that one was removed.
                 let are_members = |session: &Session| {
                     [&session.peer.uri, &ctx.uri].iter().all(|uri| declaration.has(uri, Role::Member))
@@ -137,8 +139,8 @@ impl Registers {
                     exchange::correct_membership(link, declaration, links, ctx);
                 }
             }
-            Source::Link { .. } if self.operations.len() >= PENDING_MAX => {}
-            Source::Caller(token) if self.operations.len() >= PENDING_MAX => {
+            DeclarationSource::Link { .. } if self.operations.len() >= PENDING_MAX => {}
+            DeclarationSource::Caller(token) if self.operations.len() >= PENDING_MAX => {
                 let result = Err(format!("{PENDING_MAX} declarations are under way: try again in a moment"));
                 ctx.output(Output::DeclareReply { token, result });
             }
@@ -152,7 +154,7 @@ impl Registers {
     /// Admits a declaration whose signature is right. It applies at once, before it is durable, because it may remove a member.
     pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, links: &mut Links, ctx: &mut Context) {
         let Some(DeclarationOperation::Verify(signed, source)) = self.operations.end(op) else { return };
-        if let (Verdict::Forged(detail), Source::Link { peer: from, .. }) = (&verdict, source) {
+        if let (Verdict::Forged(detail), DeclarationSource::Link { peer: from, .. }) = (&verdict, source) {
             ctx.report(from, EvidenceKind::BadSignature, detail.clone());
         }
         let id = signed.declaration.id();
@@ -163,7 +165,7 @@ impl Registers {
             Verdict::Valid => ctx.registers.admit(signed.clone(), provenance, &ctx.uri),
             Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
         };
-        let token = if let Source::Caller(token) = source { Some(token) } else { None };
+        let token = if let DeclarationSource::Caller(token) = source { Some(token) } else { None };
         let admitted = match admitted {
             Err(reason) => return refuse(&signed, source, reason, links, ctx),
             // The declaration is known, but an earlier write may have failed. Save again: the caller is answered only once it is durable.
@@ -171,7 +173,7 @@ impl Registers {
             Ok(None) => return,
             Ok(Some(admitted)) => admitted,
         };
-        if let (None, Source::Link { link, .. }) = (&known, source) {
+        if let (None, DeclarationSource::Link { link, .. }) = (&known, source) {
             exchange::request_proofs(link, [id], links, ctx);
         }
         if let Some(replaced) = admitted.replaced {
@@ -282,7 +284,7 @@ impl Registers {
         std::mem::take(&mut self.digests_due)
     }
 
-    /// Handles a frame with declarations. `is_witness`: see [`Source::Link`].
+    /// Handles a frame with declarations. `is_witness`: see [`DeclarationSource::Link`].
     pub(crate) fn receive(
         &mut self,
         link: LinkId,
@@ -297,20 +299,26 @@ impl Registers {
             session.registers.refused.remove(&signed.declaration.id());
         }
         for signed in declarations {
-            self.receive_declaration(signed, Source::Link { link, peer, is_witness }, links, ctx);
+            self.receive_declaration(signed, DeclarationSource::Link { link, peer, is_witness }, links, ctx);
         }
     }
 }
 
 /// Reports a declaration that is not admitted, to the log and to its source.
-fn refuse(signed: &SignedDeclaration, source: Source, reason: String, links: &mut Links, ctx: &mut Context) {
+fn refuse(
+    signed: &SignedDeclaration,
+    source: DeclarationSource,
+    reason: String,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
     let (register, id) = (signed.declaration.name.clone(), signed.declaration.id());
     match source {
-        Source::Caller(token) => {
+        DeclarationSource::Caller(token) => {
             let result = Err(format!("the declaration of register {register} is refused: {reason}"));
             ctx.output(Output::DeclareReply { token, result });
         }
-        Source::Link { link, peer: from, .. } => {
+        DeclarationSource::Link { link, peer: from, .. } => {
             // The answer is the same for an unknown register and for one that is not shared with the sender, so it does not reveal which
             // registers exist.
             if !ctx.registers.may_tell(Some(id), &from) {

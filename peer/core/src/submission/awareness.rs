@@ -32,7 +32,7 @@ pub(crate) struct Awareness {
     untrusted_at: Option<Time>,
     /// The trust domains of the declarations that other peers have offered, also of those that were refused.
     offered_domains: BTreeSet<String>,
-    /// The labels of [`Config::kept_labels`](crate::Config::kept_labels) for which a declaration was offered.
+    /// The labels of [`ProtocolConfig::kept_labels`](crate::ProtocolConfig::kept_labels) for which a declaration was offered.
     offered_labels: BTreeSet<String>,
 }
 

@@ -109,7 +109,7 @@ impl Submissions {
         &mut self.permissions.awareness
     }
 
-    /// Replaces [`Config::trust_domains`](crate::Config::trust_domains).
+    /// Replaces [`ProtocolConfig::trust_domains`](crate::ProtocolConfig::trust_domains).
     pub(crate) fn set_trust_domains(&mut self, domains: Vec<String>, ctx: &mut Context) {
         if domains.iter().any(|domain| !ctx.config.trust_domains.contains(domain)) {
             self.awareness().note_new_trust_domains(ctx.now.time);
@@ -344,7 +344,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::config::{Config, Identity};
+    use crate::config::{Identity, ProtocolConfig};
     use crate::context::StoreStatus;
     use crate::event::Privacy::Optional;
     use crate::tree::Body;
@@ -356,7 +356,7 @@ mod tests {
     }
 
     fn context(body_bytes_max: u64, submissions_max: usize) -> Context {
-        let config = Config { body_bytes_max, submissions_max, ..Config::default() };
+        let config = ProtocolConfig { body_bytes_max, submissions_max, ..ProtocolConfig::default() };
         let store = StoreStatus::new(0, WallTime::default());
         Context::new(config, Identity { uri: "me".into() }, 1, 1, store, Now::default())
     }

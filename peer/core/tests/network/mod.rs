@@ -21,7 +21,7 @@ use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::tree::{Body, proof};
 use sorcha_peer_core::types::bounds::{CHUNK_BYTES, PUSH_BODY_BYTES_MAX};
 use sorcha_peer_core::types::{Address, LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
-use sorcha_peer_core::{Config, Identity, Input, Output, Peer, Start};
+use sorcha_peer_core::{Identity, Input, Output, Peer, ProtocolConfig, Start};
 
 /// Wall clock at the start of every test.
 pub(crate) const WALL_MS: u64 = 1_800_000_000_000;
@@ -130,7 +130,7 @@ pub(crate) struct Node {
     /// Answers to `AwaitHolders`: the token and the number of holders.
     pub(crate) holders_replies: Vec<(u64, u32)>,
     pub(crate) ping_replies: Vec<(u64, Option<Duration>)>,
-    pub(crate) config: Config,
+    pub(crate) config: ProtocolConfig,
     /// The certificate that it signs with.
     pub(crate) certificate: Bytes,
     /// How far its wall clock is ahead of the right time, in ms.
@@ -189,7 +189,7 @@ impl Network {
         Self::with(count, |_, _| {})
     }
 
-    pub(crate) fn with(count: usize, adjust: impl Fn(usize, &mut Config)) -> Self {
+    pub(crate) fn with(count: usize, adjust: impl Fn(usize, &mut ProtocolConfig)) -> Self {
         let mut network = Self {
             nodes: Vec::new(),
             time: Time::ZERO,
@@ -207,11 +207,11 @@ impl Network {
         };
         for at in 0..count {
             let name = format!("p{at}");
-            let mut config = Config {
+            let mut config = ProtocolConfig {
                 network: "test".into(),
                 advertise: vec![Address::new(format!("{name}:7450"))],
                 bootstrap: vec![Address::new("p0:7450")],
-                ..Config::default()
+                ..ProtocolConfig::default()
             };
             adjust(at, &mut config);
             network.nodes.push(Node {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use serde::{Serialize, Serializer};
-pub use sorcha_peer_core::address::Scope;
+pub use sorcha_peer_core::address::AddressScope;
 use tokio::time::sleep;
 
 use super::interface_events::InterfaceEvents;
@@ -23,11 +23,11 @@ pub struct LocalAddress {
     pub address: IpAddr,
     /// From where it can be reached.
     #[serde(serialize_with = "serialize_scope")]
-    pub scope: Scope,
+    pub scope: AddressScope,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn serialize_scope<S: Serializer>(scope: &Scope, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_scope<S: Serializer>(scope: &AddressScope, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(scope.as_str())
 }
 
@@ -36,7 +36,7 @@ pub fn local_addresses() -> io::Result<Vec<LocalAddress>> {
     let interfaces = if_addrs::get_if_addrs()?.into_iter().filter(if_addrs::Interface::is_oper_up);
     let addresses = interfaces.filter_map(|interface| {
         let address = interface.ip();
-        Some(LocalAddress { interface: interface.name, address, scope: Scope::of(address)? })
+        Some(LocalAddress { interface: interface.name, address, scope: AddressScope::of(address)? })
     });
     let mut addresses: Vec<LocalAddress> = addresses.collect();
     addresses.sort_by(|a, b| (a.scope, a.address, &a.interface).cmp(&(b.scope, b.address, &b.interface)));
@@ -76,8 +76,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_change_of_addresses_is_noticed() {
         let now = local_addresses().unwrap();
-        let gone =
-            LocalAddress { scope: Scope::Global, address: [192, 0, 2, 1].into(), interface: "gone".into() };
+        let gone = LocalAddress {
+            scope: AddressScope::Global,
+            address: [192, 0, 2, 1].into(),
+            interface: "gone".into(),
+        };
         let before = [&now[..], &[gone]].concat();
         assert_eq!(wait_for_change(&before).await, now);
     }

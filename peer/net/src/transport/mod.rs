@@ -17,9 +17,13 @@
 //! | `tunnel` | carries a connection in single calls, where long-lived streams do not pass |
 //! | `tcp`, `config`, `settings` | outgoing TCP and proxies; configured and fixed values |
 //!
-//! A new transport is a `TransportKind` that yields a byte stream for TLS: in `dial/attempt.rs` (`open_over`) on the dialling side, and to
-//! `listen/acceptor.rs` on the other. `tunnel` is an example. The variant is defined in the core, and chosen in `dial/selector.rs` by the
-//! setting `links.rungs`.
+//! A transport yields a byte stream for TLS; `tunnel` is an example. To add one:
+//!
+//! 1. Add a variant to `TransportKind` in the core.
+//! 2. Open its stream in `dial/attempt.rs` (`open_over`), and pass accepted streams to `listen/acceptor.rs`.
+//! 3. Add its name to the setting `links.rungs` in `common/settings/src/table.rs`. `dial/selector.rs` chooses among the enabled ones.
+//! 4. Add a variant to `LinkTransport` in `common/config/src/config.rs`, and to the list there that maps names to variants.
+//! 5. Map that variant to the `TransportKind` in `peer/src/run/settings.rs` (`transport_kind`).
 
 mod config;
 mod connection;
@@ -45,7 +49,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use sorcha_peer_core::Input;
-use sorcha_peer_core::address::{DialBackResult, Scope};
+use sorcha_peer_core::address::{AddressScope, DialBackResult};
 use sorcha_peer_core::ban::{Ban, Subject};
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::Frame;
@@ -170,7 +174,9 @@ impl Transport {
 
     /// Closes links from addresses that this machine no longer has, so that they are dialled again.
     pub fn set_local_addresses(&self, addresses: &[IpAddr]) {
-        self.context.links.close_without_address(|it| Scope::of(it).is_none() || addresses.contains(&it));
+        self.context
+            .links
+            .close_without_address(|it| AddressScope::of(it).is_none() || addresses.contains(&it));
     }
 
     /// Refuses new connections from the networks among these bans.

@@ -25,8 +25,8 @@ use tokio_util::sync::CancellationToken;
 pub use self::completions::Completions;
 pub use self::effects::{Batch, Effects};
 use self::refusal_filter::RefusalFilter;
-use crate::handle::history::{History, NodeEvent};
-use crate::handle::{Command, PeerInfo};
+use crate::handle::history::{EventHistory, NodeEvent};
+use crate::handle::{Command, PeerWithTraffic};
 use crate::telemetry::log_event;
 
 /// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each takes microseconds).
@@ -64,7 +64,7 @@ pub struct Driver {
     core: Peer,
     clock: Clock,
     effects: Effects,
-    history: History,
+    history: EventHistory,
     refusals: RefusalFilter,
     /// Reset only when the next deadline changes, because setting a timer may take a system call.
     timer: Pin<Box<Sleep>>,
@@ -80,7 +80,7 @@ pub struct Driver {
 
 impl Driver {
     /// Creates a driver, which does nothing until [`Driver::run`]. Needs a runtime.
-    pub fn new(core: Peer, clock: Clock, effects: Effects, history: History) -> Self {
+    pub fn new(core: Peer, clock: Clock, effects: Effects, history: EventHistory) -> Self {
         effects.connect_store();
         Self {
             core,
@@ -264,11 +264,14 @@ impl Driver {
         None
     }
 
-    fn peers(&self) -> Vec<PeerInfo> {
+    fn peers(&self) -> Vec<PeerWithTraffic> {
         let traffic = |link: &LinkView| self.effects.transport.traffic(link.link);
         let peers = self.core.view().peers(self.clock.now()).into_iter();
         peers
-            .map(|peer| PeerInfo { traffic: peer.link.as_ref().map(traffic).unwrap_or_default(), peer })
+            .map(|peer| PeerWithTraffic {
+                traffic: peer.link.as_ref().map(traffic).unwrap_or_default(),
+                peer,
+            })
             .collect()
     }
 

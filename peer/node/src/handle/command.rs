@@ -13,9 +13,9 @@ use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, Re
 use sorcha_peer_net::transport::Traffic;
 use tokio::sync::oneshot;
 
-/// Another peer.
+/// Another peer, with the traffic that the transport has counted for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PeerInfo {
+pub struct PeerWithTraffic {
     /// The core's view of it.
     pub peer: PeerView,
     /// Bytes sent and received on the link to it, if there is one.
@@ -82,7 +82,7 @@ pub enum Command {
     /// Lists the bans.
     Bans(oneshot::Sender<Vec<Ban>>),
     /// Lists all other peers.
-    Peers(oneshot::Sender<Vec<PeerInfo>>),
+    Peers(oneshot::Sender<Vec<PeerWithTraffic>>),
     /// Refuses submissions from now on, and sends all transactions to peers that stay. The reply comes at once, with the progress.
     Drain {
         /// Other peers that leave too.

@@ -42,12 +42,12 @@ struct Inner {
 
 /// Clones share the history.
 #[derive(Debug, Clone)]
-pub struct History {
+pub struct EventHistory {
     inner: Arc<Mutex<Inner>>,
     watchers: broadcast::Sender<Arc<NodeEvent>>,
 }
 
-impl History {
+impl EventHistory {
     /// An empty history, which sends new events to `watchers`.
     pub(super) fn new(watchers: broadcast::Sender<Arc<NodeEvent>>) -> Self {
         Self { inner: Arc::default(), watchers }
@@ -107,7 +107,7 @@ mod tests {
 
     use super::*;
 
-    fn publish(history: &History, event: Event) {
+    fn publish(history: &EventHistory, event: Event) {
         history.publish(NodeEvent { at: wall_now(), event });
     }
 
@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn events_are_bounded_and_followed_without_a_gap() {
-        let history = History::new(broadcast::Sender::new(16));
+        let history = EventHistory::new(broadcast::Sender::new(16));
         for to in 0..EVENTS_MAX as u32 + 5 {
             publish(&history, Event::RowsChanged { from: 0, to });
         }
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn the_arrival_paths_of_recent_transactions_are_known() {
-        let history = History::new(broadcast::Sender::new(16));
+        let history = EventHistory::new(broadcast::Sender::new(16));
         let from = PeerId::of_uri("spiffe://test/test/a");
         publish(&history, Event::Accepted { id: id(0), body_bytes: 1 });
         publish(&history, received(1, 2));

@@ -30,8 +30,8 @@ use sorcha_registers::trust_domain_of;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::Instant;
 
-pub use self::command::{Command, PeerInfo};
-use self::history::{History, NodeEvent};
+pub use self::command::{Command, PeerWithTraffic};
+use self::history::{EventHistory, NodeEvent};
 pub(crate) use self::name_locks::NameGuard;
 use self::name_locks::NameLocks;
 pub use self::own_labels::{OwnLabels, SavedLabels};
@@ -58,7 +58,7 @@ pub struct NodeHandle {
     store: Store,
     submit_settings: SubmitSettings,
     reach: ReachHandle,
-    history: History,
+    history: EventHistory,
     cursor_lag: Arc<CursorLagCounter>,
     removed_while_away: RemovedWhileAway,
     members: Arc<ArcSwap<MembersResponse>>,
@@ -83,7 +83,7 @@ impl NodeHandle {
             store,
             submit_settings,
             reach,
-            history: History::new(events),
+            history: EventHistory::new(events),
             cursor_lag: Arc::default(),
             removed_while_away: RemovedWhileAway::default(),
             members: Arc::default(),
@@ -185,7 +185,7 @@ impl NodeHandle {
     }
 
     /// Recent events.
-    pub fn history(&self) -> &History {
+    pub fn history(&self) -> &EventHistory {
         &self.history
     }
 
@@ -354,7 +354,7 @@ impl NodeHandle {
     }
 
     /// All other peers, by id.
-    pub async fn peers(&self) -> Result<Vec<PeerInfo>, Stopped> {
+    pub async fn peers(&self) -> Result<Vec<PeerWithTraffic>, Stopped> {
         self.ask(Command::Peers).await
     }
 

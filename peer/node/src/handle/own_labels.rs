@@ -25,9 +25,9 @@ const SEARCH_TIME_MAX: Duration = Duration::from_secs(20);
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct SavedLabels {
-    /// See [`sorcha_peer_core::Config::kept_labels`].
+    /// See [`sorcha_peer_core::ProtocolConfig::kept_labels`].
     pub before_upgrade: BTreeSet<String>,
-    /// See [`sorcha_peer_core::Config::used_labels`].
+    /// See [`sorcha_peer_core::ProtocolConfig::used_labels`].
     pub since_upgrade: BTreeSet<String>,
 }
 

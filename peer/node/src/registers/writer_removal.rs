@@ -8,7 +8,7 @@ use sorcha_peer_core::view::{Feature, RegisterView};
 use sorcha_registers::{Edit, Role};
 
 use super::name_list::summarize_names;
-use crate::handle::PeerInfo;
+use crate::handle::PeerWithTraffic;
 
 /// If it is not known when a writer was last online, members that were removed within this time count as holders of its transactions.
 /// Guess: the peers of one firm are removed on one day.
@@ -25,7 +25,7 @@ pub(super) fn find_risk(
     view: &RegisterView,
     own: &str,
     writer: &str,
-    peers: &[PeerInfo],
+    peers: &[PeerWithTraffic],
     now: WallTime,
 ) -> Option<String> {
     let (declaration, id) = (&view.declaration, PeerId::of_uri(writer));

@@ -6,7 +6,7 @@ use sorcha_peer_core::event::{DialError, Input, LinkOrigin, TransportKind};
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::types::{Address, LinkId, OpId};
 
-use super::events::{Dial, Happening};
+use super::events::{Happening, PendingDial};
 use super::state::State;
 use super::{driver, frames, power, register_faults, transport};
 use crate::ledger::Kind;
@@ -80,8 +80,8 @@ pub(super) fn lose_relay(state: &mut State, link: LinkId) {
     }
 }
 
-pub(super) fn dialled(state: &mut State, peer: usize, dial: Dial) {
-    let Dial { op, address, target, expect } = dial;
+pub(super) fn dialled(state: &mut State, peer: usize, dial: PendingDial) {
+    let PendingDial { op, address, target, expect } = dial;
     if !state.machines[target].runs() || state.network.is_cut(peer, target) {
         let error = DialError::Unreachable(format!("{address}: the connection broke while it was made"));
         return transport::fail_dial(state, peer, state.now, op, error);

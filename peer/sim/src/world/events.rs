@@ -29,7 +29,7 @@ pub(super) enum LifeEvent {
     /// Its disk has synced a group.
     Commit,
     /// A handshake completes, if both sides are still running.
-    Dialled(Box<Dial>),
+    Dialled(Box<PendingDial>),
     /// A handshake through a relay (the remote peer of the link `relay`) completes, if the relay is linked to the target.
     DialledThrough { op: OpId, relay: LinkId, target: usize },
     /// TCP's congestion window lets this leave.
@@ -42,7 +42,7 @@ pub(super) enum LifeEvent {
 
 /// A dial in progress.
 #[derive(Debug)]
-pub(super) struct Dial {
+pub(super) struct PendingDial {
     pub(super) op: OpId,
     pub(super) address: Address,
     pub(super) target: usize,

@@ -1,6 +1,6 @@
 //! Boots and crashes the peer of a machine.
 
-use sorcha_peer_core::config::Config;
+use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::{KnownRecords, Start};
@@ -37,7 +37,7 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         store.records.values().chain(known.iter()).cloned().collect::<Vec<_>>().into()
     };
     let is_plain = state.settings.plain_every > 0 && (peer + 1).is_multiple_of(state.settings.plain_every);
-    let config = Config {
+    let config = ProtocolConfig {
         advertise: machine.advertised(),
         bootstrap: machine.bootstrap.iter().map(|number| address_of(*number)).collect(),
         rows: machine.rows,

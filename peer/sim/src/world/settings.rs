@@ -1,6 +1,6 @@
 //! The configuration of a simulated world.
 
-use sorcha_peer_core::config::Config;
+use sorcha_peer_core::config::ProtocolConfig;
 
 use crate::disk::Latency;
 use crate::injected_fault::InjectedFault;
@@ -19,7 +19,7 @@ pub struct Settings {
     /// Time to create or verify one signature. 0.1 ms: docs/internals/benchmarks.md.
     pub verify: Micros,
     /// The configuration of every peer; addresses are filled in for each.
-    pub config: Config,
+    pub config: ProtocolConfig,
     /// Whether disks store the records that the core saves (at 10,000 peers there are too many).
     pub keep_records: bool,
     /// Whether records are sent only in hellos, so that each peer's view stays as it was at the start.
@@ -48,7 +48,11 @@ impl Default for Settings {
             conditions: Conditions::default(),
             latency: Latency::default(),
             verify: 100,
-            config: Config { network: "sim".into(), software: "sorcha-peer-sim".into(), ..Config::default() },
+            config: ProtocolConfig {
+                network: "sim".into(),
+                software: "sorcha-peer-sim".into(),
+                ..ProtocolConfig::default()
+            },
             keep_records: true,
             records_frozen: false,
             through_wire: false,

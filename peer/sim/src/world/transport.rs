@@ -4,7 +4,7 @@
 use sorcha_peer_core::event::{DialError, Input};
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
 
-use super::events::{Dial, Happening, LifeEvent};
+use super::events::{Happening, LifeEvent, PendingDial};
 use super::state::State;
 use crate::network::egress::{Departure, Urgency};
 use crate::network::{Item, opposite};
@@ -90,7 +90,7 @@ pub(super) fn dial(state: &mut State, peer: usize, op: OpId, address: Address, e
         return fail_dial(state, peer, state.now + round_trip, op, error);
     }
     // TCP's handshake, then that of TLS 1.3: a round trip each (RFC 8446 § 2).
-    let dial = Box::new(Dial { op, address, target, expect });
+    let dial = Box::new(PendingDial { op, address, target, expect });
     state.schedule(state.now + 2 * round_trip, peer, LifeEvent::Dialled(dial));
 }
 

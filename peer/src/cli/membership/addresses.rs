@@ -7,7 +7,7 @@ use sorcha_cli::{Console, Failure, progress};
 use sorcha_client::Client;
 use sorcha_client::client::TIMEOUT_DEFAULT;
 use sorcha_config::Config;
-use sorcha_peer_net::nat::interfaces::{self, Scope};
+use sorcha_peer_net::nat::interfaces::{self, AddressScope};
 use sorcha_proto::v1::ListPeersRequest;
 use sorcha_settings::setting;
 
@@ -72,13 +72,13 @@ pub(super) async fn report_reach(
     let local = interfaces::local_addresses()?;
     let of_scope =
         |scope| local.iter().filter(move |it| it.scope == scope).map(|it| SocketAddr::new(it.address, port));
-    if let Some(global) = of_scope(Scope::Global).find(SocketAddr::is_ipv4) {
+    if let Some(global) = of_scope(AddressScope::Global).find(SocketAddr::is_ipv4) {
         return Ok(writeln!(
             console.out,
             "Other machines reach this one at {global}, unless a firewall is in front of it: it has to let in TCP port {port}."
         )?);
     }
-    let Some(within) = of_scope(Scope::Private).next() else {
+    let Some(within) = of_scope(AddressScope::Private).next() else {
         return Ok(writeln!(
             console.out,
             "This machine has no network address yet, so no other machine reaches it."
@@ -86,7 +86,7 @@ pub(super) async fn report_reach(
     };
     let mapping = progress::shown("asking the router for a port", nat::test_mapping(port)).await;
     match (mapping.external, mapping.error) {
-        (Some(external), _) if Scope::of(external.ip()) == Some(Scope::Global) => {
+        (Some(external), _) if AddressScope::of(external.ip()) == Some(AddressScope::Global) => {
             writeln!(
                 console.out,
                 "Other machines reach this one at {external}: the router forwards that port."

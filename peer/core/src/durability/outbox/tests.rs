@@ -1,7 +1,7 @@
 //! Tests of the outbox.
 
 use super::*;
-use crate::config::{Config, Identity};
+use crate::config::{Identity, ProtocolConfig};
 use crate::context::StoreStatus;
 
 fn id(number: u64) -> TxId {
@@ -166,7 +166,8 @@ fn a_transaction_that_peers_keep_denying_is_undeliverable_until_it_is_retried() 
         outbox.denied(&peer, &[]);
     }
     let store = StoreStatus::new(0, wall(0));
-    let ctx = Context::new(Config::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
+    let ctx =
+        Context::new(ProtocolConfig::default(), Identity { uri: "me".into() }, 1, 1, store, Now::default());
     let stuck = |outbox: &Outbox, ms: u64| -> Vec<bool> {
         let mut views = outbox.views(9, Now { time: at(ms), wall: wall(ms) }, &ctx);
         views.sort_by_key(|view| view.id != id(1));

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
-use crate::nat::interfaces::{Scope, local_address_towards};
+use crate::nat::interfaces::{AddressScope, local_address_towards};
 
 /// The routing tables of Linux.
 const ROUTES: &str = "/proc/net/route";
@@ -40,7 +40,7 @@ impl Gateway {
         let scope = interfaces.into_iter().find(|it| it.name == interface)?.index?;
         let own_address = local_address_towards(Ipv6Addr::UNSPECIFIED.into(), REMOTE_ADDRESS).ok()?;
         let address = SocketAddrV6::new(gateway, UNUSED_PORT, 0, scope).into();
-        (Scope::of(own_address) == Some(Scope::Global)).then_some(Self { address, own_address })
+        (AddressScope::of(own_address) == Some(AddressScope::Global)).then_some(Self { address, own_address })
     }
 
     pub(super) const fn ip(&self) -> IpAddr {

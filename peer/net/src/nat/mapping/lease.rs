@@ -13,7 +13,7 @@ use super::soap::MappingError;
 use super::upnp::UpnpService;
 use super::{nat_pmp, pcp};
 use crate::error_text::io_error_text;
-use crate::nat::interfaces::Scope;
+use crate::nat::interfaces::AddressScope;
 
 /// The port of PCP and NAT-PMP (RFC 6887 § 19.4).
 const ROUTER_PORT: u16 = 5351;
@@ -101,7 +101,7 @@ impl Lease {
                 (map_by_upnp(service, port, self.external.port()).await?, LIFETIME)
             }
         };
-        if external.port() == 0 || Scope::of(external.ip()).is_none() {
+        if external.port() == 0 || AddressScope::of(external.ip()).is_none() {
             return Err(format!("it mapped the port to {external}, which cannot be reached"));
         }
         (self.external, self.lifetime, self.expires) = (external, lifetime, Instant::now() + lifetime);

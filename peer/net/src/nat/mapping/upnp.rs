@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::soap::{self, MappingError, element};
 use crate::error_text::io_error_text;
-use crate::nat::interfaces::Scope;
+use crate::nat::interfaces::AddressScope;
 
 /// The multicast address of SSDP (UPnP Device Architecture 1.1 § 1.3).
 const SSDP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 255, 255, 250)), 1900);
@@ -73,7 +73,7 @@ impl UpnpService {
     pub(super) async fn external_address(&self) -> Result<IpAddr, String> {
         let answer = self.call("GetExternalIPAddress", "").await.map_err(|error| error.to_string())?;
         let address = element(&answer, "NewExternalIPAddress").and_then(|text| text.trim().parse().ok());
-        let address = address.filter(|address| Scope::of(*address).is_some());
+        let address = address.filter(|address| AddressScope::of(*address).is_some());
         address.ok_or_else(|| "the router's uplink has no external address".to_owned())
     }
 

@@ -14,7 +14,7 @@ pub(crate) type ReportFault<'a> = &'a (dyn Fn(Option<String>) + Sync);
 /// Why a source keeps the peer from starting. The message is shown as it is.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct SourceError(pub String);
+pub struct CertificateSourceError(pub String);
 
 /// A source of this peer's certificate, key and roots. A peer that starts calls the methods in this order.
 pub(crate) trait CertificateSource: std::fmt::Debug + Send + Sync {
@@ -24,7 +24,7 @@ pub(crate) trait CertificateSource: std::fmt::Debug + Send + Sync {
     }
 
     /// Updates the directory from local state, before the peer first reads it.
-    fn prepare_directory(&self) -> Result<(), SourceError> {
+    fn prepare_directory(&self) -> Result<(), CertificateSourceError> {
         Ok(())
     }
 

@@ -25,7 +25,7 @@ use sorcha_pki::SpiffeId;
 
 use self::enrolment::Enrolment;
 use self::files::FileSource;
-pub use self::interface::SourceError;
+pub use self::interface::CertificateSourceError;
 use self::interface::{CertificateSource, ReportFault};
 use self::roster::RosterSource;
 use crate::bans;
@@ -41,7 +41,7 @@ pub struct CertificateSources {
 
 impl CertificateSources {
     /// Selects the sources of the peer `own`. Changes no file.
-    pub fn open(config: &Config, own: &SpiffeId) -> Result<Self, SourceError> {
+    pub fn open(config: &Config, own: &SpiffeId) -> Result<Self, CertificateSourceError> {
         let mut sources: Vec<Box<dyn CertificateSource>> = vec![Box::new(FileSource)];
         if let Some(enrolment) = Enrolment::of(config, own) {
             sources.push(Box::new(enrolment));
@@ -68,7 +68,7 @@ impl CertificateSources {
         &self,
         config: &Config,
         denied_file: Option<PathBuf>,
-    ) -> Result<Arc<TlsState>, SourceError> {
+    ) -> Result<Arc<TlsState>, CertificateSourceError> {
         for source in &self.sources {
             source.prepare_directory()?;
         }
@@ -80,7 +80,7 @@ impl CertificateSources {
             Timestamp::now(),
             self.sources.iter().any(|source| source.obtains_certificates()),
         );
-        let tls = tls.map_err(|error| SourceError(error.to_string()))?;
+        let tls = tls.map_err(|error| CertificateSourceError(error.to_string()))?;
         tls.current().log_denied_error();
         Ok(Arc::new(tls))
     }

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use sorcha_peer_identity::tls::TlsState;
 use tokio::time::{sleep, timeout};
 
-use super::interface::{CertificateSource, ReportFault, SourceError, SourceFuture};
+use super::interface::{CertificateSource, CertificateSourceError, ReportFault, SourceFuture};
 use crate::members::{MembersError, SharedRoster};
 
 /// How often the wall clock is compared with [`LOAD_INTERVAL`].
@@ -22,14 +22,14 @@ const LOAD_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
 #[derive(Debug)]
 pub(super) struct RosterSource(pub(super) SharedRoster);
 
-impl From<MembersError> for SourceError {
+impl From<MembersError> for CertificateSourceError {
     fn from(error: MembersError) -> Self {
         Self(format!("the membership of this peer cannot be read: {error}"))
     }
 }
 
 impl CertificateSource for RosterSource {
-    fn prepare_directory(&self) -> Result<(), SourceError> {
+    fn prepare_directory(&self) -> Result<(), CertificateSourceError> {
         Ok(self.0.files().write_tls(&self.0.current(), Timestamp::now())?)
     }
 

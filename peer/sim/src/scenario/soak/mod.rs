@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use rand::Rng;
-use sorcha_peer_core::config::Config;
+use sorcha_peer_core::config::ProtocolConfig;
 
 use self::mix::{Mix, PEERS_WITH_REGISTERS};
 use self::report::{SoakReport, SoakRun, ViolationReport};
@@ -115,7 +115,7 @@ impl Soak {
         let bandwidth_bps = mix.bandwidth_mbps * 1_000_000;
         let references_after = Some(REFERENCES_AFTER);
         let retention_age = (mix.retention_seconds > 0).then(|| Duration::from_secs(mix.retention_seconds));
-        let mut config = Config { references_after, retention_age, ..self.settings.config.clone() };
+        let mut config = ProtocolConfig { references_after, retention_age, ..self.settings.config.clone() };
         // Let peers exchange chunks with each other (swarm) even for the small bodies of this scenario.
         config.swarm_chunks_min = Some(0);
         config.trust_domains.extend(registers::DOMAINS.map(str::to_owned));

@@ -188,25 +188,26 @@ impl InjectedFaultReport {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct InjectedFaultsReport {
     /// In the order of the list.
-    pub plants: Vec<InjectedFaultReport>,
+    #[serde(rename = "plants")]
+    pub faults: Vec<InjectedFaultReport>,
 }
 
 impl InjectedFaultsReport {
     /// Whether each was caught.
     pub fn all_caught(&self) -> bool {
-        self.plants.iter().all(|injected| injected.property.is_some())
+        self.faults.iter().all(|injected| injected.property.is_some())
     }
 }
 
 impl fmt::Display for InjectedFaultsReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:<28}{:>6}{:>6}  caught by", "injected fault", "seed", "runs")?;
-        for plant in &self.plants {
-            let seed = plant.seed.map_or("-".to_owned(), |seed| seed.to_string());
-            let by = plant.property.map_or("NOTHING".to_owned(), Property::description);
-            writeln!(f, "{:<28}{seed:>6}{:>6}  {by}", plant.injected.name(), plant.runs)?;
+        for fault in &self.faults {
+            let seed = fault.seed.map_or("-".to_owned(), |seed| seed.to_string());
+            let by = fault.property.map_or("NOTHING".to_owned(), Property::description);
+            writeln!(f, "{:<28}{seed:>6}{:>6}  {by}", fault.injected.name(), fault.runs)?;
         }
-        let caught = self.plants.iter().filter(|plant| plant.property.is_some()).count();
-        writeln!(f, "{caught} of {} caught", self.plants.len())
+        let caught = self.faults.iter().filter(|fault| fault.property.is_some()).count();
+        writeln!(f, "{caught} of {} caught", self.faults.len())
     }
 }

@@ -1,5 +1,5 @@
 //! Decides what to dial and when: bootstrap addresses, members (known peers) that the grid needs, and members that may be gone.
-//! `Connector` calls `Dialer::dial` whenever `Timer::Dial` fires.
+//! `Connector` calls `DialScheduler::dial` whenever `Timer::Dial` fires.
 //!
 //! The *grid* divides the peers into rows. A peer needs a link to every member of its own row, and a few links into each other row. A link
 //! that the grid does not need is a *visit*. The peer's connectivity state follows from whether the needed links are up.
@@ -33,7 +33,7 @@ const RECHECK_AFTER_LINK: Duration = Duration::from_secs(1);
 
 /// What a dial is for.
 #[derive(Debug)]
-pub(crate) enum Dial {
+pub(crate) enum DialPurpose {
     Bootstrap(Address),
     /// `visit`: the dial only checks that the member is alive; the grid does not need the link.
     Member {
@@ -45,12 +45,12 @@ pub(crate) enum Dial {
 
 /// Pending dials, and the state that decides the next ones.
 #[derive(Debug, Default)]
-pub(crate) struct Dialer {
+pub(crate) struct DialScheduler {
     pub(crate) bootstrap: Bootstrap,
     pub(crate) contacts: Contacts,
     /// Banned peers.
     pub(super) banned: BTreeSet<PeerId>,
-    pub(crate) operations: Operations<Dial>,
+    pub(crate) operations: Operations<DialPurpose>,
     /// Cached dial candidates, best last; `None`: recompute them. `list_until` is when the cache expires.
     list: Option<Vec<PeerId>>,
     list_until: Option<Time>,
@@ -61,7 +61,7 @@ pub(crate) struct Dialer {
     last_state: State,
 }
 
-impl Dialer {
+impl DialScheduler {
     /// Number of pending dials and their limit.
     pub(super) fn size(&self) -> Size {
         Size { name: "dials under way", len: self.dialling, max: DIALS_MAX }
@@ -98,7 +98,7 @@ impl Dialer {
     }
 
     /// Ends a dial and returns its purpose.
-    pub(super) fn end(&mut self, op: OpId) -> Option<Dial> {
+    pub(super) fn end(&mut self, op: OpId) -> Option<DialPurpose> {
         let dial = self.operations.end(op)?;
         self.dialling = self.dialling.saturating_sub(1);
         Some(dial)
@@ -127,7 +127,7 @@ impl Dialer {
         let due = self.bootstrap.due(now, slots, &ctx.config.advertise, is_settled);
         let mut next = self.bootstrap.next(&ctx.config.advertise, is_settled);
         for address in due {
-            self.begin(Dial::Bootstrap(address.clone()), address, None, ctx);
+            self.begin(DialPurpose::Bootstrap(address.clone()), address, None, ctx);
         }
         if self.list.is_none() || self.list_until.is_some_and(|until| until <= now) {
             let (list, again, is_missing) = self.candidates(&reached, directory, links, ctx);
@@ -151,9 +151,9 @@ impl Dialer {
         ctx.wake_at(Timer::Dial, next.filter(|next| *next > now));
     }
 
-    fn begin(&mut self, dial: Dial, address: Address, expect: Option<PeerId>, ctx: &mut Context) {
+    fn begin(&mut self, purpose: DialPurpose, address: Address, expect: Option<PeerId>, ctx: &mut Context) {
         self.dialling += 1;
-        let op = self.operations.begin(dial, ctx);
+        let op = self.operations.begin(purpose, ctx);
         ctx.output(Output::Dial { op, address, expect });
     }
 
@@ -206,8 +206,8 @@ impl Dialer {
             }
             let address = addresses[self.contacts.dialling(peer, addresses.len())].clone();
             linked.add(row, true);
-            let dial = Dial::Member { peer, address: address.clone(), visit: is_full };
-            self.begin(dial, address, Some(peer), ctx);
+            let purpose = DialPurpose::Member { peer, address: address.clone(), visit: is_full };
+            self.begin(purpose, address, Some(peer), ctx);
         }
     }
 
@@ -246,7 +246,7 @@ impl Dialer {
     }
 
     /// Calls `visit_member`, in id order and with the time of the next attempt, for each dialable member of a row that lacks links, unless
-    /// it is linked or being dialled. `linked`: see [`Dialer::links_by_row`]. Links, contacts and the member table are all sorted by id,
+    /// it is linked or being dialled. `linked`: see [`DialScheduler::links_by_row`]. Links, contacts and the member table are all sorted by id,
     /// so one pass is enough.
     fn for_each_dialable(
         &self,
@@ -334,7 +334,7 @@ impl Dialer {
         directory.members.len() == 0 && self.bootstrap.is_alone(&ctx.config.advertise)
     }
 
-    /// Emits an event if the state has changed; `is_missing` as for [`Dialer::state`].
+    /// Emits an event if the state has changed; `is_missing` as for [`DialScheduler::state`].
     pub(super) fn note_state(
         &mut self,
         is_missing: Option<bool>,
@@ -377,9 +377,9 @@ mod tests {
             directory.members.apply(record.clone(), &record.peer, Time::ZERO);
             record.peer
         });
-        let (mut dialer, links) = (Dialer::default(), Links::default());
-        let linked = dialer.links_by_row(&reached, &directory, &links);
-        dialer.contacts.dialling(reached[0], 1);
-        assert_eq!(dialer.links_by_row(&reached, &directory, &links), linked);
+        let (mut dial_scheduler, links) = (DialScheduler::default(), Links::default());
+        let linked = dial_scheduler.links_by_row(&reached, &directory, &links);
+        dial_scheduler.contacts.dialling(reached[0], 1);
+        assert_eq!(dial_scheduler.links_by_row(&reached, &directory, &links), linked);
     }
 }

@@ -12,21 +12,21 @@ const LINES_MAX: usize = 4;
 
 /// A child process, killed on drop.
 #[derive(Debug)]
-pub struct Talk {
-    what: String,
+pub struct LineProcess {
+    name: String,
     child: Child,
     stdin: ChildStdin,
     lines: Receiver<String>,
 }
 
-impl Talk {
-    /// Starts the process; `what` names it in error messages.
-    pub fn start(mut command: Command, what: &str) -> Result<Self> {
+impl LineProcess {
+    /// Starts the process; `name` names it in error messages.
+    pub fn start(mut command: Command, name: &str) -> Result<Self> {
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .with_context(|| format!("{what} does not start"))?;
+            .with_context(|| format!("{name} does not start"))?;
         let (stdin, stdout) = (child.stdin.take().context("piped")?, child.stdout.take().context("piped")?);
         let (lines_in, lines) = sync_channel(LINES_MAX);
         std::thread::spawn(move || {
@@ -36,7 +36,7 @@ impl Talk {
                 }
             }
         });
-        Ok(Self { what: what.to_owned(), child, stdin, lines })
+        Ok(Self { name: name.to_owned(), child, stdin, lines })
     }
 
     /// The process id.
@@ -45,27 +45,27 @@ impl Talk {
     }
 
     /// Writes a line to its standard input.
-    pub fn tell(&mut self, line: &str) -> Result<()> {
+    pub fn write_line(&mut self, line: &str) -> Result<()> {
         writeln!(self.stdin, "{line}")
             .and_then(|()| self.stdin.flush())
-            .with_context(|| format!("{} has ended", self.what))
+            .with_context(|| format!("{} has ended", self.name))
     }
 
     /// Reads its next line of output.
-    pub fn hear(&mut self, within: Duration) -> Result<String> {
+    pub fn read_line(&mut self, within: Duration) -> Result<String> {
         self.lines
             .recv_timeout(within)
-            .map_err(|_| anyhow!("{} has ended, or says nothing for {} s", self.what, within.as_secs()))
+            .map_err(|_| anyhow!("{} has ended, or says nothing for {} s", self.name, within.as_secs()))
     }
 
     /// Writes a line and waits for the response.
     pub fn ask(&mut self, line: &str, within: Duration) -> Result<String> {
-        self.tell(line)?;
-        self.hear(within)
+        self.write_line(line)?;
+        self.read_line(within)
     }
 }
 
-impl Drop for Talk {
+impl Drop for LineProcess {
     fn drop(&mut self) {
         // It may have exited already.
         let _gone = self.child.kill();
