@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::audit::{self, Audit};
 use crate::ports::free_ports;
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 use crate::rest::Rest;
 use crate::wait;
 
@@ -178,8 +178,8 @@ impl ApiServer {
             if let Some(name) = ended(&mut etcd, "etcd").or_else(|| ended(&mut api, "kube-apiserver")) {
                 return Some(Err(name));
             }
-            let said = server.kubectl(&["get", "--raw", "/readyz"]).ok()?;
-            (said.code == Some(0)).then_some(Ok(()))
+            let output = server.kubectl(&["get", "--raw", "/readyz"]).ok()?;
+            (output.code == Some(0)).then_some(Ok(()))
         });
         match ready {
             Ok(Ok(())) => {}
@@ -306,12 +306,12 @@ impl ApiServer {
     }
 
     /// Runs `kubectl` against this server as an administrator.
-    pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command(args))
     }
 
     /// Runs `kubectl ARGS -f -` with a manifest.
-    pub fn kubectl_with(&self, args: &[&str], manifest: &str) -> anyhow::Result<Said> {
+    pub fn kubectl_with(&self, args: &[&str], manifest: &str) -> anyhow::Result<ProgramOutput> {
         let mut kubectl = self
             .command(args)
             .args(["-f", "-"])

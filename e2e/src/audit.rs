@@ -76,9 +76,9 @@ impl Request {
         let verb = text(&event["verb"]);
         // Count a request when its response is complete, but a watch when it starts, because it may never complete.
         let stage = event["stage"].as_str()?;
-        let told = if verb == "watch" { "ResponseStarted" } else { "ResponseComplete" };
+        let logged_stage = if verb == "watch" { "ResponseStarted" } else { "ResponseComplete" };
         let code = event["responseStatus"]["code"].as_u64().unwrap_or_default() as u16;
-        if stage != told && !(verb == "watch" && code >= 400 && stage == "ResponseComplete") {
+        if stage != logged_stage && !(verb == "watch" && code >= 400 && stage == "ResponseComplete") {
             return None;
         }
         let object = &event["objectRef"];

@@ -93,9 +93,9 @@ impl Browser {
     }
 
     /// Waits until an expression is true in the page.
-    pub fn until(&self, what: &str, limit: Duration, expression: &str) -> anyhow::Result<()> {
+    pub fn until(&self, description: &str, limit: Duration, expression: &str) -> anyhow::Result<()> {
         let script = format!("return Boolean({expression})");
-        let found = wait::until(what, limit, || self.run(&script).ok().filter(|value| *value == true));
+        let found = wait::until(description, limit, || self.run(&script).ok().filter(|value| *value == true));
         found.map(drop).with_context(|| self.text().unwrap_or_default())
     }
 

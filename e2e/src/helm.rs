@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
 use crate::apiserver::built;
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 
 /// Subdirectories of the `cargo xtask assets` cache that contain a `helm`, oldest major version first.
 const BUILT: [&str; 2] = ["helm3", "helm4"];
@@ -45,8 +45,8 @@ impl Helm {
     fn at(program: PathBuf) -> anyhow::Result<Self> {
         let home = tempfile::Builder::new().prefix("sorcha-helm-").tempdir()?;
         let mut helm = Self { program, version: String::new(), home };
-        let said = helm.run(&["version", "--template", "{{ .Version }}"])?.ok()?.text();
-        said.trim().clone_into(&mut helm.version);
+        let printed = helm.run(&["version", "--template", "{{ .Version }}"])?.ok()?.text();
+        printed.trim().clone_into(&mut helm.version);
         Ok(helm)
     }
 
@@ -69,12 +69,12 @@ impl Helm {
     }
 
     /// Runs Helm without cluster access.
-    pub fn run(&self, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn run(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command(args))
     }
 
     /// Runs Helm against the cluster of `kubeconfig`.
-    pub fn run_with(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn run_with(&self, kubeconfig: &Path, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(self.command(args).env("KUBECONFIG", kubeconfig))
     }
 
@@ -83,14 +83,14 @@ impl Helm {
     pub fn template(&self, kubernetes: &str, more: &[&str]) -> anyhow::Result<Vec<Value>> {
         let chart = chart();
         let args = ["template", "sorcha-operator", &chart.to_string_lossy(), "--namespace", "sorcha-system"];
-        let said = self
+        let output = self
             .run(
                 &[&args, more, &["--kube-version", kubernetes, "--api-versions", "apps/v1/Deployment"]]
                     .concat(),
             )?
             .ok()?;
-        ensure!(said.err.is_empty(), "helm warns: {}", said.err);
-        documents(&said.text())
+        ensure!(output.err.is_empty(), "helm warns: {}", output.err);
+        documents(&output.text())
     }
 }
 

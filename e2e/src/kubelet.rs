@@ -85,8 +85,8 @@ async fn serve(acceptor: TlsAcceptor, tcp: TcpStream) -> anyhow::Result<()> {
     let peer = match TcpStream::connect((address_of(namespace, pod), port)).await {
         Ok(peer) => peer,
         Err(error) => {
-            let sentence = format!("\u{1}nobody listens at port {port} of {namespace}/{pod}: {error}");
-            out.send(Message::Binary(sentence.into())).await?;
+            let message = format!("\u{1}nobody listens at port {port} of {namespace}/{pod}: {error}");
+            out.send(Message::Binary(message.into())).await?;
             return Ok(out.close().await?);
         }
     };

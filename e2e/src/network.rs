@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 use crate::wait;
 
 /// Timeout for a network to link up with a debug build on a busy machine: a base, plus an allowance per peer.
@@ -123,9 +123,9 @@ impl Network {
         match found {
             Ok(Ok(event)) => Ok(event),
             Ok(Err(status)) => {
-                anyhow::bail!("the supervisor ended with {status}: {}", self.supervisor_said())
+                anyhow::bail!("the supervisor ended with {status}: {}", self.supervisor_stderr())
             }
-            Err(error) => Err(error.context(self.supervisor_said())),
+            Err(error) => Err(error.context(self.supervisor_stderr())),
         }
     }
 
@@ -142,7 +142,7 @@ impl Network {
     }
 
     /// Everything that the supervisor wrote to standard error.
-    pub fn supervisor_said(&self) -> String {
+    pub fn supervisor_stderr(&self) -> String {
         std::fs::read_to_string(self.path().join("supervisor.err")).unwrap_or_default()
     }
 
@@ -197,7 +197,7 @@ impl Network {
     }
 
     /// Runs `sorcha-peer --peer NAME ARGS`.
-    pub fn cli(&self, peer: &str, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn cli(&self, peer: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         let mut command = programs::command("sorcha-peer");
         command.arg("--endpoints").arg(self.endpoints_file()?).args(["--peer", peer]).args(args);
         programs::run(&mut command)
@@ -205,8 +205,8 @@ impl Network {
 
     /// Submits a text and returns the id.
     pub fn submit(&self, peer: &str, text: &str) -> anyhow::Result<String> {
-        let said = self.cli(peer, &["submit", "--text", text, "-o", "json"])?.ok()?;
-        Ok(said.json()?["id"].as_str().context("submit prints an id")?.to_owned())
+        let output = self.cli(peer, &["submit", "--text", text, "-o", "json"])?.ok()?;
+        Ok(output.json()?["id"].as_str().context("submit prints an id")?.to_owned())
     }
 
     /// Ids that a peer holds, in order of arrival.
@@ -216,8 +216,10 @@ impl Network {
             return Ok(Vec::new());
         }
         let count = count.to_string();
-        let said = self.cli(peer, &["tail", "--from", "earliest", "--count", &count, "-o", "json"])?.ok()?;
-        said.text()
+        let output =
+            self.cli(peer, &["tail", "--from", "earliest", "--count", &count, "-o", "json"])?.ok()?;
+        output
+            .text()
             .lines()
             .map(|line| {
                 let line: Value = serde_json::from_str(line)?;
@@ -285,10 +287,10 @@ impl Network {
         let mut found: Vec<(u64, String)> = Vec::new();
         for peer in &peers {
             let state = peer.directory.join("state");
-            let said =
+            let report =
                 programs::peer(&["store", "check", &state.to_string_lossy(), "-o", "json"])?.ok()?.json()?;
-            let digest = said["idsDigest"].as_str().context("store check prints a digest")?.to_owned();
-            found.push((said["transactions"].as_u64().unwrap_or_default(), digest));
+            let digest = report["idsDigest"].as_str().context("store check prints a digest")?.to_owned();
+            found.push((report["transactions"].as_u64().unwrap_or_default(), digest));
         }
         anyhow::ensure!(found.windows(2).all(|pair| pair[0] == pair[1]), "the stores differ: {found:?}");
         Ok(found.first().context("there are peers")?.0)

@@ -30,7 +30,7 @@ pub const ALWAYS_READY: &str = "tests.example/always-ready";
 /// Initial and maximum restart backoff; a kubelet's are 10 s and 5 min.
 const RESTART: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
 /// Interval between Events about a missing Secret.
-const COMPLAIN: Duration = Duration::from_secs(2);
+const MISSING_SECRET_EVENT_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval of the main loop.
 const TICK: Duration = Duration::from_millis(100);
 /// Interval between checks of a peer's readiness, files and volumes. A kubelet probes every 5 s and takes a minute to update files; tests
@@ -118,7 +118,7 @@ struct Pod {
     /// Time of the next check.
     look: Instant,
     /// The status last reported.
-    told: Option<Told>,
+    reported: Option<ReportedStatus>,
     restarts: u32,
     /// The last termination of its process, and when to restart it.
     ended: Option<(Ended, Instant)>,
@@ -131,7 +131,7 @@ struct Pod {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Told {
+enum ReportedStatus {
     Unschedulable,
     NoImage,
     Running { ready: bool, restarts: u32 },
@@ -142,7 +142,7 @@ enum Told {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Ended {
     code: i32,
-    words: String,
+    last_log_line: String,
     began: Option<String>,
     at: String,
 }
@@ -203,7 +203,7 @@ impl Work {
                     process: None,
                     deadline: None,
                     look: Instant::now(),
-                    told: None,
+                    reported: None,
                     restarts: 0,
                     ended: None,
                     running_since: None,
@@ -237,13 +237,13 @@ impl Work {
         pod.look = Instant::now() + LOOK;
         for claim in claims(&pod.object) {
             if !self.bind_volume(namespace, &claim)? {
-                if pod.told != Some(Told::Unschedulable) {
+                if pod.reported != Some(ReportedStatus::Unschedulable) {
                     let condition = json!({
                         "type": "PodScheduled", "status": "False", "reason": "Unschedulable",
                         "message": "0/1 nodes are available: pod has unbound immediate PersistentVolumeClaims.",
                     });
-                    self.tell(namespace, name, &json!({ "conditions": [condition] }))?;
-                    pod.told = Some(Told::Unschedulable);
+                    self.report_status(namespace, name, &json!({ "conditions": [condition] }))?;
+                    pod.reported = Some(ReportedStatus::Unschedulable);
                 }
                 return Ok(());
             }
@@ -291,29 +291,32 @@ impl Work {
         }
         let containers = pod.object["spec"]["containers"].as_array().cloned().unwrap_or_default();
         if containers.iter().any(|container| text(&container["image"]).contains("missing")) {
-            if pod.told != Some(Told::NoImage) {
+            if pod.reported != Some(ReportedStatus::NoImage) {
                 let waiting = json!({ "waiting": {
                     "reason": "ErrImageNeverPull",
                     "message": "Container image is not present with pull policy of Never",
                 }});
                 let status = pod.status(false, &waiting, &Value::Null);
-                self.tell(namespace, name, &status)?;
-                pod.told = Some(Told::NoImage);
+                self.report_status(namespace, name, &status)?;
+                pod.reported = Some(ReportedStatus::NoImage);
             }
             return Ok(());
         }
-        if pod.told.is_none()
+        if pod.reported.is_none()
             && let Some(secret) = self.missing_secret(namespace, &pod.object)?
         {
-            return self.complain(key, pod, &secret);
+            return self.report_missing_secret(key, pod, &secret);
         }
         let runs = if namespace.starts_with(WITH_PEERS) { self.keep_peer(key, pod)? } else { Runs::Ready };
         let always = pod.object["metadata"]["annotations"][ALWAYS_READY].is_string();
         let ready = runs == Runs::Ready || always && runs == Runs::NotReady;
         let restarts = pod.restarts;
-        let told =
-            if runs == Runs::Not { Told::Waiting { restarts } } else { Told::Running { ready, restarts } };
-        if pod.told.as_ref() != Some(&told) {
+        let reported = if runs == Runs::Not {
+            ReportedStatus::Waiting { restarts }
+        } else {
+            ReportedStatus::Running { ready, restarts }
+        };
+        if pod.reported.as_ref() != Some(&reported) {
             let state = if runs == Runs::Not {
                 pod.has_begun = false;
                 json!({ "waiting": {
@@ -325,13 +328,13 @@ impl Work {
             };
             let last = pod.ended.as_ref().map_or(Value::Null, |(ended, _)| {
                 json!({ "terminated": {
-                    "reason": "Error", "exitCode": ended.code, "message": ended.words,
+                    "reason": "Error", "exitCode": ended.code, "message": ended.last_log_line,
                     "startedAt": ended.began, "finishedAt": ended.at,
                 }})
             });
             let status = pod.status(ready, &state, &last);
-            self.tell(namespace, name, &status)?;
-            pod.told = Some(told);
+            self.report_status(namespace, name, &status)?;
+            pod.reported = Some(reported);
         }
         Ok(())
     }
@@ -349,8 +352,13 @@ impl Work {
     }
 
     /// Reports a missing Secret as a kubelet does: with an Event, and nothing in the pod's status.
-    fn complain(&self, (namespace, name): &Key, pod: &mut Pod, secret: &str) -> anyhow::Result<()> {
-        pod.look = Instant::now() + COMPLAIN;
+    fn report_missing_secret(
+        &self,
+        (namespace, name): &Key,
+        pod: &mut Pod,
+        secret: &str,
+    ) -> anyhow::Result<()> {
+        pod.look = Instant::now() + MISSING_SECRET_EVENT_INTERVAL;
         let now = jiff::Timestamp::now();
         let event = json!({
             "apiVersion": "v1", "kind": "Event",
@@ -366,7 +374,7 @@ impl Work {
         self.rest.create(&path("events", namespace, ""), &event)?.ok().map(drop)
     }
 
-    fn tell(&self, namespace: &str, name: &str, status: &Value) -> anyhow::Result<()> {
+    fn report_status(&self, namespace: &str, name: &str, status: &Value) -> anyhow::Result<()> {
         let at = path("pods", namespace, &format!("{name}/status"));
         self.rest.merge(&at, &json!({ "status": status }))?.ok().map(drop)
     }
@@ -386,10 +394,10 @@ impl Work {
             let wait = first.saturating_mul(1 << pod.restarts.min(10)).min(longest);
             pod.restarts += 1;
             let log = at.join("peer.log");
-            let words = std::fs::read_to_string(log).unwrap_or_default();
-            let words = words.lines().next_back().unwrap_or_default().to_owned();
+            let log_text = std::fs::read_to_string(log).unwrap_or_default();
+            let last_log_line = log_text.lines().next_back().unwrap_or_default().to_owned();
             let code = status.code().unwrap_or(137);
-            let ended = Ended { code, words, began: pod.running_since.take(), at: now() };
+            let ended = Ended { code, last_log_line, began: pod.running_since.take(), at: now() };
             pod.ended = Some((ended, Instant::now() + wait));
         }
         if pod.ended.as_ref().is_some_and(|(_, again)| *again > Instant::now()) {
@@ -479,8 +487,14 @@ fn now() -> String {
 impl Pod {
     /// Whether it is neither starting nor ending.
     fn is_settled(&self) -> bool {
-        matches!(self.told, Some(Told::Running { ready: true, .. } | Told::NoImage | Told::Unschedulable))
-            && !self.object["metadata"]["deletionTimestamp"].is_string()
+        matches!(
+            self.reported,
+            Some(
+                ReportedStatus::Running { ready: true, .. }
+                    | ReportedStatus::NoImage
+                    | ReportedStatus::Unschedulable
+            )
+        ) && !self.object["metadata"]["deletionTimestamp"].is_string()
     }
 
     /// Builds a pod status in which all containers have this state and this last state.
@@ -514,11 +528,11 @@ impl Pod {
 
     /// Builds a condition. Its transition time changes only when its value does.
     fn condition(&mut self, type_: &'static str, holds: bool) -> Value {
-        let told = self.conditions.entry(type_).or_insert_with(|| (holds, now()));
-        if told.0 != holds {
-            *told = (holds, now());
+        let last = self.conditions.entry(type_).or_insert_with(|| (holds, now()));
+        if last.0 != holds {
+            *last = (holds, now());
         }
-        json!({ "type": type_, "status": if holds { "True" } else { "False" }, "lastTransitionTime": told.1 })
+        json!({ "type": type_, "status": if holds { "True" } else { "False" }, "lastTransitionTime": last.1 })
     }
 }
 

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::lab::Host;
 use crate::network::kill;
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 use crate::wait;
 
 /// Nothing here takes longer on a machine that is not broken.
@@ -80,7 +80,7 @@ impl Office {
 
     /// Whether the peer serves a transaction.
     pub fn holds(&self, id: &str) -> bool {
-        self.cli(&["get", id]).is_ok_and(|said| said.code == Some(0))
+        self.cli(&["get", id]).is_ok_and(|output| output.code == Some(0))
     }
 
     /// Waits until the peer serves a transaction.
@@ -124,12 +124,12 @@ impl Office {
     }
 
     /// A command that asks the running peer.
-    pub fn cli(&self, arguments: &[&str]) -> anyhow::Result<Said> {
+    pub fn cli(&self, arguments: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.host.run(programs::command_of(&self.program).args(arguments)))
     }
 
     /// A command that reads the configuration.
-    pub fn manage(&self, arguments: &[&str]) -> anyhow::Result<Said> {
+    pub fn manage(&self, arguments: &[&str]) -> anyhow::Result<ProgramOutput> {
         self.cli(&[arguments, &["--config", &self.path("peer.yaml")]].concat())
     }
 

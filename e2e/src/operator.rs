@@ -96,7 +96,7 @@ impl Operator {
     }
 
     /// The last 30 lines of the log.
-    pub fn last_words(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let log = self.log();
         let lines: Vec<&str> = log.lines().collect();
         lines[lines.len().saturating_sub(30)..].join("\n")
@@ -134,7 +134,7 @@ impl Operator {
     pub fn stop(mut self) -> anyhow::Result<ExitStatus> {
         self.signal(Signal::TERM);
         wait::until("the operator ends", END, || self.child.try_wait().ok().flatten())
-            .with_context(|| self.last_words())
+            .with_context(|| self.log_tail())
     }
 
     /// Current and peak resident memory, in bytes.
@@ -149,7 +149,7 @@ impl Drop for Operator {
     fn drop(&mut self) {
         if std::thread::panicking() || std::env::var_os("SORCHA_E2E_LOGS").is_some() {
             use std::io::Write as _;
-            drop(writeln!(std::io::stderr(), "operator {}:\n{}", self.pid(), self.last_words()));
+            drop(writeln!(std::io::stderr(), "operator {}:\n{}", self.pid(), self.log_tail()));
         }
         drop(self.child.kill());
         drop(self.child.wait());

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use crate::lab::Host;
 use crate::network;
 use crate::ports::free_ports;
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 use crate::wait;
 
 /// A directory with a CA, a certificate and a configuration file for one peer.
@@ -194,7 +194,7 @@ impl Solo {
             if let Ok(Some(status)) = running.child.try_wait() {
                 return Some(Err(anyhow::anyhow!("it ended with {status}: {}", self.log())));
             }
-            self.cli(&["status", "-o", "json"]).ok().filter(|said| said.code == Some(0)).map(|_| Ok(()))
+            self.cli(&["status", "-o", "json"]).ok().filter(|output| output.code == Some(0)).map(|_| Ok(()))
         })??;
         Ok(running)
     }
@@ -212,7 +212,7 @@ impl Solo {
     }
 
     /// Runs `sorcha-peer --api ... ARGS`.
-    pub fn cli(&self, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn cli(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(programs::command("sorcha-peer").args(["--api", &self.api()]).args(args))
     }
 
@@ -222,7 +222,7 @@ impl Solo {
     }
 
     /// Submits a text.
-    pub fn submit(&self, text: &str) -> anyhow::Result<Said> {
+    pub fn submit(&self, text: &str) -> anyhow::Result<ProgramOutput> {
         self.cli(&["submit", "--text", text, "-o", "json"])
     }
 }

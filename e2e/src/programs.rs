@@ -35,7 +35,7 @@ pub fn command_of(program: &Path) -> Command {
 
 /// The exit code and output of a finished program.
 #[derive(Debug)]
-pub struct Said {
+pub struct ProgramOutput {
     /// Exit code; `None` after a signal.
     pub code: Option<i32>,
     /// Standard output.
@@ -44,7 +44,7 @@ pub struct Said {
     pub err: String,
 }
 
-impl Said {
+impl ProgramOutput {
     /// Standard output as text.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.out).into_owned()
@@ -68,7 +68,7 @@ impl Said {
     }
 }
 
-impl From<Output> for Said {
+impl From<Output> for ProgramOutput {
     fn from(output: Output) -> Self {
         Self {
             code: output.status.code(),
@@ -79,17 +79,17 @@ impl From<Output> for Said {
 }
 
 /// Runs a program to completion. There is no timeout here: every subcommand that the tests use has its own.
-pub fn run(command: &mut Command) -> anyhow::Result<Said> {
+pub fn run(command: &mut Command) -> anyhow::Result<ProgramOutput> {
     Ok(command.output().with_context(|| format!("{command:?} could not be started"))?.into())
 }
 
 /// Runs `sorcha-peer` with arguments.
-pub fn peer(args: &[&str]) -> anyhow::Result<Said> {
+pub fn peer(args: &[&str]) -> anyhow::Result<ProgramOutput> {
     run(command("sorcha-peer").args(args))
 }
 
 /// Runs `sorcha-operator` with arguments.
-pub fn operator(args: &[&str]) -> anyhow::Result<Said> {
+pub fn operator(args: &[&str]) -> anyhow::Result<ProgramOutput> {
     run(command("sorcha-operator").args(args))
 }
 

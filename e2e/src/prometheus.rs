@@ -81,11 +81,11 @@ impl Prometheus {
 
     /// The samples that an instant query returns.
     pub fn query(&self, query: &str) -> anyhow::Result<Vec<Value>> {
-        let said = Command::new("promtool")
+        let output = Command::new("promtool")
             .args(["query", "instant", "--format=json", &format!("http://127.0.0.1:{}", self.port), query])
             .output()?;
-        anyhow::ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-        Ok(serde_json::from_slice(&said.stdout)?)
+        anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        Ok(serde_json::from_slice(&output.stdout)?)
     }
 
     /// Waits until a query's samples satisfy `is_right`. The error includes the end of Prometheus's log.

@@ -312,7 +312,7 @@ async fn handle(shared: Arc<Shared>, request: Request<Incoming>) -> std::io::Res
     let data = body.into_data_stream();
     let stream = data
         .zip(frames)
-        .map(|(chunk, _heard)| chunk.map(Frame::data).map_err(std::io::Error::other))
+        .map(|(chunk, _released)| chunk.map(Frame::data).map_err(std::io::Error::other))
         .take_until(Box::pin(end))
         .boxed();
     let broken = cut.is_some().then(|| Err(std::io::Error::other("cut by a test")));

@@ -81,7 +81,7 @@ impl Release {
         let directory = if names.iter().all(is_plain) { given } else { self.unpack(&given)? };
         for name in names {
             run(command_of(&directory.join(name)).arg("--version"))
-                .and_then(crate::programs::Said::ok)
+                .and_then(crate::programs::ProgramOutput::ok)
                 .with_context(|| format!("{name} of {self} does not run here"))?;
         }
         Ok(Released {

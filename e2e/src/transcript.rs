@@ -5,7 +5,7 @@ use std::process::Command;
 
 use regex::Regex;
 
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 
 /// Patterns that vary between runs, with their placeholders. Order matters: longer patterns come first.
 const CHANGING: [(&str, &str); 24] = [
@@ -47,22 +47,22 @@ pub struct Transcript {
 
 impl Transcript {
     /// Runs a command and records its output. `shown` is the command line as a user would type it.
-    pub fn run(&mut self, shown: &str, command: &mut Command) -> anyhow::Result<Said> {
-        let said = programs::run(command)?;
-        self.add(shown, &said);
-        Ok(said)
+    pub fn run(&mut self, shown: &str, command: &mut Command) -> anyhow::Result<ProgramOutput> {
+        let output = programs::run(command)?;
+        self.add(shown, &output);
+        Ok(output)
     }
 
     /// Records a command's output.
-    pub fn add(&mut self, shown: &str, said: &Said) {
+    pub fn add(&mut self, shown: &str, output: &ProgramOutput) {
         // Writing to a `String` cannot fail, here or below.
         let _ = writeln!(self.text, "$ {shown}");
-        self.text.push_str(&stable(&said.text()));
-        self.text.push_str(&stable(&said.err));
+        self.text.push_str(&stable(&output.text()));
+        self.text.push_str(&stable(&output.err));
         if !self.text.ends_with('\n') {
             self.text.push('\n');
         }
-        if let Some(code) = said.code.filter(|code| *code != 0) {
+        if let Some(code) = output.code.filter(|code| *code != 0) {
             let _ = writeln!(self.text, "[exit code {code}]");
         }
         self.text.push('\n');

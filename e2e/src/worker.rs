@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::NamedTempFile;
 
-use crate::programs::Said;
+use crate::programs::ProgramOutput;
 use crate::wait;
 
 /// Shell script that becomes the program, and leaves a guard in its process group. The guard kills the group when standard input
@@ -54,10 +54,10 @@ impl Worker {
     }
 
     /// Waits until it ends; fails and kills it after `limit`.
-    pub fn finish(mut self, limit: Duration) -> anyhow::Result<Said> {
+    pub fn finish(mut self, limit: Duration) -> anyhow::Result<ProgramOutput> {
         let ended = wait::until("the program ends", limit, || self.status().transpose());
         let status = ended.with_context(|| self.errors())??;
-        Ok(Said { code: status.code(), out: self.output().into_bytes(), err: self.errors() })
+        Ok(ProgramOutput { code: status.code(), out: self.output().into_bytes(), err: self.errors() })
     }
 }
 

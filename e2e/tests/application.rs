@@ -15,12 +15,12 @@ fn json(text: &[u8]) -> anyhow::Result<serde_json::Value> {
 }
 
 #[test]
-fn a_submission_waits_for_holders_and_says_how_many_there_are() -> anyhow::Result<()> {
+fn a_submission_waits_for_holders_and_reports_their_number() -> anyhow::Result<()> {
     let network = Network::start("holders", 3)?;
     network.await_linked(3)?;
     let submit = ["submit", "--text", "held", "--ack", "2", "--wait", "30s", "-o", "json"];
-    let said = json(&network.cli("peers-0", &submit)?.ok()?.out)?;
-    assert_eq!((&said["holders"], &said["pending"]), (&2.into(), &false.into()));
+    let receipt = json(&network.cli("peers-0", &submit)?.ok()?.out)?;
+    assert_eq!((&receipt["holders"], &receipt["pending"]), (&2.into(), &false.into()));
 
     // One of the two other peers is frozen, so only one can hold the transaction. The submission is still accepted.
     let frozen = network.endpoint("-2")?;
@@ -30,16 +30,16 @@ fn a_submission_waits_for_holders_and_says_how_many_there_are() -> anyhow::Resul
     kill(frozen.pid, Signal::CONT);
     assert_eq!(ran.code, Some(5), "{}", ran.err);
     assert!(ran.err.contains("is accepted and durable at this peer"), "{}", ran.err);
-    let said = json(&ran.out)?;
-    assert_eq!((&said["holders"], &said["pending"]), (&1.into(), &true.into()));
-    let id = said["id"].as_str().context("an id")?;
+    let receipt = json(&ran.out)?;
+    assert_eq!((&receipt["holders"], &receipt["pending"]), (&1.into(), &true.into()));
+    let id = receipt["id"].as_str().context("an id")?;
     let held = ["holders", id, "--wanted", "2", "--wait", "30s"];
     network.cli("peers-0", &held)?.ok().context("the other one gets it when it goes on")?;
     Ok(())
 }
 
 #[test]
-fn a_lone_peer_is_offline_keeps_what_it_accepts_and_comes_back_online() -> anyhow::Result<()> {
+fn a_lone_peer_is_offline_keeps_its_submissions_and_comes_back_online() -> anyhow::Result<()> {
     let network = Network::start("offline", 2)?;
     network.await_linked(2)?;
     let other = network.endpoint("-1")?;
@@ -63,7 +63,7 @@ fn a_lone_peer_is_offline_keeps_what_it_accepts_and_comes_back_online() -> anyho
 }
 
 #[test]
-fn a_stream_over_http_delivers_what_others_publish() -> anyhow::Result<()> {
+fn a_stream_over_http_delivers_transactions_of_other_peers() -> anyhow::Result<()> {
     let network = Network::start("streams", 2)?;
     network.await_linked(2)?;
     let id = network.submit("peers-1", "over http")?;
@@ -83,10 +83,10 @@ fn a_stream_over_http_delivers_what_others_publish() -> anyhow::Result<()> {
         "--timeout",
         "20s",
     ];
-    let said = network.cli("peers-0", &tail)?.ok()?;
-    assert_eq!(said.out, b"over http");
-    let said = network.cli("peers-0", &["cursors", "show", "app", "-o", "json"])?.ok()?;
-    assert_eq!(json(&said.out)?["behind"], 0);
+    let output = network.cli("peers-0", &tail)?.ok()?;
+    assert_eq!(output.out, b"over http");
+    let output = network.cli("peers-0", &["cursors", "show", "app", "-o", "json"])?.ok()?;
+    assert_eq!(json(&output.out)?["behind"], 0);
     Ok(())
 }
 
@@ -123,9 +123,9 @@ fn a_reader_with_a_cursor_goes_on_when_its_peer_is_restarted_and_prints_nothing_
         }
     }
     let ended = reader.wait_with_output()?;
-    let told = String::from_utf8_lossy(&ended.stderr);
-    assert_eq!(ended.status.code(), Some(0), "{told}");
-    assert_eq!(String::from_utf8(ended.stdout)?, wanted, "{told}");
-    assert!(told.contains("cursor billing goes on when the peer answers"), "{told}");
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    assert_eq!(ended.status.code(), Some(0), "{stderr}");
+    assert_eq!(String::from_utf8(ended.stdout)?, wanted, "{stderr}");
+    assert!(stderr.contains("cursor billing goes on when the peer answers"), "{stderr}");
     Ok(())
 }

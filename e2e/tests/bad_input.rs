@@ -10,11 +10,11 @@ use sorcha_e2e::network::kill;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{plain, programs, skip, wait};
 
-/// Checks that the peer fails to start with this exit code and logs all of `says`.
-fn check_refused(solo: &Solo, code: i32, says: &[&str]) -> anyhow::Result<()> {
+/// Checks that the peer fails to start with this exit code and logs all of `expected`.
+fn check_refused(solo: &Solo, code: i32, expected: &[&str]) -> anyhow::Result<()> {
     let (found, log) = solo.refused()?;
     assert_eq!(found, Some(code), "{log}");
-    for word in says {
+    for word in expected {
         assert!(log.contains(word), "'{word}' is missing in: {log}");
     }
     assert!(!log.contains("panicked"), "{log}");
@@ -61,9 +61,9 @@ fn a_wrong_configuration_names_every_field() -> anyhow::Result<()> {
     solo.configure("limits: {bodyBytesMax: lots, linksMax: 0}\n")?;
     check_refused(&solo, 2, &["limits.bodyBytesMax", "lots", "limits.linksMax"])?;
     solo.configure("limit: {}\n")?;
-    let said = programs::peer(&["config", "check", &solo.config_file().to_string_lossy()])?;
-    assert_eq!(said.code, Some(2), "{}", said.err);
-    assert!(format!("{}{}", said.err, said.text()).contains("limits"), "a suggestion: {}", said.err);
+    let output = programs::peer(&["config", "check", &solo.config_file().to_string_lossy()])?;
+    assert_eq!(output.code, Some(2), "{}", output.err);
+    assert!(format!("{}{}", output.err, output.text()).contains("limits"), "a suggestion: {}", output.err);
     Ok(())
 }
 
@@ -97,8 +97,8 @@ fn a_corrupt_store_is_repaired_and_the_damaged_file_is_kept() -> anyhow::Result<
     let file = solo.state().join("store.redb");
     let garbage = vec![0xa5; 64 * 1024];
     std::fs::write(&file, &garbage)?;
-    let said = programs::peer(&["store", "check", &solo.state().to_string_lossy()])?;
-    assert_eq!(said.code, Some(1), "{}", said.err);
+    let output = programs::peer(&["store", "check", &solo.state().to_string_lossy()])?;
+    assert_eq!(output.code, Some(1), "{}", output.err);
     assert_eq!(std::fs::read(&file)?, garbage, "a check changes nothing");
 
     let _running = solo.start()?;
@@ -109,7 +109,7 @@ fn a_corrupt_store_is_repaired_and_the_damaged_file_is_kept() -> anyhow::Result<
 }
 
 #[test]
-fn a_full_disk_refuses_keeps_what_was_acknowledged_and_recovers() -> anyhow::Result<()> {
+fn a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers() -> anyhow::Result<()> {
     let solo = Solo::prepare("full")?;
     std::fs::create_dir(solo.state())?;
     let mounted = Command::new("mount")
@@ -118,7 +118,10 @@ fn a_full_disk_refuses_keeps_what_was_acknowledged_and_recovers() -> anyhow::Res
         .status()
         .is_ok_and(|status| status.success());
     if !mounted {
-        skip!("a_full_disk_refuses_keeps_what_was_acknowledged_and_recovers", "mounting a tmpfs needs root");
+        skip!(
+            "a_full_disk_refuses_keeps_acknowledged_transactions_and_recovers",
+            "mounting a tmpfs needs root"
+        );
     }
     let result = fill_and_free(&solo);
     Command::new("umount").arg("-l").arg(solo.state()).status()?;
@@ -133,18 +136,18 @@ fn fill_and_free(solo: &Solo) -> anyhow::Result<()> {
     drop(Command::new("dd").args(["if=/dev/zero", "bs=64k", &format!("of={}", ballast.display())]).output()?);
     let body = "x".repeat(100_000);
     let refused = wait::until("a refusal", Duration::from_secs(20), || {
-        let said = solo.submit(&body).ok()?;
-        (said.code != Some(0)).then_some(said)
+        let output = solo.submit(&body).ok()?;
+        (output.code != Some(0)).then_some(output)
     })?;
     assert_eq!(refused.code, Some(4), "{}", refused.err);
     assert!(refused.err.contains("full"), "{}", refused.err);
     let id = before.as_str().expect("an id").to_owned();
     std::fs::remove_file(&ballast)?;
     wait::until("it accepts again", Duration::from_secs(20), || {
-        solo.submit("after").ok().filter(|said| said.code == Some(0)).map(|_| ())
+        solo.submit("after").ok().filter(|output| output.code == Some(0)).map(|_| ())
     })?;
-    let said = solo.cli(&["tail", "--from", "earliest", "--count", "1", "-o", "json"])?.ok()?;
-    assert_eq!(said.json()?["id"], id, "what was acknowledged is still the first");
+    let output = solo.cli(&["tail", "--from", "earliest", "--count", "1", "-o", "json"])?.ok()?;
+    assert_eq!(output.json()?["id"], id, "what was acknowledged is still the first");
     assert!(!solo.log().contains("panicked"), "{}", solo.log());
     Ok(())
 }
@@ -154,19 +157,19 @@ fn an_oversized_body_is_refused_with_its_bound() -> anyhow::Result<()> {
     let solo = Solo::prepare("oversized")?;
     solo.configure("limits: {bodyBytesMax: 1Ki}\n")?;
     let _running = solo.start()?;
-    let said = solo.submit(&"x".repeat(1025))?;
-    assert_eq!(said.code, Some(4), "{}", said.err);
-    assert!(said.err.contains("1024") && said.err.contains("bodyBytesMax"), "{}", said.err);
+    let output = solo.submit(&"x".repeat(1025))?;
+    assert_eq!(output.code, Some(4), "{}", output.err);
+    assert!(output.err.contains("1024") && output.err.contains("bodyBytesMax"), "{}", output.err);
     solo.submit(&"x".repeat(1024))?.ok()?;
     Ok(())
 }
 
 #[test]
-fn nobody_at_the_api_is_unreachable() -> anyhow::Result<()> {
+fn a_command_without_a_running_peer_exits_with_3_and_names_the_address() -> anyhow::Result<()> {
     let solo = Solo::prepare("nobody")?;
-    let said = solo.cli(&["status"])?;
-    assert_eq!(said.code, Some(3), "{}", said.err);
-    assert!(said.err.contains(&solo.api()), "{}", said.err);
+    let output = solo.cli(&["status"])?;
+    assert_eq!(output.code, Some(3), "{}", output.err);
+    assert!(output.err.contains(&solo.api()), "{}", output.err);
     Ok(())
 }
 
@@ -174,7 +177,7 @@ fn nobody_at_the_api_is_unreachable() -> anyhow::Result<()> {
 fn banned(solo: &Solo) -> anyhow::Result<String> {
     let bans = solo.cli(&["bans", "-o", "json"])?.ok()?.json()?;
     let names = bans["bans"].as_array().into_iter().flatten().filter_map(|ban| ban["who"].as_str());
-    Ok(names.filter_map(|who| who.rsplit('/').next()).collect::<Vec<_>>().join(" "))
+    Ok(names.filter_map(|uri| uri.rsplit('/').next()).collect::<Vec<_>>().join(" "))
 }
 
 #[test]
@@ -221,14 +224,14 @@ fn the_configuration_is_checked_with_every_file_that_the_peer_reads() -> anyhow:
     let proxy_section = format!("proxy: {{url: 'http://p:1', credentialsDirectory: {}}}\n", proxy.display());
     std::fs::write(&file, text + &proxy_section)?;
     let check = || programs::peer(&["config", "check", &file.to_string_lossy()]);
-    let said = check()?;
-    assert_eq!(said.code, Some(2), "{}", said.err);
-    for words in [
+    let output = check()?;
+    assert_eq!(output.code, Some(2), "{}", output.err);
+    for expected in [
         "denied: line 2: 'bna'",
         "token: the file contains no token",
         "password: the file must contain one line of text",
     ] {
-        assert!(said.err.contains(words), "'{words}' is missing in: {}", said.err);
+        assert!(output.err.contains(expected), "'{expected}' is missing in: {}", output.err);
     }
     let preflight = programs::peer(&["preflight", &file.to_string_lossy()])?;
     assert!(
@@ -269,9 +272,13 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
     for variable in
         [format!("\"{state}\""), format!("'{state}'\n"), format!("{state}\r\n"), "state".to_owned()]
     {
-        let said =
+        let output =
             programs::run(peer(&["config", "check"]).env("SORCHA_STATE_DIRECTORY", &variable))?.ok()?;
-        assert!(said.text().contains(&format!("its store is in {state}\n")), "{variable}: {}", said.text());
+        assert!(
+            output.text().contains(&format!("its store is in {state}\n")),
+            "{variable}: {}",
+            output.text()
+        );
     }
 
     // An earlier version kept the quotes, and so put the state below a directory named `"`.
@@ -286,8 +293,8 @@ fn a_state_directory_in_quotes_is_the_one_that_was_meant() -> anyhow::Result<()>
         .stderr(log)
         .spawn()?;
     let held = wait::until("the transaction", Duration::from_secs(20), || {
-        let said = solo.cli(&["tail", "--no-follow", "--raw"]).ok()?;
-        (said.code == Some(0)).then(|| said.text())
+        let output = solo.cli(&["tail", "--no-follow", "--raw"]).ok()?;
+        (output.code == Some(0)).then(|| output.text())
     });
     child.kill()?;
     child.wait()?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::transcript::{Transcript, stable};
 use sorcha_e2e::wait;
 
@@ -21,25 +21,26 @@ struct Session {
 
 impl Session {
     /// `sorcha-peer --peer PEER ARGS`, written down.
-    fn at(&mut self, peer: &str, args: &[&str]) -> anyhow::Result<Said> {
-        let said = self.network.cli(peer, args)?;
+    fn at(&mut self, peer: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
+        let output = self.network.cli(peer, args)?;
         let shown =
             args.iter().map(|arg| if arg.contains(' ') { format!("'{arg}'") } else { (*arg).to_owned() });
         let shown = stable(&shown.collect::<Vec<_>>().join(" "));
-        self.transcript.add(&format!("sorcha-peer --peer {peer} {}", shown.trim_end()), &said);
-        Ok(said)
+        self.transcript.add(&format!("sorcha-peer --peer {peer} {}", shown.trim_end()), &output);
+        Ok(output)
     }
 }
 
 #[test]
-fn every_verb_says_what_it_always_says() -> anyhow::Result<()> {
+fn the_output_of_every_command_matches_the_snapshot() -> anyhow::Result<()> {
     let network = Network::start("demo", 3)?;
     network.await_linked(3)?;
     let mut session = Session { network, transcript: Transcript::default() };
 
     session.at("0", &["submit", "--register", "orders", "--text", "hello"])?.ok()?;
-    let said = session.at("0", &["submit", "--register", "orders", "--text", "again", "--ack", "2"])?.ok()?;
-    let id = said.text().trim().to_owned();
+    let output =
+        session.at("0", &["submit", "--register", "orders", "--text", "again", "--ack", "2"])?.ok()?;
+    let id = output.text().trim().to_owned();
     for peer in ["peers-1", "peers-2"] {
         session.network.await_held(peer, std::slice::from_ref(&id), SOON)?;
     }
@@ -87,8 +88,8 @@ fn every_verb_says_what_it_always_says() -> anyhow::Result<()> {
     session.at("1", &["submit", "--text", "too late"])?;
     session.at("1", &["resume"])?.ok()?;
 
-    let said = session.network.cli("2", &["config", "show", "-o", "json"])?.ok()?.json()?;
-    let of = |key: &str| said.as_array()?.iter().find(|setting| setting["key"] == key).cloned();
+    let settings = session.network.cli("2", &["config", "show", "-o", "json"])?.ok()?.json()?;
+    let of = |key: &str| settings.as_array()?.iter().find(|setting| setting["key"] == key).cloned();
     assert_eq!(of("name").context("its name")?["value"], "demo-peers-2");
     let shown = session.network.cli("2", &["cert", "show"])?.ok()?;
     ensure!(shown.text().contains("spiffe://sorcha.local/demo/demo-peers-2"), "{}", shown.text());
@@ -133,7 +134,7 @@ fn a_machine_is_looked_at_before_the_first_start() -> anyhow::Result<()> {
 }
 
 #[test]
-fn verbs_that_need_no_running_peer_say_what_they_always_say() -> anyhow::Result<()> {
+fn the_output_of_offline_commands_matches_the_snapshot() -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
     alice.submit("hello")?.ok()?;
@@ -141,29 +142,29 @@ fn verbs_that_need_no_running_peer_say_what_they_always_say() -> anyhow::Result<
     let folder = |name: &str| alice.path().join(name).display().to_string();
     let (own, config, state) = (folder("own"), folder("peer.yaml"), folder("state"));
     let mut transcript = Transcript::default();
-    let mut say = |args: &[&str]| {
+    let mut run_peer = |args: &[&str]| {
         let shown = stable(&format!("sorcha-peer {}", args.join(" ")));
         transcript.run(shown.trim_end(), programs::command("sorcha-peer").args(args))
     };
 
-    say(&["cert", "create-ca", "--trust-domain", "example.org", "--out", &own])?.ok()?;
+    run_peer(&["cert", "create-ca", "--trust-domain", "example.org", "--out", &own])?.ok()?;
     let issue = ["cert", "issue", "--ca", &own, "--out", &folder("bob"), "--uri"];
-    say(&[&issue[..], &["spiffe://example.org/demo/bob"]].concat())?.ok()?;
-    say(&[&issue[..], &["spiffe://elsewhere.org/demo/bob"]].concat())?;
-    say(&["cert", "show", &folder("bob")])?.ok()?;
-    say(&["cert", "show", &folder("nowhere")])?;
+    run_peer(&[&issue[..], &["spiffe://example.org/demo/bob"]].concat())?.ok()?;
+    run_peer(&[&issue[..], &["spiffe://elsewhere.org/demo/bob"]].concat())?;
+    run_peer(&["cert", "show", &folder("bob")])?.ok()?;
+    run_peer(&["cert", "show", &folder("nowhere")])?;
     let network =
         ["cert", "network", "--trust-domain", "example.org", "--network-id", "demo", "--out", &folder("all")];
-    say(&[&network[..], &["ann", "ben"]].concat())?.ok()?;
-    say(&[&network[..], &["ann", "ben", "cat"]].concat())?.ok()?;
+    run_peer(&[&network[..], &["ann", "ben"]].concat())?.ok()?;
+    run_peer(&[&network[..], &["ann", "ben", "cat"]].concat())?.ok()?;
 
-    say(&["config", "check", &config])?.ok()?;
-    say(&["store", "stats", &state])?.ok()?;
-    say(&["store", "check", &state])?.ok()?;
-    say(&["store", "repair", &state])?.ok()?;
-    say(&["store", "check", &folder("nowhere")])?;
+    run_peer(&["config", "check", &config])?.ok()?;
+    run_peer(&["store", "stats", &state])?.ok()?;
+    run_peer(&["store", "check", &state])?.ok()?;
+    run_peer(&["store", "repair", &state])?.ok()?;
+    run_peer(&["store", "check", &folder("nowhere")])?;
     alice.configure("links: {minimum: 5, maximum: 2}\nlimits: {linksMaximum: 7}\n")?;
-    say(&["config", "check", &config])?;
+    run_peer(&["config", "check", &config])?;
     insta::assert_snapshot!(transcript.text());
     Ok(())
 }
@@ -220,7 +221,7 @@ fn an_archive_for_helpers_holds_no_secret() -> anyhow::Result<()> {
 }
 
 /// The command between backticks of a message, run by a shell that finds the programs, in this folder.
-fn run_advice(message: &str, folder: &Path) -> anyhow::Result<Said> {
+fn run_advice(message: &str, folder: &Path) -> anyhow::Result<ProgramOutput> {
     let command = message.split('`').nth(1).with_context(|| format!("no command is advised: {message}"))?;
     let path = std::env::var("PATH")?;
     programs::run(
@@ -232,7 +233,7 @@ fn run_advice(message: &str, folder: &Path) -> anyhow::Result<Said> {
 }
 
 #[test]
-fn what_messages_advise_works_as_it_is_written() -> anyhow::Result<()> {
+fn commands_suggested_by_messages_work_as_written() -> anyhow::Result<()> {
     let solo = Solo::prepare("alice")?;
     std::fs::remove_dir_all(solo.path().join("tls"))?;
     let config = solo.config_file().to_string_lossy().into_owned();
@@ -250,11 +251,11 @@ fn what_messages_advise_works_as_it_is_written() -> anyhow::Result<()> {
     ensure!(verdict.contains("ok") && found.contains("valid until"), "{found}");
     // There is a CA now: another certificate comes of it.
     std::fs::remove_dir_all(solo.path().join("tls"))?;
-    let said = programs::run(
+    let output = programs::run(
         programs::command("sorcha-peer").args(["preflight", &config]).current_dir(solo.path()),
     )?;
-    ensure!(!said.text().contains("create-ca"), "{}", said.text());
-    run_advice(&said.text(), solo.path())?.ok()?;
+    ensure!(!output.text().contains("create-ca"), "{}", output.text());
+    run_advice(&output.text(), solo.path())?.ok()?;
 
     let running = solo.start()?;
     for body in ["-5", "--text", "- a list"] {

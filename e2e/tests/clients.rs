@@ -91,8 +91,9 @@ fn early_refusals_reach_clients_as_people_write_them() -> anyhow::Result<()> {
         {
             let mut sender = Command::new(program);
             sender.args(arguments).arg(format!("http://{}{path}", alice.api()));
-            let said = programs::run(&mut sender)?.ok().with_context(|| format!("{program}: {path}"))?.text();
-            let codes: Vec<&str> = said.split_whitespace().collect();
+            let output =
+                programs::run(&mut sender)?.ok().with_context(|| format!("{program}: {path}"))?.text();
+            let codes: Vec<&str> = output.split_whitespace().collect();
             ensure!(codes == [code; 20], "{program} {arguments:?}: {path}: {codes:?}");
         }
     }
@@ -118,8 +119,8 @@ fn the_client_in_shell_takes_registers_of_any_name() -> anyhow::Result<()> {
         .into_iter()
         .enumerate()
     {
-        let said = alice.cli(&["submit", "--register", register, "--text", register])?.ok()?;
-        let id = said.text().trim().to_owned();
+        let output = alice.cli(&["submit", "--register", register, "--text", register])?.ok()?;
+        let id = output.text().trim().to_owned();
         let inbox = alice.config_file().with_file_name(format!("inbox-{at}"));
         let mut follow = Command::new("sh");
         follow.arg(guides("clients/follow.sh")).arg(register).arg(&inbox).env("SORCHA_PEER", alice.api());
@@ -156,8 +157,8 @@ fn the_client_in_shell_writes_each_body_once() -> anyhow::Result<()> {
         let mut follow = Command::new("sh");
         follow.arg(guides("clients/follow.sh")).arg("orders").arg(&inbox).env("SORCHA_PEER", &there);
         let follower = Follower(Worker::start(&follow)?);
-        let said = network.cli("peers-0", &["submit", "--register", "orders", "--text", text])?.ok()?;
-        ids.push(said.text().trim().to_owned());
+        let output = network.cli("peers-0", &["submit", "--register", "orders", "--text", text])?.ok()?;
+        ids.push(output.text().trim().to_owned());
         follower.await_ids(&ids[round..])?;
         ensure!(follower.ids().len() == 1, "it goes on where it was: {:?}", follower.ids());
         ensure!(std::fs::read_to_string(inbox.join(&ids[round]))? == text, "the body is whole");
@@ -166,8 +167,8 @@ fn the_client_in_shell_writes_each_body_once() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_commands_of_the_guide_do_what_they_say() -> anyhow::Result<()> {
-    let test = "the_commands_of_the_guide_do_what_they_say";
+fn the_commands_of_the_guide_work_as_documented() -> anyhow::Result<()> {
+    let test = "the_commands_of_the_guide_work_as_documented";
     let grpcurl = built("grpcurl").filter(|directory| directory.join("grpcurl").is_file());
     if !is_there("curl") {
         skip!(test, "curl is missing");
@@ -179,7 +180,7 @@ fn the_commands_of_the_guide_do_what_they_say() -> anyhow::Result<()> {
     path.push(std::env::var_os("PATH").unwrap_or_default());
     let guide = std::fs::read_to_string(guides("applications.md"))?;
     let commands = guide.lines().filter_map(|line| line.strip_prefix("    "));
-    let (mut ran, mut said) = (0, String::new());
+    let (mut ran, mut output) = (0, String::new());
     for command in commands.filter(|line| line.starts_with("curl") || line.starts_with("grpcurl")) {
         if command.starts_with("grpcurl") && grpcurl.is_none() {
             continue;
@@ -187,16 +188,16 @@ fn the_commands_of_the_guide_do_what_they_say() -> anyhow::Result<()> {
         let command = command.replace("127.0.0.1:7451", &api);
         let mut shell = Command::new("sh");
         let answer = programs::run(shell.args(["-c", &command]).env("PATH", &path))?;
-        said.push_str(&answer.ok().with_context(|| command.clone())?.text());
+        output.push_str(&answer.ok().with_context(|| command.clone())?.text());
         ran += 1;
     }
     ensure!(
-        ran >= 2 && said.contains("event: transaction") && said.contains("YSBmaXJzdCBvcmRlcg=="),
-        "{said}"
+        ran >= 2 && output.contains("event: transaction") && output.contains("YSBmaXJzdCBvcmRlcg=="),
+        "{output}"
     );
     if grpcurl.is_none() {
         skip!(test, "the part with grpcurl: run `cargo xtask assets`");
     }
-    ensure!(ran == 5 && said.contains("YSBzZWNvbmQgb3JkZXI="), "{said}");
+    ensure!(ran == 5 && output.contains("YSBzZWNvbmQgb3JkZXI="), "{output}");
     Ok(())
 }

@@ -17,7 +17,7 @@ fn offset_seconds(peer: &Solo) -> Option<f64> {
 }
 
 #[test]
-fn a_peer_whose_clock_is_wrong_says_so_until_it_is_set() -> anyhow::Result<()> {
+fn a_peer_reports_its_wrong_clock_until_it_is_set() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let first = Solo::prepare("first")?;
@@ -42,14 +42,14 @@ fn a_peer_whose_clock_is_wrong_says_so_until_it_is_set() -> anyhow::Result<()> {
     .with_context(|| late.log())?;
     let id = first.submit("an order")?.ok()?.json()?["id"].as_str().context("an id")?.to_owned();
 
-    let sentence = "this clock is 10 minutes behind that of 2 peers: set it by NTP";
+    let message = "this clock is 10 minutes behind that of 2 peers: set it by NTP";
     let found = wait::until("it says that its clock is wrong", SOON, || {
         late.status().ok().filter(|it| it["clockFault"] != "" && it["heldBack"] == 1)
     })?;
-    ensure!(found["clockFault"] == sentence && found["clockPeers"] == 2, "{found}");
+    ensure!(found["clockFault"] == message && found["clockPeers"] == 2, "{found}");
     ensure!(found["state"] == "online" && found["caughtUp"] == true && found["transactions"] == 0, "{found}");
     let text = late.cli(&["status"])?.ok()?.text();
-    ensure!(text.contains(sentence) && text.contains("held back     1 transaction,"), "{text}");
+    ensure!(text.contains(message) && text.contains("held back     1 transaction,"), "{text}");
     ensure!(offset_seconds(&late).is_some_and(|seconds| (seconds + 600.0).abs() < 5.0));
     for right in [&first, &second] {
         let found = right.status()?;
@@ -60,7 +60,7 @@ fn a_peer_whose_clock_is_wrong_says_so_until_it_is_set() -> anyhow::Result<()> {
 
     clock.set(0)?;
     wait::until("it has what it held back", SOON, || {
-        late.cli(&["get", &id]).ok().filter(|said| said.code == Some(0)).map(drop)
+        late.cli(&["get", &id]).ok().filter(|output| output.code == Some(0)).map(drop)
     })?;
     // The next Pong from each peer shows that the clocks agree.
     wait::until("its status is in order again", SOON, || {
@@ -69,6 +69,6 @@ fn a_peer_whose_clock_is_wrong_says_so_until_it_is_set() -> anyhow::Result<()> {
     ensure!(offset_seconds(&late).is_some_and(|seconds| seconds.abs() < 5.0));
     let again = "this clock agrees with those of other peers again";
     wait::until("its log says so", SOON, || late.log().contains(again).then_some(()))?;
-    ensure!(late.log().matches(sentence).count() == 1, "{}", late.log());
+    ensure!(late.log().matches(message).count() == 1, "{}", late.log());
     Ok(())
 }

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use serde_json::Value;
 use sorcha_e2e::cluster::clone;
 use sorcha_e2e::figure;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{image, skip, wait};
 
 /// Number of peers in the Compose file.
@@ -38,7 +38,7 @@ impl Project {
         command
     }
 
-    fn run(&self, args: &[&str]) -> anyhow::Result<Said> {
+    fn run(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command(args))?.ok()
     }
 
@@ -51,7 +51,7 @@ impl Project {
     }
 
     /// `sorcha-peer ARGS` in a peer's container.
-    fn peer(&self, number: usize, args: &[&str]) -> anyhow::Result<Said> {
+    fn peer(&self, number: usize, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         let mut exec = Command::new("docker");
         exec.args(["exec", &self.containers[number], "/sorcha-peer"]).args(args);
         programs::run(&mut exec)?.ok()
@@ -72,7 +72,7 @@ impl Drop for Project {
 fn compose() -> Result<Vec<&'static str>, &'static str> {
     let works = |words: &[&str]| {
         let mut command = Command::new(words[0]);
-        programs::run(command.args(&words[1..])).is_ok_and(|said| said.code == Some(0))
+        programs::run(command.args(&words[1..])).is_ok_and(|output| output.code == Some(0))
     };
     if !works(&["docker", "info"]) {
         return Err("no container engine answers: start one, such as dockerd");
@@ -108,12 +108,13 @@ fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()
         });
         all.then_some(())
     });
-    linked
-        .with_context(|| project.run(&["logs", "--tail", "5"]).map(|said| said.text()).unwrap_or_default())?;
+    linked.with_context(|| {
+        project.run(&["logs", "--tail", "5"]).map(|output| output.text()).unwrap_or_default()
+    })?;
     figure(test, &format!("ten peers linked {:.1} s after `up`", began.elapsed().as_secs_f64()))?;
 
-    let said = project.peer(0, &["submit", "--text", "through ten containers", "-o", "json"])?.json()?;
-    let id = said["id"].as_str().context("submit prints an id")?;
+    let receipt = project.peer(0, &["submit", "--text", "through ten containers", "-o", "json"])?.json()?;
+    let id = receipt["id"].as_str().context("submit prints an id")?;
     for number in 0..PEERS {
         let read =
             project.peer(number, &["tail", "--count", "1", "--timeout", "30s", "-o", "json"])?.json()?;
@@ -128,7 +129,9 @@ fn ten_peers_under_compose_link_and_pass_a_transaction_on() -> anyhow::Result<()
             .all(|number| project.status(number).is_ok_and(|status| status["transactions"] == 1))
             .then_some(())
     });
-    held.with_context(|| project.run(&["logs", "--tail", "5"]).map(|said| said.text()).unwrap_or_default())?;
+    held.with_context(|| {
+        project.run(&["logs", "--tail", "5"]).map(|output| output.text()).unwrap_or_default()
+    })?;
     let issued = project.run(&["logs", "certificates"])?.text();
     anyhow::ensure!(issued.contains("10 kept"), "certificates were issued anew: {issued}");
     Ok(())

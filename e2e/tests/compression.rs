@@ -47,8 +47,8 @@ fn run(compression: &str) -> anyhow::Result<Sent> {
         all.extend(body);
         for peer in ["peers-1", "peers-2"] {
             let tail = ["tail", "--raw", "--count", count, "--from", "earliest", "--timeout", "60s"];
-            let said = network.cli(peer, &tail)?.ok()?;
-            assert!(said.out == all, "{} bytes at {peer} are not the same", said.out.len());
+            let output = network.cli(peer, &tail)?.ok()?;
+            assert!(output.out == all, "{} bytes at {peer} are not the same", output.out.len());
         }
     }
     let mut sent = Sent::default();
@@ -95,8 +95,8 @@ fn a_peer_that_packs_and_one_that_does_not_understand_each_other() -> anyhow::Re
         from.cli(&["submit", file.to_str().context("a UTF-8 path")?])?.ok()?;
         all.extend(body);
         let tail = ["tail", "--raw", "--count", count, "--from", "earliest", "--timeout", "60s"];
-        let said = to.cli(&tail)?.ok()?;
-        assert!(said.out == all, "{} bytes came, not the same", said.out.len());
+        let output = to.cli(&tail)?.ok()?;
+        assert!(output.out == all, "{} bytes came, not the same", output.out.len());
     }
     for peer in [&packs, &plain] {
         let series = |form| format!("sorcha_peer_frames_sent_body_bytes_total{{form=\"{form}\"}}");

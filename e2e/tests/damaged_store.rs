@@ -36,7 +36,7 @@ fn order(text: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn what_a_disk_has_changed_no_reader_gets_and_the_peer_fetches_it_again() -> anyhow::Result<()> {
+fn a_corrupted_transaction_reaches_no_reader_and_is_fetched_again() -> anyhow::Result<()> {
     let network = Network::start("rot", 2)?;
     network.await_linked(2)?;
     let file = network.path().join("order");
@@ -69,7 +69,7 @@ fn what_a_disk_has_changed_no_reader_gets_and_the_peer_fetches_it_again() -> any
 }
 
 #[test]
-fn a_network_starts_by_itself_whatever_became_of_one_store() -> anyhow::Result<()> {
+fn a_network_starts_by_itself_after_any_damage_to_one_store() -> anyhow::Result<()> {
     let mut network = Network::start("damaged", 3)?;
     network.await_linked(3)?;
     let ids: Vec<String> =

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use sorcha_e2e::figure;
 use sorcha_e2e::network::kill;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{image, ports, skip, wait};
 
 /// User and group that the images name.
@@ -66,7 +66,7 @@ impl Root {
         Ok(command)
     }
 
-    fn run(&self, args: &[&str]) -> anyhow::Result<Said> {
+    fn run(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command(args)?)
     }
 
@@ -134,8 +134,8 @@ fn the_image_of_the_operator_holds_nothing_else_and_runs_as_nobody() -> anyhow::
     let definition = root.run(&["crd"])?.ok()?.text();
     ensure!(definition.contains("kind: CustomResourceDefinition"), "it prints no definition");
     // Without a cluster it reports an error and does not panic, even in an empty root.
-    let said = root.run(&["run"])?;
-    ensure!(said.code == Some(2) && said.err.contains("cluster"), "{said:?}");
+    let output = root.run(&["run"])?;
+    ensure!(output.code == Some(2) && output.err.contains("cluster"), "{output:?}");
     Ok(())
 }
 
@@ -172,8 +172,8 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     let mut running = Peer(command.stdout(log.try_clone()?).stderr(log).spawn()?);
     let story = || std::fs::read_to_string(root.directory.path().join("log")).unwrap_or_default();
     let status = wait::until("the peer answers", READY, || {
-        let said = root.run(&["--api", &api, "status", "-o", "json"]).ok()?;
-        said.ok().ok()?.json().ok()
+        let output = root.run(&["--api", &api, "status", "-o", "json"]).ok()?;
+        output.ok().ok()?.json().ok()
     });
     status.with_context(story)?;
     figure(test, &format!("answers {:.2} s after its start", began.elapsed().as_secs_f64()))?;
@@ -182,10 +182,10 @@ fn the_image_of_the_peer_holds_nothing_else_and_a_peer_runs_in_it_as_nobody() ->
     let kept = std::fs::metadata(root.path().join("var/lib/sorcha/state"))?.uid();
     ensure!(kept == NOBODY, "its state is user {kept}'s");
 
-    let said =
+    let receipt =
         root.run(&["--api", &api, "submit", "--text", "in an empty root", "-o", "json"])?.ok()?.json()?;
     let read = root.run(&["--api", &api, "tail", "--from", "earliest", "--count", "1", "-o", "json"])?;
-    ensure!(read.ok()?.json()?["id"] == said["id"], "another transaction is read");
+    ensure!(read.ok()?.json()?["id"] == receipt["id"], "another transaction is read");
 
     kill(running.0.id().cast_signed(), Signal::TERM);
     let ended = wait::until("the peer ends", READY, || running.0.try_wait().ok().flatten());

@@ -23,8 +23,8 @@ fn await_members(network: &Network, count: u64) -> anyhow::Result<()> {
 }
 
 fn order(network: &Network, peer: &str, text: &str) -> anyhow::Result<String> {
-    let said = network.cli(peer, &["submit", "--register", ORDERS, "--text", text])?.ok()?;
-    Ok(said.text().trim().to_owned())
+    let output = network.cli(peer, &["submit", "--register", ORDERS, "--text", text])?.ok()?;
+    Ok(output.text().trim().to_owned())
 }
 
 fn await_stored(network: &Network, peer: &str, id: &str) -> anyhow::Result<()> {

@@ -18,8 +18,9 @@ fn a_transaction_submitted_at_one_peer_arrives_at_all_five() -> anyhow::Result<(
     let id = network.submit("peers-1", "hello")?;
     for peer in network.endpoints()? {
         network.await_held(&peer.name, std::slice::from_ref(&id), SOON)?;
-        let said = network.cli(&peer.name, &["tail", "--raw", "--count", "1", "--from", "earliest"])?.ok()?;
-        assert_eq!(said.out, b"hello", "at {}", peer.name);
+        let output =
+            network.cli(&peer.name, &["tail", "--raw", "--count", "1", "--from", "earliest"])?.ok()?;
+        assert_eq!(output.out, b"hello", "at {}", peer.name);
     }
     Ok(())
 }
@@ -39,12 +40,12 @@ fn a_ten_mebibyte_file_is_read_byte_equal_at_another_peer() -> anyhow::Result<()
     std::fs::File::create(&file)?.write_all(&body)?;
     let file = file.to_str().context("a UTF-8 path")?;
     let id = network.cli("peers-0", &["submit", file])?.ok()?.text();
-    let said = network
+    let output = network
         .cli("peers-2", &["tail", "--raw", "--count", "1", "--from", "earliest", "--timeout", "60s"])?
         .ok()?;
-    assert!(said.out == body, "{} bytes came back, not the same", said.out.len());
-    let said = network.cli("peers-2", &["get", id.trim()])?.ok()?;
-    assert!(said.out == body, "{} bytes came by its id, not the same", said.out.len());
+    assert!(output.out == body, "{} bytes came back, not the same", output.out.len());
+    let output = network.cli("peers-2", &["get", id.trim()])?.ok()?;
+    assert!(output.out == body, "{} bytes came by its id, not the same", output.out.len());
     Ok(())
 }
 
@@ -85,7 +86,7 @@ fn one_disk_that_is_left_brings_the_whole_network_back() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_peer_with_a_damaged_store_repairs_it_and_fetches_what_is_lost() -> anyhow::Result<()> {
+fn a_peer_with_a_damaged_store_repairs_it_and_fetches_lost_transactions() -> anyhow::Result<()> {
     let mut network = Network::start("damaged", 3)?;
     network.await_linked(3)?;
     let mut ids = Vec::new();
@@ -116,7 +117,7 @@ fn a_peer_with_a_damaged_store_repairs_it_and_fetches_what_is_lost() -> anyhow::
 }
 
 #[test]
-fn peers_scaled_away_behind_a_cut_stay_until_the_others_hold_what_they_accepted() -> anyhow::Result<()> {
+fn peers_scaled_away_behind_a_cut_stay_until_the_others_hold_their_transactions() -> anyhow::Result<()> {
     let mut network = Network::start("leaving", 5)?;
     network.await_linked(5)?;
     let let_in = |network: &Network, verb: &str, leaver: &str| -> anyhow::Result<()> {
@@ -137,8 +138,8 @@ fn peers_scaled_away_behind_a_cut_stay_until_the_others_hold_what_they_accepted(
     // Each holds the other's transaction. That must not count as a handover, because both are leaving.
     let mut ids = Vec::new();
     for peer in ["3", "4"] {
-        let said = network.cli(peer, &["submit", "--text", "pay Ann", "--ack", "1"])?.ok()?;
-        ids.push(said.text().trim().to_owned());
+        let output = network.cli(peer, &["submit", "--text", "pay Ann", "--ack", "1"])?.ok()?;
+        ids.push(output.text().trim().to_owned());
     }
     std::fs::write(network.manifest_file(), manifest("leaving", 3))?;
     let waiting = |network: &Network| {
@@ -166,7 +167,7 @@ fn peers_scaled_away_behind_a_cut_stay_until_the_others_hold_what_they_accepted(
 }
 
 #[test]
-fn scaling_from_five_to_eight_to_three_restarts_nobody_and_loses_nothing() -> anyhow::Result<()> {
+fn scaling_from_five_to_eight_to_three_restarts_no_peer_and_loses_nothing() -> anyhow::Result<()> {
     let network = Network::start("scale", 5)?;
     network.await_linked(5)?;
     let before = network.endpoints()?;
@@ -201,7 +202,9 @@ fn a_wrong_manifest_is_reported_and_the_network_stays() -> anyhow::Result<()> {
     network.await_linked(2)?;
     let before = network.endpoints()?;
     std::fs::write(network.manifest_file(), manifest("wrong", 2).replace("replicas: 2", "replicas: many"))?;
-    wait::until("the sentence", SOON, || network.supervisor_said().contains("replicas").then_some(()))?;
+    wait::until("the error message", SOON, || {
+        network.supervisor_stderr().contains("replicas").then_some(())
+    })?;
     network.submit("peers-1", "still here")?;
     assert_eq!(network.endpoints()?, before);
     Ok(())
@@ -215,7 +218,7 @@ fn the_supervisors_end_is_every_peers_end() -> anyhow::Result<()> {
         network.signal(signal);
         let status = network.await_end()?;
         if signal != Signal::KILL {
-            assert!(status.success(), "after {signal:?}: {status}: {}", network.supervisor_said());
+            assert!(status.success(), "after {signal:?}: {status}: {}", network.supervisor_stderr());
         }
         wait::until("no process is left", SOON, || {
             programs::processes_in(network.path()).is_empty().then_some(())

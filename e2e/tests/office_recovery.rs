@@ -25,9 +25,9 @@ fn is_quarantined(office: &Office, id: &str) -> Option<bool> {
     Some(office.json("quarantine")?.to_string().contains(id))
 }
 
-fn await_fault(office: &Office, words: &str) -> anyhow::Result<()> {
-    let says = || office.status()?["certificateFault"].as_str()?.contains(words).then_some(());
-    wait::until(&format!("{} says '{words}'", office.name), SOON, says)
+fn await_fault(office: &Office, expected: &str) -> anyhow::Result<()> {
+    let has_fault = || office.status()?["certificateFault"].as_str()?.contains(expected).then_some(());
+    wait::until(&format!("{} says '{expected}'", office.name), SOON, has_fault)
         .with_context(|| format!("{:?}", office.status()))
 }
 
@@ -37,9 +37,9 @@ fn refusal(lab: &Lab, invitation: &str) -> anyhow::Result<String> {
     let mut join = programs::command("sorcha-peer");
     join.args(["join", invitation, "--no-start", "--config"]).arg(directory.path().join("peer.yaml"));
     let host = lab.public.host()?;
-    let said = programs::run(&mut host.run(join.arg("--state").arg(directory.path().join("state"))))?;
-    ensure!(said.code == Some(4), "{said:?}");
-    Ok(said.err)
+    let output = programs::run(&mut host.run(join.arg("--state").arg(directory.path().join("state"))))?;
+    ensure!(output.code == Some(4), "{output:?}");
+    Ok(output.err)
 }
 
 #[test]
@@ -114,8 +114,8 @@ fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<
 
     let address = lab.public.readdress(&office.host)?.to_string();
     for member in [&shop, &oslo] {
-        let said = member.manage(&["connect", &address])?.ok()?.text();
-        ensure!(said.contains("office answers"), "{said}");
+        let output = member.manage(&["connect", &address])?.ok()?.text();
+        ensure!(output.contains("office answers"), "{output}");
     }
     oslo.await_held(&shop.submit(&[])?)?;
     oslo.restart()?;
@@ -123,8 +123,7 @@ fn the_only_reachable_machine_is_reinstalled_and_then_moves() -> anyhow::Result<
 }
 
 #[test]
-fn what_a_member_signs_after_its_removal_is_quarantined_and_what_it_signed_before_is_not()
--> anyhow::Result<()> {
+fn only_transactions_signed_after_a_members_removal_are_quarantined() -> anyhow::Result<()> {
     let lab = lab!("office_recovery::late");
     let mut office = Office::start("office", lab.public.host()?, &INIT)?;
     let (shop, laptop) =

@@ -135,8 +135,8 @@ fn a_reader_misses_nothing_after_a_disk_was_replaced_or_an_older_copy_restored()
         await_held(held)?;
         // A position alone is a place too.
         let tail = second.cli(&["tail", "--from", &position, "--no-follow", "-o", "json"])?.ok()?;
-        let told = tail.text();
-        let missed = new.iter().filter(|id| !told.contains(id.as_str())).count();
+        let printed = tail.text();
+        let missed = new.iter().filter(|id| !printed.contains(id.as_str())).count();
         ensure!(missed == 0, "{missed} of {} were not told after {position}: {}", new.len(), tail.err);
         running.stop()?;
     }

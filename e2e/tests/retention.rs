@@ -16,7 +16,7 @@ fn await_held(peer: &Solo, transactions: u64) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_peer_that_was_away_longer_than_retention_says_how_much_it_will_never_get() -> anyhow::Result<()> {
+fn a_peer_that_was_away_longer_than_retention_reports_the_missed_transactions() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let first = Solo::prepare("first")?;
@@ -55,13 +55,13 @@ fn a_peer_that_was_away_longer_than_retention_says_how_much_it_will_never_get() 
         away.status().ok().filter(|status| status["removedWhileAway"] != 0)
     })?;
     ensure!(found["removedWhileAway"] == missed, "{missed}: {found}");
-    let sentence = format!("{missed} transactions, which retention removed before this peer returned");
-    ensure!(away.cli(&["status"])?.ok()?.text().contains(&sentence));
+    let message = format!("{missed} transactions, which retention removed before this peer returned");
+    ensure!(away.cli(&["status"])?.ok()?.text().contains(&message));
     let tailed = away.cli(&["tail", "--from", "earliest", "--no-follow"])?.ok()?;
     let range = format!("numbers 2 to {removed} of {}", first.uri());
-    let told = tailed.err.lines().any(|line| {
+    let reports_gap = tailed.err.lines().any(|line| {
         line.contains(&range) && line.ends_with("were removed by retention before this peer returned")
     });
-    ensure!(told, "{range}: {}", tailed.err);
+    ensure!(reports_gap, "{range}: {}", tailed.err);
     Ok(())
 }

@@ -13,23 +13,23 @@ use sorcha_e2e::{plain, wait};
 
 const SOON: Duration = Duration::from_secs(30);
 
-type Told = Arc<Mutex<Vec<Value>>>;
+type Exports = Arc<Mutex<Vec<Value>>>;
 
 /// Starts a mock collector that answers its first request with 503. With `rejects`, it reports all spans as rejected in a partial success
 /// response.
-fn collector(rejects: bool) -> anyhow::Result<(u16, Told)> {
+fn collector(rejects: bool) -> anyhow::Result<(u16, Exports)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let (port, told) = (listener.local_addr()?.port(), Told::default());
-    let theirs = Arc::clone(&told);
+    let (port, exports) = (listener.local_addr()?.port(), Exports::default());
+    let theirs = Arc::clone(&exports);
     std::thread::spawn(move || {
         for (number, stream) in listener.incoming().map_while(Result::ok).enumerate() {
             let _broken = serve(stream, number == 0, rejects, &theirs);
         }
     });
-    Ok((port, told))
+    Ok((port, exports))
 }
 
-fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, told: &Told) -> anyhow::Result<()> {
+fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, exports: &Exports) -> anyhow::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let (mut length, mut line) = (0, String::new());
     while reader.read_line(&mut line)? > 2 {
@@ -46,16 +46,16 @@ fn serve(mut stream: TcpStream, is_busy: bool, rejects: bool, told: &Told) -> an
     }
     let document: Value = serde_json::from_slice(&body)?;
     let spans = document["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().map_or(0, Vec::len);
-    told.lock().expect("the mutex is never poisoned").push(document);
+    exports.lock().expect("the mutex is never poisoned").push(document);
     let rejected = serde_json::json!({"partialSuccess": {"rejectedSpans": spans.to_string(), "errorMessage": "no tenant"}});
     let answer = if rejects { rejected.to_string() } else { "{}".to_owned() };
     Ok(write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{answer}", answer.len())?)
 }
 
 /// The spans of a trace, keyed by the peer that exported them.
-fn spans(told: &Told, trace: &str) -> BTreeMap<String, Value> {
+fn spans(exports: &Exports, trace: &str) -> BTreeMap<String, Value> {
     let mut found = BTreeMap::new();
-    for document in &*told.lock().expect("the mutex is never poisoned") {
+    for document in &*exports.lock().expect("the mutex is never poisoned") {
         for resource in document["resourceSpans"].as_array().into_iter().flatten() {
             let attributes = resource["resource"]["attributes"].as_array();
             let peer = attributes.into_iter().flatten().find(|it| it["key"] == "service.instance.id");
@@ -81,14 +81,16 @@ fn traced(port: u16, peers: u32) -> anyhow::Result<Network> {
 }
 
 #[test]
-fn a_collector_hears_from_every_peer_by_whom_a_transaction_came() -> anyhow::Result<()> {
-    let (port, told) = collector(false)?;
+fn every_peer_exports_a_span_whose_parent_is_the_senders() -> anyhow::Result<()> {
+    let (port, exports) = collector(false)?;
     let network = traced(port, 3)?;
     let id = network.submit("peers-0", "on its way")?;
     let trace = id.get(..32).context("an id has 64 digits")?;
-    wait::until("three peers have told", SOON, || (spans(&told, trace).len() == 3).then_some(()))?;
+    wait::until("three peers have exported a span", SOON, || {
+        (spans(&exports, trace).len() == 3).then_some(())
+    })?;
 
-    let spans = spans(&told, trace);
+    let spans = spans(&exports, trace);
     let (roots, others): (Vec<_>, Vec<_>) =
         spans.values().partition(|span| span.get("parentSpanId").is_none());
     ensure!(roots.len() == 1 && roots[0]["name"] == "publish", "{spans:?}");
@@ -105,7 +107,7 @@ fn a_collector_hears_from_every_peer_by_whom_a_transaction_came() -> anyhow::Res
 
 #[test]
 fn spans_that_a_collector_rejects_count_as_dropped() -> anyhow::Result<()> {
-    let (port, told) = collector(true)?;
+    let (port, exports) = collector(true)?;
     let network = traced(port, 2)?;
     network.submit("peers-0", "for nobody")?;
     let first = network.endpoints()?.into_iter().next().context("a peer")?;
@@ -114,6 +116,6 @@ fn spans_that_a_collector_rejects_count_as_dropped() -> anyhow::Result<()> {
         plain::metric(&first.admin, &series).unwrap_or_default()
     };
     wait::until("the rejected spans are counted", SOON, || (count("dropped") >= 1).then_some(()))?;
-    ensure!(count("sent") == 0, "{} were sent, {told:?}", count("sent"));
+    ensure!(count("sent") == 0, "{} were sent, {exports:?}", count("sent"));
     Ok(())
 }

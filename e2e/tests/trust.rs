@@ -14,15 +14,15 @@ const CUT: Duration = Duration::from_secs(5);
 const BACK: Duration = Duration::from_secs(90);
 
 fn is_linked(peer: &Solo, other: &str) -> bool {
-    let Ok(said) = peer.cli(&["peers", "-o", "json"]) else { return false };
-    let Ok(answer) = serde_json::from_slice::<serde_json::Value>(&said.out) else { return false };
+    let Ok(output) = peer.cli(&["peers", "-o", "json"]) else { return false };
+    let Ok(answer) = serde_json::from_slice::<serde_json::Value>(&output.out) else { return false };
     let peers = answer["peers"].as_array().map(Vec::as_slice).unwrap_or_default();
     peers.iter().any(|peer| peer["name"] == other && peer["linked"] == true)
 }
 
 fn until_linked(peer: &Solo, other: &str, wanted: bool, within: Duration) -> anyhow::Result<()> {
-    let what = if wanted { "are linked" } else { "are linked no longer" };
-    wait::until(&format!("the two {what}"), within, || (is_linked(peer, other) == wanted).then_some(()))
+    let state = if wanted { "are linked" } else { "are linked no longer" };
+    wait::until(&format!("the two {state}"), within, || (is_linked(peer, other) == wanted).then_some(()))
 }
 
 /// Prepares alice and bob. Bob bootstraps from alice, and `more` is appended to his configuration.
@@ -40,13 +40,14 @@ fn a_person_keeps_a_peer_out_and_lets_it_in_again() -> anyhow::Result<()> {
     let _bob = bob.start()?;
     until_linked(&alice, "bob", true, BACK)?;
 
-    let said = alice.cli(&["ban", "bob", "--reason", "it floods", "--for", "1h"])?.ok()?;
-    let table = String::from_utf8(said.out)?;
+    let output = alice.cli(&["ban", "bob", "--reason", "it floods", "--for", "1h"])?.ok()?;
+    let table = String::from_utf8(output.out)?;
     ensure!(table.contains("spiffe://solo.test/solo/bob") && table.contains("it floods"), "{table}");
     until_linked(&alice, "bob", false, CUT)?;
-    let told =
-        || bob.cli(&["peers"]).ok().filter(|said| String::from_utf8_lossy(&said.out).contains("it floods"));
-    wait::until("bob is told why", BACK, told)?;
+    let shows_reason = || {
+        bob.cli(&["peers"]).ok().filter(|output| String::from_utf8_lossy(&output.out).contains("it floods"))
+    };
+    wait::until("bob is told why", BACK, shows_reason)?;
 
     running.stop()?;
     let running = alice.start()?;
@@ -136,12 +137,12 @@ fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_i
         running.push(peer.start()?);
         let submitted = peer.submit("accepted all the same")?.ok()?.json()?;
         ids.push(submitted["id"].as_str().context("an id")?.to_owned());
-        let sentence = wait::until("it says why it has no links", BACK, || {
+        let message = wait::until("it says why it has no links", BACK, || {
             let status = peer.cli(&["status", "-o", "json"]).ok()?.json().ok()?;
             assert_eq!(status["peersLinked"], 0);
-            Some(status["certificateFault"].as_str()?.to_owned()).filter(|said| said.contains(fault))
+            Some(status["certificateFault"].as_str()?.to_owned()).filter(|text| text.contains(fault))
         })?;
-        ensure!(sentence.ends_with("the peer accepts transactions and links to no other peer"), "{sentence}");
+        ensure!(message.ends_with("the peer accepts transactions and links to no other peer"), "{message}");
         wait::until("the log says it too", CUT, || {
             peer.log().contains("accepts transactions and links to no other peer").then_some(())
         })?;
@@ -157,7 +158,7 @@ fn a_peer_without_a_valid_certificate_accepts_and_brings_it_to_the_others_once_i
     // The peers re-sign and republish the transactions a minute or two after they link.
     for id in &ids {
         wait::until("another peer holds it", Duration::from_secs(240), || {
-            hub.cli(&["get", id]).ok().filter(|said| said.out == b"accepted all the same")
+            hub.cli(&["get", id]).ok().filter(|output| output.out == b"accepted all the same")
         })?;
     }
     Ok(())
@@ -200,8 +201,8 @@ fn nothing_weak_is_offered() -> anyhow::Result<()> {
     ensure!(version.status.success());
     let alice = Solo::prepare("alice")?;
     let running = alice.start()?;
-    let said = Command::new("sslscan").args(["--no-colour", &alice.peer_address()]).output()?;
-    let text = String::from_utf8(said.stdout)?;
+    let output = Command::new("sslscan").args(["--no-colour", &alice.peer_address()]).output()?;
+    let text = String::from_utf8(output.stdout)?;
     let is =
         |protocol: &str, state: &str| text.lines().any(|line| line.split_whitespace().eq([protocol, state]));
     for old in ["SSLv2", "SSLv3", "TLSv1.0", "TLSv1.1", "TLSv1.2"] {
@@ -225,7 +226,7 @@ fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
     let running = alice.start()?;
     let report = alice.path().join("testssl.json");
     // Checks protocols, cipher categories, forward secrecy and vulnerabilities. Uses the IP address, to avoid DNS lookups.
-    let said = Command::new("testssl")
+    let output = Command::new("testssl")
         .args(["--quiet", "--color", "0", "--warnings", "off", "--nodns", "none", "--openssl-timeout", "10"])
         .args(["--protocols", "--standard", "--pfs", "--vulnerable", "--jsonfile"])
         .args([report.as_os_str(), alice.peer_address().as_ref()])
@@ -233,12 +234,12 @@ fn a_scanner_for_known_weaknesses_finds_none() -> anyhow::Result<()> {
         .env("NO_ENGINE", "true")
         .stdin(Stdio::null())
         .output()?;
-    let text = String::from_utf8_lossy(&said.stdout);
+    let text = String::from_utf8_lossy(&output.stdout);
     let report = std::fs::read(&report).with_context(|| format!("no report: {text}"))?;
     let findings: Vec<serde_json::Value> = serde_json::from_slice(&report)?;
     let finding = |id: &str| findings.iter().find(|finding| finding["id"] == id).map(|of| &of["finding"]);
     for old in ["SSLv2", "SSLv3", "TLS1", "TLS1_1", "TLS1_2"] {
-        ensure!(finding(old).is_some_and(|said| said == "not offered"), "{old}:\n{text}");
+        ensure!(finding(old).is_some_and(|result| result == "not offered"), "{old}:\n{text}");
     }
     let offered = finding("TLS1_3").and_then(serde_json::Value::as_str).unwrap_or_default();
     ensure!(offered.starts_with("offered"), "TLS 1.3:\n{text}");

@@ -11,11 +11,11 @@ fn another_implementation_agrees_with_the_vectors() -> anyhow::Result<()> {
     // The script needs modular inverses, which came with Python 3.8.
     let mut version = Command::new("python3");
     version.args(["-c", "import sys; sys.exit(sys.version_info < (3, 8))"]);
-    if !programs::run(&mut version).is_ok_and(|said| said.code == Some(0)) {
+    if !programs::run(&mut version).is_ok_and(|output| output.code == Some(0)) {
         skip!("another_implementation_agrees_with_the_vectors", "python3 (3.8 or later) is missing");
     }
-    let said = programs::run(Command::new("python3").arg(script))?.ok()?;
-    assert!(said.text().lines().all(|line| line.ends_with("values agree")), "{}", said.text());
-    assert!(said.text().lines().count() > 9, "{}", said.text());
+    let output = programs::run(Command::new("python3").arg(script))?.ok()?;
+    assert!(output.text().lines().all(|line| line.ends_with("values agree")), "{}", output.text());
+    assert!(output.text().lines().count() > 9, "{}", output.text());
     Ok(())
 }

@@ -21,7 +21,7 @@ pub use traffic::{Traffic, TrafficReport};
 
 use crate::network::kill;
 use crate::plain::{Answer, request};
-use crate::programs::{self, Said};
+use crate::programs::{self, ProgramOutput};
 
 /// The Helm release name.
 pub const RELEASE: &str = "sorcha";
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     /// Runs `kubectl` to completion.
-    pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn kubectl(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command("kubectl", args))
     }
 
@@ -79,7 +79,7 @@ impl Cluster {
     }
 
     /// Runs `kubectl ARGS -f -` with an object.
-    pub fn kubectl_with(&self, args: &[&str], object: &Value) -> anyhow::Result<Said> {
+    pub fn kubectl_with(&self, args: &[&str], object: &Value) -> anyhow::Result<ProgramOutput> {
         let mut kubectl = self
             .command("kubectl", args)
             .args(["-f", "-"])
@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     /// Runs `helm` to completion.
-    pub fn helm(&self, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn helm(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command("helm", args))
     }
 
@@ -138,11 +138,11 @@ impl Cluster {
         let mut args = call.to_vec();
         args.extend(["-n", OPERATOR_NAMESPACE, "--wait", "--timeout", "120s"]);
         args.extend(set.iter().flat_map(|value| ["--set", value]));
-        let said = self.helm(&args)?;
-        if said.code != Some(0) {
+        let output = self.helm(&args)?;
+        if output.code != Some(0) {
             let pods = self.kubectl(&["describe", "pods", "-n", OPERATOR_NAMESPACE])?.text();
             let log = self.operator_log()?;
-            anyhow::bail!("{}\n{pods}\n{log}", said.err);
+            anyhow::bail!("{}\n{pods}\n{log}", output.err);
         }
         Ok(())
     }
@@ -151,13 +151,13 @@ impl Cluster {
     pub fn operator_log(&self) -> anyhow::Result<String> {
         let select = "app.kubernetes.io/name=sorcha-operator";
         let args = ["logs", "-n", OPERATOR_NAMESPACE, "-l", select, "--tail", "60", "--prefix"];
-        let said = self.kubectl(&args)?;
-        Ok(said.text() + &said.err)
+        let output = self.kubectl(&args)?;
+        Ok(output.text() + &output.err)
     }
 
     /// Runs `sorcha-peer ARGS` in the network namespace of a pod's peer. On the test node it uses `nsenter`, which works while the API
     /// server is down; otherwise it uses `kubectl exec`.
-    pub fn beside_peer(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn beside_peer(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         if !self.is_own() {
             return self.exec(namespace, pod, args);
         }
@@ -169,13 +169,13 @@ impl Cluster {
     }
 
     /// Runs `sorcha-peer ARGS` in a pod with `kubectl exec`.
-    pub fn exec(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn exec(&self, namespace: &str, pod: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         let exec = ["exec", "-n", namespace, pod, "-c", "peer", "--", "/sorcha-peer"];
         self.kubectl(&[&exec, args].concat())
     }
 
     /// Runs `kubectl sorcha ARGS` to completion.
-    pub fn plugin(&self, namespace: &str, args: &[&str]) -> anyhow::Result<Said> {
+    pub fn plugin(&self, namespace: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.plugin_command(namespace, args))
     }
 
@@ -194,9 +194,9 @@ impl Cluster {
         let mut plugin = self.plugin_command(namespace, &["dashboard", "--port", "0"]);
         let mut plugin = plugin.stdout(Stdio::piped()).spawn()?;
         let mut line = String::new();
-        let said = plugin.stdout.take().map(|out| BufReader::new(out).read_line(&mut line));
+        let read = plugin.stdout.take().map(|out| BufReader::new(out).read_line(&mut line));
         let answer = || {
-            said.context("it has an output")??;
+            read.context("it has an output")??;
             let address = line.strip_prefix("http://").and_then(|rest| rest.split('/').next());
             let address = address.with_context(|| format!("no address in {line:?}"))?;
             request(address, "GET", path, None, &[], Duration::from_secs(20))
@@ -249,8 +249,8 @@ fn peer_process(pod: &str) -> Option<i32> {
     process(|pid, line| {
         let is_peer = line.first().is_some_and(|program| program.ends_with("/sorcha-peer"))
             && line.get(1).is_some_and(|verb| verb == "run");
-        let told = || std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
-        is_peer && told().split(|byte| *byte == 0).any(|entry| entry == wanted.as_bytes())
+        let environment = || std::fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
+        is_peer && environment().split(|byte| *byte == 0).any(|entry| entry == wanted.as_bytes())
     })
 }
 
@@ -260,14 +260,14 @@ fn process(fits: impl Fn(i32, &[String]) -> bool) -> Option<i32> {
     let mut pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
     pids.find(|pid| {
         let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let words: Vec<String> =
+        let arguments: Vec<String> =
             line.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        fits(*pid, &words)
+        fits(*pid, &arguments)
     })
 }
 
-/// Fails with `sentence` unless `holds` is true.
-pub fn check(holds: bool, sentence: &str) -> anyhow::Result<()> {
-    ensure!(holds, "{sentence}");
+/// Fails with `message` unless `holds` is true.
+pub fn check(holds: bool, message: &str) -> anyhow::Result<()> {
+    ensure!(holds, "{message}");
     Ok(())
 }

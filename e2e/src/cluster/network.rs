@@ -166,8 +166,8 @@ impl ClusterNetwork {
 
     /// Waits until there are exactly `count` pods, all ready, and none of `without` remains.
     pub fn await_pods(&self, count: usize, without: &[Pod]) -> anyhow::Result<Vec<Pod>> {
-        let what = format!("{count} pods of {} are ready, {} of them new", self.name, without.len());
-        let pods = wait::until(&what, READY, || {
+        let description = format!("{count} pods of {} are ready, {} of them new", self.name, without.len());
+        let pods = wait::until(&description, READY, || {
             let pods = self.pods().ok()?;
             let is_whole = pods.len() == count && pods.iter().all(|pod| pod.is_ready && !pod.is_terminating);
             let is_new = !pods.iter().any(|pod| without.iter().any(|old| old.uid == pod.uid));
@@ -184,8 +184,8 @@ impl ClusterNetwork {
     /// Submits a text at a peer and returns the transaction id.
     pub fn submit(&self, pod: &str, text: &str) -> anyhow::Result<String> {
         let args = ["submit", "--text", text, "-o", "json", "--timeout", "3s"];
-        let said = self.cluster.beside_peer(&self.namespace, pod, &args)?.ok()?;
-        Ok(said.json()?["id"].as_str().context("submit prints an id")?.to_owned())
+        let output = self.cluster.beside_peer(&self.namespace, pod, &args)?.ok()?;
+        Ok(output.json()?["id"].as_str().context("submit prints an id")?.to_owned())
     }
 
     /// Ids that a peer holds.
@@ -198,8 +198,9 @@ impl ClusterNetwork {
         }
         let count = count.to_string();
         let tail = ["tail", "--from", "earliest", "--count", &count, "-o", "json", "--timeout", "60s"];
-        let said = self.cluster.beside_peer(&self.namespace, pod, &tail)?.ok()?;
-        said.text()
+        let output = self.cluster.beside_peer(&self.namespace, pod, &tail)?.ok()?;
+        output
+            .text()
             .lines()
             .map(|line| {
                 let line: Value = serde_json::from_str(line)?;

@@ -129,9 +129,11 @@ fn use_peer(
         number += 1;
         let text = format!("{pod} {number}");
         let args = ["submit", "--text", &text, "-o", "json", "--timeout", "2s"];
-        let said = cluster.beside_peer(namespace, pod, &args).and_then(super::Said::ok);
-        let id =
-            said.and_then(|said| said.json()).ok().and_then(|json| Some(json["id"].as_str()?.to_owned()));
+        let output = cluster.beside_peer(namespace, pod, &args).and_then(super::ProgramOutput::ok);
+        let id = output
+            .and_then(|output| output.json())
+            .ok()
+            .and_then(|json| Some(json["id"].as_str()?.to_owned()));
         if let Some(id) = id {
             kept.lock().expect("no holder panics").push((Instant::now(), id));
         }

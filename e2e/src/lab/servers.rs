@@ -35,8 +35,8 @@ impl Running {
         text
     }
 
-    fn await_answer(mut self, what: &str, mut answers: impl FnMut() -> bool) -> anyhow::Result<Self> {
-        wait::until(what, Duration::from_secs(10), || {
+    fn await_answer(mut self, description: &str, mut answers: impl FnMut() -> bool) -> anyhow::Result<Self> {
+        wait::until(description, Duration::from_secs(10), || {
             if let Ok(Some(status)) = self.child.try_wait() {
                 return Some(Err(anyhow::anyhow!("it ended with {status}")));
             }

@@ -15,8 +15,8 @@ fn the_definition_is_accepted_and_stays_small() -> anyhow::Result<()> {
     on_every_server("the_definition_is_accepted_and_stays_small", |space: &Space| {
         let text = definition()?;
         anyhow::ensure!(text.len() < DEFINITION_BYTES_MAX, "the definition has {} bytes", text.len());
-        let said = space.apply(&text)?.ok()?;
-        anyhow::ensure!(said.err.is_empty(), "the server warns: {}", said.err);
+        let output = space.apply(&text)?.ok()?;
+        anyhow::ensure!(output.err.is_empty(), "the server warns: {}", output.err);
 
         let held = space.get("crd/sorchapeernetworks.sorcha.org")?;
         let conditions = held["status"]["conditions"].as_array().context("it has conditions")?;
@@ -35,9 +35,12 @@ fn every_field_is_explained() -> anyhow::Result<()> {
         let mut open = vec!["spn".to_owned()];
         let mut seen = BTreeSet::new();
         while let Some(path) = open.pop() {
-            let said = space.kubectl(&["explain", &path])?.ok()?.text();
-            anyhow::ensure!(!said.contains("<no description>"), "a field has no description:\n{said}");
-            let fields = said.split_once("FIELDS:").map_or("", |(_, fields)| fields);
+            let explanation = space.kubectl(&["explain", &path])?.ok()?.text();
+            anyhow::ensure!(
+                !explanation.contains("<no description>"),
+                "a field has no description:\n{explanation}"
+            );
+            let fields = explanation.split_once("FIELDS:").map_or("", |(_, fields)| fields);
             for line in fields.lines() {
                 // A field line looks like `  replicas\t<integer>`; descriptions are indented further.
                 let Some((name, kind)) = line.strip_prefix("  ").and_then(|rest| rest.split_once('\t'))
@@ -81,15 +84,15 @@ fn a_network_is_scaled_as_any_other_workload() -> anyhow::Result<()> {
         anyhow::ensure!(scale["status"]["replicas"] == 3, "{scale}");
         anyhow::ensure!(scale["status"]["selector"] == "app.kubernetes.io/instance=scaled", "{scale}");
 
-        let said = space.kubectl(&["scale", "spn/scaled", "--replicas=10001"])?;
-        anyhow::ensure!(said.code != Some(0) && said.err.contains("10000"), "{}", said.err);
+        let output = space.kubectl(&["scale", "spn/scaled", "--replicas=10001"])?;
+        anyhow::ensure!(output.code != Some(0) && output.err.contains("10000"), "{}", output.err);
         Ok(())
     })
 }
 
 #[test]
-fn the_columns_say_how_a_network_is() -> anyhow::Result<()> {
-    on_every_server("the_columns_say_how_a_network_is", |space: &Space| {
+fn the_printer_columns_show_the_state_of_a_network() -> anyhow::Result<()> {
+    on_every_server("the_printer_columns_show_the_state_of_a_network", |space: &Space| {
         space.apply(&manifest("ledger", "networkId: main"))?.ok()?;
         let condition = |kind: &str, status: &str| {
             serde_json::json!({
@@ -106,8 +109,8 @@ fn the_columns_say_how_a_network_is() -> anyhow::Result<()> {
         space.kubectl(&patch)?.ok()?;
 
         let words = |args: &[&str]| -> anyhow::Result<Vec<Vec<String>>> {
-            let said = space.kubectl(args)?.ok()?.text();
-            Ok(said.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect())
+            let output = space.kubectl(args)?.ok()?.text();
+            Ok(output.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect())
         };
         let short = words(&["get", "spn"])?;
         anyhow::ensure!(short[0] == ["NAME", "READY", "PEERS", "UP", "LINKED", "AGE"], "{short:?}");

@@ -39,8 +39,8 @@ fn defaults_but(changes: Value) -> Value {
 
 /// Checks that the manifest is accepted and that its spec reads back as `spec`.
 fn check_taken(space: &Space, name: &str, text: &str, spec: &Value) -> anyhow::Result<()> {
-    let said = space.apply(text)?.ok()?;
-    anyhow::ensure!(said.err.is_empty(), "the server warns: {}", said.err);
+    let output = space.apply(text)?.ok()?;
+    anyhow::ensure!(output.err.is_empty(), "the server warns: {}", output.err);
     let held = without_nulls(&space.get(&format!("spn/{name}"))?["spec"]);
     anyhow::ensure!(held == *spec, "{name}\nheld:   {held}\nwanted: {spec}");
     Ok(())
@@ -101,8 +101,8 @@ fn every_example_is_taken_and_reads_back_with_its_defaults() -> anyhow::Result<(
 }
 
 #[test]
-fn what_is_left_out_or_null_takes_its_default() -> anyhow::Result<()> {
-    on_every_server("what_is_left_out_or_null_takes_its_default", |space: &Space| {
+fn an_omitted_or_null_field_takes_its_default() -> anyhow::Result<()> {
+    on_every_server("an_omitted_or_null_field_takes_its_default", |space: &Space| {
         check_taken(space, "bare", &manifest("bare", ""), &defaults())?;
         let nulls = "replicas:\nnetworkId:\nsite: ~\nimage:\nresources:\nstorage: {size: , className: }\nbootstrap:\n\
                      discovery: {forgetAfter: }\nlinks:\nlimits:\ntls:\nlog: {level: }\nshutdown:";
@@ -124,21 +124,21 @@ fn what_is_left_out_or_null_takes_its_default() -> anyhow::Result<()> {
     })
 }
 
-/// Checks that a change is refused with all of `says` in the error, or accepted if `says` is empty.
-fn check_change(space: &Space, from: &str, to: &str, says: &[&str]) -> anyhow::Result<()> {
+/// Checks that a change is refused with all of `expected` in the error, or accepted if `expected` is empty.
+fn check_change(space: &Space, from: &str, to: &str, expected: &[&str]) -> anyhow::Result<()> {
     space.kubectl(&["delete", "spn", "changed", "--ignore-not-found"])?.ok()?;
     space.apply(&manifest("changed", from))?.ok().with_context(|| format!("from {from}"))?;
-    let said = space.apply(&manifest("changed", to))?;
-    anyhow::ensure!((said.code == Some(0)) == says.is_empty(), "{from} -> {to}: {}", said.err);
-    for words in says {
-        anyhow::ensure!(said.err.contains(words), "{from} -> {to}: no '{words}' in: {}", said.err);
+    let output = space.apply(&manifest("changed", to))?;
+    anyhow::ensure!((output.code == Some(0)) == expected.is_empty(), "{from} -> {to}: {}", output.err);
+    for part in expected {
+        anyhow::ensure!(output.err.contains(part), "{from} -> {to}: no '{part}' in: {}", output.err);
     }
     Ok(())
 }
 
 #[test]
-fn what_cannot_change_is_refused_and_the_rest_is_taken() -> anyhow::Result<()> {
-    on_every_server("what_cannot_change_is_refused_and_the_rest_is_taken", |space: &Space| {
+fn a_change_is_refused_only_for_immutable_fields() -> anyhow::Result<()> {
+    on_every_server("a_change_is_refused_only_for_immutable_fields", |space: &Space| {
         let identity = ["spec.networkId cannot be changed", "Make a new network instead"];
         check_change(space, "networkId: a", "networkId: b", &identity)?;
         check_change(space, "networkId: a", "replicas: 3", &identity)?;
@@ -182,8 +182,8 @@ fn values_are_taken_as_people_write_them() -> anyhow::Result<()> {
         .iter()
         .enumerate()
         {
-            let said = space.apply(&manifest(&format!("spelling-{index}"), spec))?;
-            anyhow::ensure!(said.code == Some(0), "{spec}: {}", said.err);
+            let output = space.apply(&manifest(&format!("spelling-{index}"), spec))?;
+            anyhow::ensure!(output.code == Some(0), "{spec}: {}", output.err);
         }
         Ok(())
     })

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use sorcha_e2e::apiserver::{self, ApiServer};
-use sorcha_e2e::programs::Said;
+use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::wait;
 
 /// Runs `check` on every available server, with the CRD installed and a namespace for the test. Skips the test if there is no server.
@@ -77,8 +77,8 @@ fn install(servers: &[ApiServer]) -> anyhow::Result<()> {
         server.kubectl(&["wait", "--for=condition=Established", "--timeout=30s", name])?.ok()?;
         // After Established, discovery and the OpenAPI schema for `kubectl explain` each become available separately.
         wait::until("a server that lists and explains the kind", Duration::from_secs(30), || {
-            let said = server.kubectl(&["api-resources", "--api-group=sorcha.org", "-o=name"]).ok()?;
-            let listed = said.text().contains("sorchapeernetworks");
+            let output = server.kubectl(&["api-resources", "--api-group=sorcha.org", "-o=name"]).ok()?;
+            let listed = output.text().contains("sorchapeernetworks");
             (listed && server.kubectl(&["explain", "spn.spec.replicas"]).ok()?.code == Some(0)).then_some(())
         })?;
     }
@@ -102,17 +102,17 @@ impl<'a> Space<'a> {
     }
 
     /// `kubectl` in this namespace.
-    fn kubectl(&self, args: &[&str]) -> anyhow::Result<Said> {
+    fn kubectl(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
         self.server.kubectl(&[args, &["--namespace", &self.name]].concat())
     }
 
     /// Applies a manifest server-side with strict validation.
-    fn apply(&self, manifest: &str) -> anyhow::Result<Said> {
+    fn apply(&self, manifest: &str) -> anyhow::Result<ProgramOutput> {
         self.apply_with(&[], manifest)
     }
 
     /// Like `apply`, with extra arguments.
-    fn apply_with(&self, more: &[&str], manifest: &str) -> anyhow::Result<Said> {
+    fn apply_with(&self, more: &[&str], manifest: &str) -> anyhow::Result<ProgramOutput> {
         let args: &[&str] = &["apply", "--server-side", "--validate=strict", "--namespace", &self.name];
         self.server.kubectl_with(&[args, more].concat(), manifest)
     }

@@ -18,10 +18,10 @@ fn rendered_objects_are_taken_in_a_restricted_namespace() -> anyhow::Result<()> 
                     None => format!("{line}\n"),
                 })
                 .collect();
-            let said = space.apply_with(&["--dry-run=server", "-o", "name"], &text)?.ok()?;
-            anyhow::ensure!(said.err.is_empty(), "{example}: the server warns: {}", said.err);
+            let output = space.apply_with(&["--dry-run=server", "-o", "name"], &text)?.ok()?;
+            anyhow::ensure!(output.err.is_empty(), "{example}: the server warns: {}", output.err);
             let objects = text.lines().filter(|line| line.starts_with("kind: ")).count();
-            anyhow::ensure!(said.text().lines().count() == objects, "{example}: {}", said.text());
+            anyhow::ensure!(output.text().lines().count() == objects, "{example}: {}", output.text());
 
             // Without --dry-run: a second apply must change nothing.
             space.apply(&text)?.ok()?;

@@ -185,13 +185,13 @@ const WRONG: &[(&str, &[&str])] = &[
     ("limits: 3", &["spec.limits", "object"]),
 ];
 
-fn check(space: &Space, text: &str, says: &[&str]) -> anyhow::Result<()> {
+fn check(space: &Space, text: &str, expected: &[&str]) -> anyhow::Result<()> {
     // `create` leaves all validation to the server, and the dry run stores nothing.
     let args = ["create", "--validate=strict", "--dry-run=server", "--namespace", &space.name];
-    let said = space.server.kubectl_with(&args, text)?;
-    anyhow::ensure!(said.code != Some(0), "taken, but wrong:\n{text}");
-    for words in says {
-        anyhow::ensure!(said.err.contains(words), "no '{words}' in: {}\nfor\n{text}", said.err);
+    let output = space.server.kubectl_with(&args, text)?;
+    anyhow::ensure!(output.code != Some(0), "taken, but wrong:\n{text}");
+    for part in expected {
+        anyhow::ensure!(output.err.contains(part), "no '{part}' in: {}\nfor\n{text}", output.err);
     }
     let unfit = [
         "no such key",
@@ -201,8 +201,8 @@ fn check(space: &Space, text: &str, says: &[&str]) -> anyhow::Result<()> {
         "google.protobuf",
         "quantities must match",
     ];
-    let failed = unfit.iter().find(|words| said.err.contains(*words));
-    anyhow::ensure!(failed.is_none(), "a rule failed instead of judging: {}\nfor\n{text}", said.err);
+    let failed = unfit.iter().find(|part| output.err.contains(*part));
+    anyhow::ensure!(failed.is_none(), "a rule failed instead of judging: {}\nfor\n{text}", output.err);
     Ok(())
 }
 
@@ -210,17 +210,20 @@ fn check(space: &Space, text: &str, says: &[&str]) -> anyhow::Result<()> {
 fn wrong_manifests_are_refused_with_field_and_rule() -> anyhow::Result<()> {
     on_every_server("wrong_manifests_are_refused_with_field_and_rule", |space: &Space| {
         let mut failures = Vec::new();
-        for (spec, says) in WRONG {
-            failures
-                .extend(check(space, &manifest("wrong", spec), says).err().map(|error| error.to_string()));
+        for (spec, expected) in WRONG {
+            failures.extend(
+                check(space, &manifest("wrong", spec), expected).err().map(|error| error.to_string()),
+            );
         }
         let many: Vec<String> = (1..=65).map(|port| format!("'a:{port}'")).collect();
         let many = format!("bootstrap: {{addresses: [{}]}}", many.join(", "));
-        let says = ["spec.bootstrap.addresses", "64 items"];
-        failures.extend(check(space, &manifest("wrong", &many), &says).err().map(|error| error.to_string()));
+        let expected = ["spec.bootstrap.addresses", "64 items"];
+        failures
+            .extend(check(space, &manifest("wrong", &many), &expected).err().map(|error| error.to_string()));
         let long = format!("networkId: {}", "a".repeat(64));
-        let says = ["spec.networkId", "63"];
-        failures.extend(check(space, &manifest("wrong", &long), &says).err().map(|error| error.to_string()));
+        let expected = ["spec.networkId", "63"];
+        failures
+            .extend(check(space, &manifest("wrong", &long), &expected).err().map(|error| error.to_string()));
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
         Ok(())
     })

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{ports, wait};
 
 use crate::installation::{Installation, Storage};
@@ -44,7 +44,7 @@ impl Machine {
     }
 
     /// Does what a line of the guide would do on this machine. `invitation`: in place of the one that is printed there.
-    fn type_line(&mut self, line: &str, invitation: &str) -> anyhow::Result<Option<Said>> {
+    fn type_line(&mut self, line: &str, invitation: &str) -> anyhow::Result<Option<ProgramOutput>> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
             ["export", "COMPOSE_FILE=docker-compose.yml:sorcha-bridge.yaml"] => Ok(None),
@@ -57,7 +57,7 @@ impl Machine {
             | ["docker", "compose", "exec", "sorcha-peer", "/sorcha-peer", args @ ..] => self
                 .container("sorcha-peer", args, invitation)?
                 .output()
-                .map(|output| Some(Said::from(output)))
+                .map(|output| Some(ProgramOutput::from(output)))
                 .map_err(Into::into),
             ["docker", "compose", "exec", "peer-service", "/sorcha-bridge", args @ ..] => {
                 let address = format!("127.0.0.1:{}", self.bridge_ports[0]);
@@ -169,11 +169,11 @@ fn the_commands_of_the_guide_connect_two_installations() -> anyhow::Result<()> {
         if line.contains(" invite ") {
             // The peer has just been started.
             let printed = wait::until("the peer invites", SOON, || {
-                first.type_line(line, "").ok()?.filter(|said| said.code == Some(0))
+                first.type_line(line, "").ok()?.filter(|output| output.code == Some(0))
             });
             invitation = printed.with_context(|| first.logs())?.text().trim().to_owned();
-        } else if let Some(said) = first.type_line(line, "")? {
-            said.ok().context(line)?;
+        } else if let Some(output) = first.type_line(line, "")? {
+            output.ok().context(line)?;
         }
     }
     ensure!(invitation.starts_with("sorcha-invite-1."), "{invitation}");
@@ -181,13 +181,13 @@ fn the_commands_of_the_guide_connect_two_installations() -> anyhow::Result<()> {
     let lines = commands("On the other machine");
     let (status, lines) = lines.split_last().context("the guide has commands")?;
     for line in lines {
-        if let Some(said) = second.type_line(line, &invitation)? {
-            said.ok().context(*line)?;
+        if let Some(output) = second.type_line(line, &invitation)? {
+            output.ok().context(*line)?;
         }
     }
     let current = wait::until("the copy is complete", SOON, || {
-        let said = second.type_line(status, "").ok()??.json().ok()?;
-        (said[0]["state"] == "current" && said[0]["dockets"] == 20).then_some(())
+        let replicas = second.type_line(status, "").ok()??.json().ok()?;
+        (replicas[0]["state"] == "current" && replicas[0]["dockets"] == 20).then_some(())
     });
     current.with_context(|| format!("{}\n{}", first.logs(), second.logs()))?;
     ensure!(first.installation.content(REGISTER) == second.installation.content(REGISTER));

@@ -61,9 +61,9 @@ impl Pair {
     }
 
     /// Waits for an error of a bridge that holds these words.
-    fn await_error(bridge: &Bridge, words: &str) -> anyhow::Result<()> {
+    fn await_error(bridge: &Bridge, expected: &str) -> anyhow::Result<()> {
         let error = || bridge.register()?["error"].as_str().map(str::to_owned);
-        wait::until(words, SOON, || error().filter(|error| error.contains(words)))
+        wait::until(expected, SOON, || error().filter(|error| error.contains(expected)))
             .map(drop)
             .with_context(|| format!("{:?}", error()))
     }
@@ -221,8 +221,7 @@ fn submission(id: &str, created: jiff::Timestamp, more: &Value) -> Value {
 }
 
 #[test]
-fn what_is_submitted_at_a_replica_is_sealed_once_at_the_home_or_refused_with_the_reason() -> anyhow::Result<()>
-{
+fn a_submission_at_a_replica_is_sealed_once_at_the_home_or_refused_with_the_reason() -> anyhow::Result<()> {
     let mut pair = Pair::start("bridge-submit", Storage::MongoDb)?;
     pair.home.seal(REGISTER, 1, 1);
     pair.await_height(1)?;

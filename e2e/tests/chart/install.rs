@@ -73,8 +73,8 @@ fn helm_to(
     more: &[&str],
 ) -> anyhow::Result<()> {
     let args = [verb, &["sorcha-operator", chart, "--namespace", namespace], more].concat();
-    let said = helm.run_with(&server.kubeconfig(), &args)?.ok()?;
-    ensure!(!said.err.to_lowercase().contains("warning"), "the server warns: {}", said.err);
+    let output = helm.run_with(&server.kubeconfig(), &args)?.ok()?;
+    ensure!(!output.err.to_lowercase().contains("warning"), "the server warns: {}", output.err);
     Ok(())
 }
 
@@ -180,16 +180,16 @@ fn check_rights(
     for (verb, resource, place, may) in table {
         let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
         let part = format!("--subresource={part}");
-        let said =
+        let output =
             server.kubectl(&["auth", "can-i", verb, resource, &part, "-n", place, "--as", &account])?;
-        let answer = said.text().trim() == "yes";
-        ensure!(answer == *may, "{verb} {resource} in {place}: {}{}", said.text(), said.err);
+        let answer = output.text().trim() == "yes";
+        ensure!(answer == *may, "{verb} {resource} in {place}: {}{}", output.text(), output.err);
     }
     Ok(())
 }
 
 #[test]
-fn the_operator_may_do_what_it_needs_and_no_more() -> anyhow::Result<()> {
+fn the_operator_has_only_the_permissions_it_needs() -> anyhow::Result<()> {
     on_every_server("the_operator_may_do_what_it_needs", |helm, server, namespace| {
         restricted(server, namespace)?;
         helm_to(helm, server, &["install"], &chart(), namespace, &[])?;

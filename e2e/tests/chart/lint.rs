@@ -6,8 +6,8 @@ use sorcha_e2e::helm;
 use crate::{KUBERNETES, matrix, read, with_every_helm};
 
 #[test]
-fn lint_has_nothing_to_say() -> anyhow::Result<()> {
-    with_every_helm("lint_has_nothing_to_say", |helm| {
+fn helm_lint_reports_nothing() -> anyhow::Result<()> {
+    with_every_helm("helm_lint_reports_nothing", |helm| {
         let chart = helm::chart();
         for (name, more) in matrix()? {
             for kubernetes in KUBERNETES {
@@ -15,12 +15,12 @@ fn lint_has_nothing_to_say() -> anyhow::Result<()> {
                 args.extend(more.iter().map(String::as_str));
                 let path = chart.to_string_lossy();
                 args.push(&path);
-                let said = helm.run(&args)?;
+                let output = helm.run(&args)?;
                 ensure!(
-                    said.code == Some(0) && said.text().trim().is_empty() && said.err.is_empty(),
+                    output.code == Some(0) && output.text().trim().is_empty() && output.err.is_empty(),
                     "{name} for Kubernetes {kubernetes}: {}{}",
-                    said.text(),
-                    said.err
+                    output.text(),
+                    output.err
                 );
             }
         }
@@ -52,13 +52,13 @@ fn an_older_kubernetes_is_refused() -> anyhow::Result<()> {
 }
 
 #[test]
-fn without_a_cluster_it_renders_what_can_be_applied() -> anyhow::Result<()> {
-    with_every_helm("without_a_cluster_it_renders_what_can_be_applied", |helm| {
+fn the_chart_renders_without_a_cluster() -> anyhow::Result<()> {
+    with_every_helm("the_chart_renders_without_a_cluster", |helm| {
         let chart = helm::chart();
         let chart = chart.to_string_lossy();
         let objects = |more: &[&str]| {
-            let said = helm.run(&[&["template", "sorcha-operator", &*chart], more].concat())?.ok()?;
-            helm::documents(&said.text())
+            let output = helm.run(&[&["template", "sorcha-operator", &*chart], more].concat())?.ok()?;
+            helm::documents(&output.text())
         };
         // Without a cluster, Helm assumes the Kubernetes version it was built for, which may be older than the chart's minimum.
         let printed = objects(&[])?;
@@ -66,8 +66,8 @@ fn without_a_cluster_it_renders_what_can_be_applied() -> anyhow::Result<()> {
         let hooks: Vec<_> =
             printed.iter().filter(|it| it["metadata"]["annotations"]["helm.sh/hook"].is_string()).collect();
         ensure!(hooks.is_empty(), "these would run at once: {hooks:?}");
-        let said = helm.run(&["template", "sorcha-operator", &chart, "--kube-version", "1.32.9"])?;
-        ensure!(said.code != Some(0), "an explicit version must be checked");
+        let output = helm.run(&["template", "sorcha-operator", &chart, "--kube-version", "1.32.9"])?;
+        ensure!(output.code != Some(0), "an explicit version must be checked");
         Ok(())
     })
 }

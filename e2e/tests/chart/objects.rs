@@ -20,8 +20,8 @@ fn one<'a>(objects: &'a [Value], kind: &str) -> anyhow::Result<&'a Value> {
 }
 
 #[test]
-fn the_default_is_what_it_was() -> anyhow::Result<()> {
-    with_every_helm("the_default_is_what_it_was", |helm| {
+fn the_default_objects_match_the_snapshot() -> anyhow::Result<()> {
+    with_every_helm("the_default_objects_match_the_snapshot", |helm| {
         let mut objects = rendered(helm, KUBERNETES[0], &[])?;
         // The CRD has a snapshot test in its own crate.
         objects.retain(|object| object["kind"] != "CustomResourceDefinition");
@@ -54,8 +54,8 @@ fn both_majors_of_helm_render_the_same() -> anyhow::Result<()> {
 }
 
 #[test]
-fn what_selects_the_pods_finds_them() -> anyhow::Result<()> {
-    with_every_helm("what_selects_the_pods_finds_them", |helm| {
+fn every_selector_matches_the_pods() -> anyhow::Result<()> {
+    with_every_helm("every_selector_matches_the_pods", |helm| {
         for (name, more) in matrix()? {
             let objects = rendered(helm, KUBERNETES[0], &more)?;
             let deployment = one(&objects, "Deployment")?;

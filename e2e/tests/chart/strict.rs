@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{apiserver, helm};
 
 use crate::{KUBERNETES, matrix, read, rendered, repository, with_every_helm};
@@ -46,8 +46,8 @@ fn wrong(python: &PathBuf, objects: &[(String, Value)]) -> anyhow::Result<Vec<St
         .context("Python does not start")?;
     // Cannot deadlock: the script reads all input before it writes.
     child.stdin.take().context("its input is piped")?.write_all(asked.to_string().as_bytes())?;
-    let said = Said::from(child.wait_with_output()?).ok()?;
-    let mut lines: Vec<String> = said.text().lines().map(str::to_owned).collect();
+    let output = ProgramOutput::from(child.wait_with_output()?).ok()?;
+    let mut lines: Vec<String> = output.text().lines().map(str::to_owned).collect();
     let checks = lines.pop().and_then(|line| line.strip_suffix(" checks")?.parse::<usize>().ok());
     let known =
         objects.iter().filter(|(_, object)| !UNKNOWN.iter().any(|group| object["apiVersion"] == **group));
@@ -89,8 +89,8 @@ fn every_example_and_its_objects_fit_strict_schemas() -> anyhow::Result<()> {
         for document in helm::documents(&std::fs::read_to_string(&file)?)? {
             objects.push((name.clone(), document));
         }
-        let said = programs::operator(&["render", "-f", &file.to_string_lossy()])?.ok()?;
-        for object in helm::documents(&said.text())? {
+        let output = programs::operator(&["render", "-f", &file.to_string_lossy()])?.ok()?;
+        for object in helm::documents(&output.text())? {
             objects.push((format!("objects of {name}"), object));
         }
     }

@@ -81,15 +81,15 @@ fn values_and_schema_name_the_same() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_schema_says_in_a_sentence_what_each_value_is() -> anyhow::Result<()> {
-    let mut silent = Vec::new();
+fn every_value_has_a_description_in_the_schema() -> anyhow::Result<()> {
+    let mut undescribed = Vec::new();
     each_value("", &schema()?, &[], &mut |path, schema, _| {
-        let said = schema["description"].as_str().unwrap_or_default();
-        if !said.ends_with('.') && !path.starts_with("affinity.") {
-            silent.push(path.to_owned());
+        let description = schema["description"].as_str().unwrap_or_default();
+        if !description.ends_with('.') && !path.starts_with("affinity.") {
+            undescribed.push(path.to_owned());
         }
     });
-    ensure!(silent.is_empty(), "no sentence: {silent:?}");
+    ensure!(undescribed.is_empty(), "no description that ends with a full stop: {undescribed:?}");
     Ok(())
 }
 

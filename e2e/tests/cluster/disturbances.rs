@@ -114,17 +114,17 @@ fn evict(network: &ClusterNetwork, pod: &str) -> anyhow::Result<bool> {
         "metadata": {"name": pod, "namespace": network.namespace},
     });
     let path = format!("/api/v1/namespaces/{}/pods/{pod}/eviction", network.namespace);
-    let said = network.cluster.kubectl_with(&["create", "--raw", &path], &eviction)?;
-    if said.code != Some(0) && said.err.contains("disruption budget") {
+    let output = network.cluster.kubectl_with(&["create", "--raw", &path], &eviction)?;
+    if output.code != Some(0) && output.err.contains("disruption budget") {
         return Ok(false);
     }
-    said.ok()?;
+    output.ok()?;
     Ok(true)
 }
 
 #[test]
-fn killed_and_deleted_pods_come_back_with_what_they_had() -> anyhow::Result<()> {
-    let test = "killed_and_deleted_pods_come_back_with_what_they_had";
+fn killed_and_deleted_pods_come_back_with_their_data() -> anyhow::Result<()> {
+    let test = "killed_and_deleted_pods_come_back_with_their_data";
     let cluster = cluster_or_skip!(test);
     under_traffic(test, cluster, "killed", |network| {
         for (at, pod) in network.pods()?.into_iter().enumerate() {

@@ -141,19 +141,20 @@ fn a_namespace_ends_while_no_operator_runs() -> anyhow::Result<()> {
         |replicas: &str| cluster.kubectl(&["scale", "-n", OPERATOR_NAMESPACE, &deployment, replicas])?.ok();
     scale("--replicas=0")?;
     let began = Instant::now();
-    let said = cluster.kubectl(&["delete", "namespace", &network.namespace, "--wait=true", "--timeout=120s"]);
+    let output =
+        cluster.kubectl(&["delete", "namespace", &network.namespace, "--wait=true", "--timeout=120s"]);
     let took = began.elapsed();
     scale("--replicas=1")?;
-    said?.ok().context("the namespace does not end without the operator")?;
+    output?.ok().context("the namespace does not end without the operator")?;
     figure(test, &format!("namespace gone in {:.1} s", took.as_secs_f64()))
 }
 
 fn deployment(cluster: &sorcha_e2e::cluster::Cluster) -> anyhow::Result<String> {
     let select = "app.kubernetes.io/name=sorcha-operator";
     let name = "jsonpath={.items[0].metadata.name}";
-    let said =
+    let output =
         cluster.kubectl(&["get", "deployments", "-n", OPERATOR_NAMESPACE, "-l", select, "-o", name])?;
-    Ok(said.ok()?.text())
+    Ok(output.ok()?.text())
 }
 
 #[test]
@@ -170,9 +171,9 @@ fn everything_runs_where_only_the_restricted_standard_is_allowed() -> anyhow::Re
             "metadata": {"name": "rootly", "namespace": namespace},
             "spec": {"containers": [{"name": "a", "image": "sorcha.invalid/a"}]},
         });
-        let said = cluster.kubectl_with(&["create", "--dry-run=server"], &pod)?;
+        let output = cluster.kubectl_with(&["create", "--dry-run=server"], &pod)?;
         check(
-            said.code != Some(0) && said.err.contains("violates PodSecurity"),
+            output.code != Some(0) && output.err.contains("violates PodSecurity"),
             "a pod with root's rights is refused",
         )?;
     }

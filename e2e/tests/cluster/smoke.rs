@@ -39,12 +39,12 @@ fn smoke_1_the_quickstart_is_ready_within_a_minute_and_a_transaction_reaches_all
     check(pods.len() == 5 && pods.iter().all(|pod| pod.is_ready), "Ready means five ready pods")?;
 
     let began = Instant::now();
-    let said = cluster.exec(
+    let output = cluster.exec(
         &network.namespace,
         "quickstart-peers-4",
         &["submit", "--text", "from a pod", "-o", "json"],
     )?;
-    let id = said.ok()?.json()?["id"].as_str().context("submit prints an id")?.to_owned();
+    let id = output.ok()?.json()?["id"].as_str().context("submit prints an id")?.to_owned();
     for peer in network.peers(5) {
         let args = ["tail", "--count", "1", "--timeout", "30s", "-o", "json"];
         let line = cluster.exec(&network.namespace, &peer, &args)?.ok()?.json()?;
@@ -66,9 +66,9 @@ fn smoke_2_helm_test_passes() -> anyhow::Result<()> {
     cluster.install()?;
     let began = Instant::now();
     // No `--logs`: Helm deletes the test pod when it succeeds.
-    let said = cluster.helm(&["test", RELEASE, "-n", OPERATOR_NAMESPACE, "--timeout", "300s"])?;
+    let output = cluster.helm(&["test", RELEASE, "-n", OPERATOR_NAMESPACE, "--timeout", "300s"])?;
     figure(test, &format!("helm test {:.1} s", began.elapsed().as_secs_f64()))?;
-    said.ok().with_context(|| cluster.operator_log().unwrap_or_default())?;
+    output.ok().with_context(|| cluster.operator_log().unwrap_or_default())?;
     Ok(())
 }
 
@@ -109,9 +109,12 @@ fn smoke_5_kubectl_sorcha_reaches_peers_through_a_real_kubelet() -> anyhow::Resu
     let network = ClusterNetwork::start(cluster, "plugin", 3)?;
     let run = |args: &[&str]| cluster.plugin(&network.namespace, args);
     let id = run(&["submit", "--text", "by kubectl", "--ack", "2"])?.ok()?.text();
-    let told = run(&["trace", id.trim(), "--all", "-o", "json"])?.ok()?.json()?;
-    let holds = |told: &serde_json::Value| told["trace"]["transaction"]["id"] == id.trim();
-    check(told.as_array().is_some_and(|all| all.len() == 3 && all.iter().all(holds)), "every peer holds it")?;
+    let traces = run(&["trace", id.trim(), "--all", "-o", "json"])?.ok()?.json()?;
+    let holds = |entry: &serde_json::Value| entry["trace"]["transaction"]["id"] == id.trim();
+    check(
+        traces.as_array().is_some_and(|all| all.len() == 3 && all.iter().all(holds)),
+        "every peer holds it",
+    )?;
     let status = run(&["status", "-o", "json"])?.ok()?.json()?;
     check(status["peers"].as_array().is_some_and(|peers| peers.len() == 3), "every peer tells how it is")?;
     let page =
@@ -145,9 +148,9 @@ fn smoke_6_certificates_come_in_both_ways() -> anyhow::Result<()> {
 
     // A recreated pod finds its key on its volume.
     let end = || {
-        let said =
+        let status =
             cluster.exec(&network.namespace, "enrol-peers-1", &["status", "-o", "json"])?.ok()?.json()?;
-        anyhow::Ok(said["certificateNotAfterUnixMs"].clone())
+        anyhow::Ok(status["certificateNotAfterUnixMs"].clone())
     };
     let (before, pods) = (end()?, network.pods()?);
     network.kubectl(&["delete", "pod", "enrol-peers-1"])?;
@@ -208,7 +211,7 @@ fn operator_pods(cluster: &sorcha_e2e::cluster::Cluster) -> anyhow::Result<Vec<S
     let names = "jsonpath={.items[*].metadata.name}";
     // Excludes finished pods of `helm test`.
     let running = "--field-selector=status.phase=Running";
-    let said =
+    let output =
         cluster.kubectl(&["get", "pods", "-n", OPERATOR_NAMESPACE, "-l", select, running, "-o", names])?;
-    Ok(said.ok()?.text().split_whitespace().map(str::to_owned).collect())
+    Ok(output.ok()?.text().split_whitespace().map(str::to_owned).collect())
 }

@@ -44,10 +44,10 @@ fn claims(network: &ClusterNetwork) -> anyhow::Result<BTreeMap<String, Claim>> {
 
 fn await_claims(
     network: &ClusterNetwork,
-    what: &str,
+    description: &str,
     holds: impl Fn(&BTreeMap<String, Claim>) -> bool,
 ) -> anyhow::Result<BTreeMap<String, Claim>> {
-    let found = wait::until(what, DONE_MAX, || claims(network).ok().filter(|claims| holds(claims)));
+    let found = wait::until(description, DONE_MAX, || claims(network).ok().filter(|claims| holds(claims)));
     found.with_context(|| network.story())
 }
 
@@ -126,9 +126,9 @@ fn volumes_grow_under_running_peers_and_do_not_shrink() -> anyhow::Result<()> {
     let patch = json!({"spec": {"storage": {"size": "64Mi"}}}).to_string();
     let args = ["-n", &network.namespace, "patch", "spn", "grown", "--type", "merge", "-p", &patch];
     let refused = cluster.kubectl(&args)?;
-    let sentence = "storage.size can grow but not shrink: the data of the peers would not fit any more.";
+    let message = "storage.size can grow but not shrink: the data of the peers would not fit any more.";
     check(
-        refused.code != Some(0) && refused.err.contains(sentence),
+        refused.code != Some(0) && refused.err.contains(message),
         &format!("shrinking is refused with a sentence, not: {}", refused.err),
     )?;
     figure(test, &format!("refused: {}", refused.err.trim()))
@@ -174,8 +174,8 @@ fn volumes_stay_when_peers_and_networks_go() -> anyhow::Result<()> {
 }
 
 #[test]
-fn volumes_go_with_peers_and_networks_where_the_manifest_says_so() -> anyhow::Result<()> {
-    let test = "volumes_go_with_peers_and_networks_where_the_manifest_says_so";
+fn volumes_are_deleted_with_peers_and_networks_if_configured() -> anyhow::Result<()> {
+    let test = "volumes_are_deleted_with_peers_and_networks_if_configured";
     let cluster = cluster_or_skip!(test);
     cluster.install()?;
     let network = ClusterNetwork::new(cluster, "released")?;

@@ -53,11 +53,11 @@ pub(crate) fn a_short_body_is_an_error_in_every_framing(client: &Client) -> anyh
     ] {
         for how in ["stream", "whole"] {
             let mock = Mock::with_batch(vec![transaction(10, None)], answer(status, body))?;
-            let said = client.run(["copy", &mock.address, how, &file.display().to_string()])?;
-            let case = format!("{how} of {status:?} {body:?}: {}", said.err);
+            let output = client.run(["copy", &mock.address, how, &file.display().to_string()])?;
+            let case = format!("{how} of {status:?} {body:?}: {}", output.err);
             let is_reported = ["ended after 5 of 10", "ended after 0 of 10", "unexpected EOF"];
-            assert_eq!(is_reported.iter().any(|text| said.err.contains(text)), !is_whole, "{case}");
-            assert_eq!((said.code == Some(0), mock.acknowledged()), (is_whole, is_whole.into()), "{case}");
+            assert_eq!(is_reported.iter().any(|text| output.err.contains(text)), !is_whole, "{case}");
+            assert_eq!((output.code == Some(0), mock.acknowledged()), (is_whole, is_whole.into()), "{case}");
             ensure!(!is_whole || std::fs::read_to_string(&file)? == "0123456789", "{case}");
         }
     }

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::Mutex;
 
 use anyhow::Context as _;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::worker::Worker;
 
 use crate::STEP_MAX;
@@ -83,7 +83,7 @@ impl Client {
     }
 
     /// Runs a job to its end.
-    pub(crate) fn run(&self, arguments: [&str; 4]) -> anyhow::Result<Said> {
+    pub(crate) fn run(&self, arguments: [&str; 4]) -> anyhow::Result<ProgramOutput> {
         self.start(arguments)?.finish(STEP_MAX).with_context(|| format!("{arguments:?}"))
     }
 

@@ -66,8 +66,12 @@ impl Workers<'_> {
     }
 
     /// Waits for a condition. Fails at the deadline, and as soon as a worker has failed.
-    fn await_progress(&mut self, what: &str, is_reached: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
-        let waited = wait::until(what, STEP_MAX, || {
+    fn await_progress(
+        &mut self,
+        description: &str,
+        is_reached: impl Fn(&Self) -> bool,
+    ) -> anyhow::Result<()> {
+        let waited = wait::until(description, STEP_MAX, || {
             for worker in self.publishers.iter_mut().chain(&mut self.consumers) {
                 if let Some(status) = worker.status().ok().flatten().filter(|status| !status.success()) {
                     return Some(Err(anyhow::anyhow!("a worker ended with {status}: {}", worker.errors())));

@@ -102,8 +102,13 @@ pub(crate) fn applications_with_equal_cursor_names_each_get_every_event(
 
 pub(crate) fn a_driver_that_counts_no_rows_is_an_error(client: &Client) -> anyhow::Result<()> {
     let mock = Mock::with_batch(vec![transaction(5, Some("aGVsbG8="))], String::new())?;
-    let said = client.run(["uncounted", &mock.address, "billing", "-"])?;
-    ensure!(said.code != Some(0) && said.err.contains("counts changed rows"), "{}{}", said.text(), said.err);
+    let output = client.run(["uncounted", &mock.address, "billing", "-"])?;
+    ensure!(
+        output.code != Some(0) && output.err.contains("counts changed rows"),
+        "{}{}",
+        output.text(),
+        output.err
+    );
     assert_eq!(mock.acknowledged(), 0);
     Ok(())
 }

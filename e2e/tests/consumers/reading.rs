@@ -24,15 +24,20 @@ pub(crate) fn events() -> anyhow::Result<u32> {
 }
 
 pub(crate) fn a_gap_is_acknowledged_only_after_it_is_handled(client: &Client) -> anyhow::Result<()> {
-    for (handler, output, error, acknowledged) in [
+    for (handler, printed, error, acknowledged) in [
         ("absent", "", "positions 1 to 81 were removed before they were read", 0),
         ("fails", "", "the archive is away", 0),
         ("prints", "gap 1 81\nhello\n", "", 2),
     ] {
         let events = vec![json!({"event": "gap", "from": 1, "to": 81}), transaction(5, Some("aGVsbG8="))];
         let mock = Mock::with_batch(events, String::new())?;
-        let said = client.run(["gaps", &mock.address, "billing", handler])?;
-        ensure!(said.text() == output && said.err.contains(error), "{handler}: {}{}", said.text(), said.err);
+        let output = client.run(["gaps", &mock.address, "billing", handler])?;
+        ensure!(
+            output.text() == printed && output.err.contains(error),
+            "{handler}: {}{}",
+            output.text(),
+            output.err
+        );
         let requests = mock.requests();
         assert_eq!(mock.acknowledged(), acknowledged, "{handler}: {requests:?}");
         ensure!(requests[0].contains("register=my+orders"), "{requests:?}");

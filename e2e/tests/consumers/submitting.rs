@@ -18,9 +18,10 @@ const ORDERS: &str = "solo.test/orders";
 fn submit_body(client: &Client, api: &str, options: &Value, body: &[u8]) -> anyhow::Result<Value> {
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(body)?;
-    let said = client.run(["submit", api, &options.to_string(), &file.path().display().to_string()])?.ok()?;
-    let mut result = said.json()?;
-    result["log"] = said.err.into();
+    let output =
+        client.run(["submit", api, &options.to_string(), &file.path().display().to_string()])?.ok()?;
+    let mut result = output.json()?;
+    result["log"] = output.err.into();
     Ok(result)
 }
 
@@ -111,8 +112,12 @@ pub(crate) fn released_peers_refuse_a_private_submission_and_store_nothing(
         for (register, size) in [("orders", 8), (ORDERS, 8), ("other.test/orders", 4 << 20)] {
             let options = json!({"register": register, "private": true});
             let refused = submit_body(client, &api, &options, &vec![b'x'; size])?;
-            let says_why = contains(&refused["message"], "older than 0.2.0");
-            ensure!(refused["error"] == "Refused" && says_why, "{}, {register}: {refused}", released.release);
+            let has_reason = contains(&refused["message"], "older than 0.2.0");
+            ensure!(
+                refused["error"] == "Refused" && has_reason,
+                "{}, {register}: {refused}",
+                released.release
+            );
         }
         ensure!(stored(&peer)?.is_empty(), "{} has stored a private submission", released.release);
 

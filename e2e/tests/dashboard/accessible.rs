@@ -9,7 +9,7 @@ use sorcha_e2e::browser::Browser;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::{apiserver, figure, programs, skip};
 
-use super::{NO_BROWSER, NOTICED, says};
+use super::{NO_BROWSER, NOTICED, page_contains};
 
 /// Views of a peer's page, and what is there once each is.
 const VIEWS: [(&str, &str); 7] = [
@@ -64,13 +64,13 @@ fn no_view_has_a_serious_accessibility_fault() -> anyhow::Result<()> {
     network.await_linked(3)?;
     network.cli("0", &["submit", "--register", "orders", "--text", "hello"])?.ok()?;
     browser.open(&format!("http://{}/", network.dashboard()?))?;
-    browser.until("all peers", NOTICED, &says("page-peers-2"))?;
+    browser.until("all peers", NOTICED, &page_contains("page-peers-2"))?;
     let mut found = faults(&browser, &axe, "operator")?;
 
     browser.open(&format!("http://{}/dashboard/", network.endpoint("-0")?.admin))?;
     for (view, text) in VIEWS {
         browser.run(&format!("location.hash = '{view}'"))?;
-        browser.until(view, NOTICED, &says(text))?;
+        browser.until(view, NOTICED, &page_contains(text))?;
         found.extend(faults(&browser, &axe, view)?);
     }
     browser.run("location.hash = 'peers'; document.getElementById('ban-open').click()")?;

@@ -71,7 +71,7 @@ impl Shown {
             Command::new("renice").args(["-n", "19", "-g", &group]).stdout(Stdio::null()).status()?;
         ensure!(gives_way.success(), "renice failed");
         let mut page = Piped::start(&mut programs::command("examples/page_of_crowd"))?;
-        page.say(&whereabouts)?;
+        page.write_line(&whereabouts)?;
         let whereabouts: Value = serde_json::from_str(&whereabouts).context("the crowd has ended")?;
         let admin = whereabouts["admin"].as_str().context("an address")?.to_owned();
         Ok(Self { pages: [page.line()?.trim().to_owned(), admin], _running: Box::new((page, crowd)) })
@@ -86,7 +86,7 @@ impl Piped {
         Ok(Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?))
     }
 
-    fn say(&mut self, line: &str) -> anyhow::Result<()> {
+    fn write_line(&mut self, line: &str) -> anyhow::Result<()> {
         Ok(self.0.stdin.as_mut().context("piped")?.write_all(line.as_bytes())?)
     }
 
@@ -137,17 +137,17 @@ fn many_peers_are_soon_on_the_page() -> anyhow::Result<()> {
         browser.devtools("HeapProfiler.collectGarbage", &json!({}))?;
         let heap =
             browser.devtools("Runtime.getHeapUsage", &json!({}))?["usedSize"].as_f64().context("a size")?;
-        let told = format!(
+        let summary = format!(
             "{page}: {rows} peers after {:.2} s, with all answers after {:.2} s, filtered after {} ms, heap {:.1} MB",
             loaded.as_secs_f32(),
             answered.as_secs_f32(),
             done.as_millis(),
             heap / 1e6
         );
-        figure("dashboard", &told)?;
+        figure("dashboard", &summary)?;
         let is_soon = if peers > APART_MAX { is_loaded_soon } else { is_answered_soon };
         if !(is_soon && done < DONE && heap < HEAP_BYTES) {
-            missed.push(told);
+            missed.push(summary);
         }
     }
     ensure!(missed.is_empty(), "{missed:#?}");

@@ -24,8 +24,8 @@ const NO_BROWSER: &str = "ChromeDriver is not installed (`apt-get install chromi
 /// A text that would be markup, and would run, if it were taken for HTML.
 const HOSTILE: &str = "<img src=x onerror=document.title='taken'>";
 
-/// Whether a view that is open says this.
-fn says(text: &str) -> String {
+/// A JavaScript expression that is true if the open view contains `text`.
+fn page_contains(text: &str) -> String {
     format!("document.querySelector('main').innerText.includes({})", serde_json::json!(text))
 }
 
@@ -38,22 +38,29 @@ fn a_network_is_on_one_page_and_a_test_reaches_all_of_it() -> anyhow::Result<()>
     network.await_linked(3)?;
     let address = network.dashboard()?;
     browser.open(&format!("http://{address}/"))?;
-    let told =
+    let element_contains =
         |id: &str, text: &str| format!("document.getElementById('{id}').textContent.includes('{text}')");
-    browser.until("that all are online", NOTICED, &told("where", "3 of 3 peers are online"))?;
-    browser.until("who is linked to whom", NOTICED, &told("picture-about", "3 links between 3 peers"))?;
+    browser.until("that all are online", NOTICED, &element_contains("where", "3 of 3 peers are online"))?;
+    browser.until(
+        "who is linked to whom",
+        NOTICED,
+        &element_contains("picture-about", "3 links between 3 peers"),
+    )?;
     browser.run("document.getElementById('test-do').click()")?;
-    browser.until("when all have the test", NOTICED, &told("test-said", "all 3 after"))?;
+    browser.until("when all have the test", NOTICED, &element_contains("test-said", "all 3 after"))?;
 
     let frozen = network.endpoints()?.into_iter().next_back().context("a peer")?;
     kill(frozen.pid, Signal::STOP);
-    let silent =
-        browser.until("which peer is silent", NOTICED, &told("problems", &format!("{}: ", frozen.name)));
+    let silent = browser.until(
+        "which peer is silent",
+        NOTICED,
+        &element_contains("problems", &format!("{}: ", frozen.name)),
+    );
     kill(frozen.pid, Signal::CONT);
     silent?;
-    browser.until("that it is back", NOTICED, &told("where", "3 of 3 peers are online"))?;
-    let (code, said) = ask(&address, "/v1/networks/local/another").context("it answers")?;
-    ensure!(code == 404 && said.contains("there is no network local/another"), "{code}: {said}");
+    browser.until("that it is back", NOTICED, &element_contains("where", "3 of 3 peers are online"))?;
+    let (code, body) = ask(&address, "/v1/networks/local/another").context("it answers")?;
+    ensure!(code == 404 && body.contains("there is no network local/another"), "{code}: {body}");
     Ok(())
 }
 
@@ -76,9 +83,9 @@ fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow
     browser.until(
         "all members",
         NOTICED,
-        &format!("{} && {}", says("3 of 3"), row("carol", "up to date")),
+        &format!("{} && {}", page_contains("3 of 3"), row("carol", "up to date")),
     )?;
-    browser.until("that there is no problem", SHOWN, &says("Problems: none"))?;
+    browser.until("that there is no problem", SHOWN, &page_contains("Problems: none"))?;
     let link = browser.run("return document.querySelector('#members-table a[href]').href")?;
     ensure!(link == format!("http://{}/dashboard/", bob.admin()), "{link}");
 
@@ -99,14 +106,14 @@ fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow
         &[],
         NOTICED,
     )?;
-    browser.until("the lag of a subscriber", ABSENCE_SHOWN, &says("billing is 3 behind"))?;
+    browser.until("the lag of a subscriber", ABSENCE_SHOWN, &page_contains("billing is 3 behind"))?;
     browser.run("location.hash = 'transactions'")?;
     let cursor = "document.querySelector('#cursors-table tbody tr')?.lastChild.textContent === 'connected'";
     browser.until("that the cursor is in use", ABSENCE_SHOWN, cursor)
 }
 
 #[test]
-fn what_happens_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
+fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
     let Some(browser) = Browser::start(1280, 900)? else {
         skip!("dashboard", NO_BROWSER);
     };
@@ -122,17 +129,17 @@ fn what_happens_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
     browser.run("location.hash = 'peers'")?;
     let row = "document.querySelector('#peers-table tbody')?.innerText";
     browser.until("bob as linked", NOTICED, &format!("{row}.includes('bob') && {row}.includes('stream')"))?;
-    browser.until("bob's site as it is written", SHOWN, &says(HOSTILE))?;
+    browser.until("bob's site as it is written", SHOWN, &page_contains(HOSTILE))?;
 
     browser.run("location.hash = 'transactions'")?;
-    let said = bob.cli(&["submit", "--text", HOSTILE, "--register", HOSTILE])?.ok()?;
-    let id = String::from_utf8(said.out)?.trim().to_owned();
-    browser.until("the transaction in the list", SHOWN, &says(&id[..16]))?;
+    let output = bob.cli(&["submit", "--text", HOSTILE, "--register", HOSTILE])?.ok()?;
+    let id = String::from_utf8(output.out)?.trim().to_owned();
+    browser.until("the transaction in the list", SHOWN, &page_contains(&id[..16]))?;
     // The list is written anew every second.
     std::thread::sleep(Duration::from_millis(2_500));
-    browser.until("the transaction in the list still", SHOWN, &says(&id[..16]))?;
+    browser.until("the transaction in the list still", SHOWN, &page_contains(&id[..16]))?;
     browser.run("document.querySelector('#latest a').click()")?;
-    browser.until("who holds it", NOTICED, &says("this peer and 1 of the other peers asked"))?;
+    browser.until("who holds it", NOTICED, &page_contains("this peer and 1 of the other peers asked"))?;
     let body = "document.querySelector('#found pre')?.textContent";
     browser.until(
         "its body as it is written",
@@ -154,10 +161,10 @@ fn what_happens_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
     ensure!(browser.text()?.contains(HOSTILE), "the register as it is written: {}", browser.text()?);
 
     browser.run("location.hash = 'configuration'")?;
-    browser.until("where a value comes from", SHOWN, &says("listen.admin"))?;
+    browser.until("where a value comes from", SHOWN, &page_contains("listen.admin"))?;
     browser.run("location.hash = 'events'")?;
     running.stop()?;
-    browser.until("that bob has gone", NOTICED, &says("link.down"))?;
+    browser.until("that bob has gone", NOTICED, &page_contains("link.down"))?;
 
     let images = browser.run("return document.images.length + document.title.includes('taken')")?;
     ensure!(images == 0, "a text of another peer was taken for HTML");
@@ -192,24 +199,24 @@ fn a_page_that_is_opened_late_shows_how_it_began_and_names_as_they_are() -> anyh
     ];
     let mut ids = Vec::new();
     for register in &registers {
-        let said = alice.cli(&["submit", "--text", "x", "--register", register])?.ok()?;
-        ids.push(said.text().trim().to_owned());
+        let output = alice.cli(&["submit", "--text", "x", "--register", register])?.ok()?;
+        ids.push(output.text().trim().to_owned());
     }
 
     browser.open(&format!("http://{}/dashboard/#events", alice.admin()))?;
     browser.until(
         "that bob came and went",
         SHOWN,
-        &format!("{} && {}", says("link.up"), says("link.down")),
+        &format!("{} && {}", page_contains("link.up"), page_contains("link.down")),
     )?;
     let times = "[...document.querySelectorAll('#log tbody td:first-child')].map((cell) => cell.textContent)";
     let ordered = format!("{times}.every((time, at, all) => at === 0 || time <= all[at - 1])");
     browser.until("the newest first", SHOWN, &ordered)?;
 
     browser.run("location.hash = 'transactions'")?;
-    browser.until("the direction mark, written out", SHOWN, &says("report\\u{202e}gpj.exe"))?;
-    browser.until("accents beyond the third, written out", SHOWN, &says("\\u{301}\\u{301}b"))?;
-    browser.until("a name of letters that run from right to left", SHOWN, &says(&registers[2]))?;
+    browser.until("the direction mark, written out", SHOWN, &page_contains("report\\u{202e}gpj.exe"))?;
+    browser.until("accents beyond the third, written out", SHOWN, &page_contains("\\u{301}\\u{301}b"))?;
+    browser.until("a name of letters that run from right to left", SHOWN, &page_contains(&registers[2]))?;
     for (id, digits) in [(&ids[0], 8), (&ids[1], 9), (&ids[2], 64)] {
         browser.run(&format!("document.getElementById('find-id').value = '{}'", &id[..digits]))?;
         browser.run("document.querySelector('#find button').click()")?;
@@ -235,14 +242,14 @@ fn a_peer_is_kept_out_and_let_in_again_by_a_person() -> anyhow::Result<()> {
     browser.until("bob as linked", NOTICED, &format!("{row}.includes('stream')"))?;
 
     browser.run("document.querySelector('#peers-table tbody button').click()")?;
-    browser.until("how long bob takes to answer", SHOWN, &says("bob answered after"))?;
+    browser.until("how long bob takes to answer", SHOWN, &page_contains("bob answered after"))?;
     browser.until("bytes a second", NOTICED, &format!("/ B\\/s/.test({row})"))?;
     browser.run("document.querySelector('#peers-table tbody td:last-child button').click()")?;
-    let who = browser.run("return document.getElementById('ban-who').value")?;
-    ensure!(who == "spiffe://solo.test/solo/bob", "{who}");
+    let ban_target = browser.run("return document.getElementById('ban-who').value")?;
+    ensure!(ban_target == "spiffe://solo.test/solo/bob", "{ban_target}");
     browser.run(&format!("document.getElementById('ban-reason').value = {}", serde_json::json!(HOSTILE)))?;
     browser.run("document.getElementById('ban-do').click()")?;
-    browser.until("who is kept out, and why", SHOWN, &says(HOSTILE))?;
+    browser.until("who is kept out, and why", SHOWN, &page_contains(HOSTILE))?;
     browser.until("bob as banned", SHOWN, &format!("{row}.includes('banned')"))?;
     let kept = alice.cli(&["bans", "-o", "json"])?.ok()?.text();
     ensure!(kept.contains("\"by\": \"person\"") && kept.contains("onerror"), "{kept}");

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 
 /// A peer with the token files `admin.token` and `shop.token`.
 fn peer_with_applications() -> anyhow::Result<Solo> {
@@ -20,7 +20,7 @@ fn peer_with_applications() -> anyhow::Result<Solo> {
     Ok(peer)
 }
 
-fn write_and_check(peer: &Solo, applications: &str) -> anyhow::Result<Said> {
+fn write_and_check(peer: &Solo, applications: &str) -> anyhow::Result<ProgramOutput> {
     std::fs::write(peer.path().join("applications.yaml"), applications)?;
     programs::run(programs::command("sorcha-peer").args(["config", "check"]).arg(peer.config_file()))
 }

@@ -6,13 +6,13 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
 use sorcha_e2e::lab::{self, Host, Lab};
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{skip, wait};
 
 use crate::{SOON, lacks_program};
 
 /// Runs `init` in the directory through a shell. `before` precedes the program on its command line.
-fn init(directory: &Path, before: &str, advertise: &str) -> anyhow::Result<Said> {
+fn init(directory: &Path, before: &str, advertise: &str) -> anyhow::Result<ProgramOutput> {
     let script = format!(
         "{before} \"$0\" init acme --name office --no-start --config etc/sorcha/peer.yaml --state srv/state --advertise {advertise}"
     );
@@ -152,7 +152,7 @@ fn peer_on(host: &Host, arguments: &[&str]) -> Command {
     host.run(programs::command("sorcha-peer").args(arguments))
 }
 
-fn status(host: &Host, format: &str) -> Option<Said> {
+fn status(host: &Host, format: &str) -> Option<ProgramOutput> {
     programs::run(&mut peer_on(host, &["status", "-o", format])).ok()?.ok().ok()
 }
 

@@ -39,7 +39,7 @@ fn store(command: &str, peer: &Solo) -> anyhow::Result<()> {
 }
 
 #[test]
-fn what_root_writes_for_a_peer_belongs_to_the_peers_user() -> anyhow::Result<()> {
+fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Result<()> {
     if !rustix::process::geteuid().is_root() {
         skip!("machines::sudo", NEEDS_ROOT);
     }

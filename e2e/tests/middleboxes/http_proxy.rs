@@ -92,8 +92,8 @@ fn a_proxy_that_asks_for_a_password_carries_streams() -> anyhow::Result<()> {
     let (alice, bob) = behind(port)?;
     credentials(&alice, "alice", "wrong")?;
     let (_bob, _alice) = (bob.start()?, alice.start()?);
-    let said = "it refuses the configured user name and password (407)";
-    wait::until("the log says what the proxy says", SOON, || alice.log().contains(said).then_some(()))
+    let message = "it refuses the configured user name and password (407)";
+    wait::until("the log says what the proxy says", SOON, || alice.log().contains(message).then_some(()))
         .with_context(|| alice.log())?;
     // The peer picks up the new password without a restart.
     credentials(&alice, "alice", PASSWORD)?;

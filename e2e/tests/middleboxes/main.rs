@@ -86,8 +86,8 @@ fn exchange(alice: &Solo, bob: &Solo, before: u64, count: u64) -> anyhow::Result
 fn each_once(peer: &Solo, count: u64) -> anyhow::Result<()> {
     let count_text = count.to_string();
     let tail = ["tail", "--from", "earliest", "--count", &count_text, "-o", "json", "--timeout", "30s"];
-    let said = peer.cli(&tail)?.ok()?;
-    let text = String::from_utf8(said.out)?;
+    let output = peer.cli(&tail)?.ok()?;
+    let text = String::from_utf8(output.out)?;
     let lines = text.lines().map(serde_json::from_str::<Value>).collect::<Result<Vec<_>, _>>()?;
     let distinct: BTreeSet<&str> = lines.iter().filter_map(|line| line["id"].as_str()).collect();
     ensure!(distinct.len() as u64 == count, "{count} were submitted, {} came: {text}", distinct.len());

@@ -37,8 +37,8 @@ pub(crate) fn proxy(program: &str, args: &[&str], directory: &Path, port: u16) -
     wait::until("the proxy listens", Duration::from_secs(10), || {
         if let Ok(Some(status)) = proxy.0.try_wait() {
             let log = |name| std::fs::read_to_string(directory.join(name)).unwrap_or_default();
-            let said = log("proxy.log") + &log("cache.log");
-            return Some(Err(anyhow::anyhow!("{program} ended with {status}: {said}")));
+            let logs = log("proxy.log") + &log("cache.log");
+            return Some(Err(anyhow::anyhow!("{program} ended with {status}: {logs}")));
         }
         std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(|_| Ok(()))
     })??;

@@ -20,7 +20,7 @@ const TRUE_OF_THIS_MACHINE: [&str; 3] =
     ["SorchaPeerStoreSlow", "SorchaPeerDiskNearlyFull", "SorchaPeerDiskFillsUp"];
 
 #[test]
-fn dashboards_of_a_running_network_have_data_and_a_healthy_one_alarms_nobody() -> anyhow::Result<()> {
+fn a_healthy_network_fills_the_dashboards_and_fires_no_alert() -> anyhow::Result<()> {
     if !is_installed() {
         skip!(
             "dashboards_of_a_running_network_have_data",
@@ -58,13 +58,13 @@ fn dashboards_of_a_running_network_have_data_and_a_healthy_one_alarms_nobody() -
 }
 
 #[test]
-fn what_is_wrong_with_peers_is_reported() -> anyhow::Result<()> {
+fn faults_of_peers_are_reported() -> anyhow::Result<()> {
     if !is_installed() {
-        skip!("what_is_wrong_with_peers_is_reported", "no prometheus and promtool here (Debian: prometheus)");
+        skip!("faults_of_peers_are_reported", "no prometheus and promtool here (Debian: prometheus)");
     }
-    let [nobody, ..] = free_ports()?;
+    let [closed_port, ..] = free_ports()?;
     let lonely = Solo::prepare("lonely")?;
-    lonely.configure(&format!("bootstrap: {{addresses: ['127.0.0.1:{nobody}']}}\n"))?;
+    lonely.configure(&format!("bootstrap: {{addresses: ['127.0.0.1:{closed_port}']}}\n"))?;
     let full = lonely.beside("full")?;
     let stranger = lonely.beside("stranger")?;
     let targets = [&lonely, &full, &stranger].map(|solo| ("peers", solo.admin()));
@@ -91,10 +91,7 @@ fn what_is_wrong_with_peers_is_reported() -> anyhow::Result<()> {
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", "size=16m", "tmpfs"]).arg(full.state()).status();
     if !mounted.is_ok_and(|status| status.success()) {
-        skip!(
-            "what_is_wrong_with_peers_is_reported",
-            "the rest needs a full disk: mounting a tmpfs needs root"
-        );
+        skip!("faults_of_peers_are_reported", "the rest needs a full disk: mounting a tmpfs needs root");
     }
     let result = stranger.start().and_then(|_runs| full_disk(&full, &prometheus));
     Command::new("umount").arg("-l").arg(full.state()).status()?;
@@ -110,7 +107,7 @@ fn full_disk(full: &Solo, prometheus: &Prometheus) -> anyhow::Result<()> {
     prometheus.fires("SorchaPeerDiskNearlyFull", "name", "full", FIRES)?;
     let body = "x".repeat(100_000);
     wait::until("a refusal", Duration::from_secs(20), || {
-        full.submit(&body).ok().filter(|said| said.code != Some(0)).map(drop)
+        full.submit(&body).ok().filter(|output| output.code != Some(0)).map(drop)
     })?;
     for alert in ["SorchaPeerStoreRefuses", "SorchaPeerRefusesSubmissions"] {
         let again = wait::until("it refuses and that is reported", FIRES, || {

@@ -17,8 +17,8 @@ fn known() -> anyhow::Result<BTreeSet<String>> {
     let args = ["metrics", "-o", "json"];
     let mut known = BTreeSet::new();
     let bridge = programs::run(programs::command("sorcha-bridge").args(args))?;
-    for said in [programs::peer(&args)?, programs::operator(&args)?, bridge] {
-        let list = said.ok()?.json()?;
+    for output in [programs::peer(&args)?, programs::operator(&args)?, bridge] {
+        let list = output.ok()?.json()?;
         let names = list.as_array().into_iter().flatten().filter_map(|figure| figure["name"].as_str());
         known.extend(names.map(str::to_owned));
     }
@@ -99,8 +99,8 @@ fn the_runbooks_name_commands_that_exist() -> anyhow::Result<()> {
     verbs.retain(|verb| !verb.is_empty());
     ensure!(verbs.len() > 8, "only {verbs:?} were found");
     for verb in verbs {
-        let said = programs::peer(&[verb.as_slice(), &["--help"]].concat())?;
-        ensure!(said.code == Some(0), "sorcha-peer has no verb {verb:?}: {}", said.err);
+        let output = programs::peer(&[verb.as_slice(), &["--help"]].concat())?;
+        ensure!(output.code == Some(0), "sorcha-peer has no verb {verb:?}: {}", output.err);
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use crate::{read, repository, rules};
 const TESTS: &str = "e2e/fixtures/monitoring/alerts.test.yaml";
 
 #[test]
-fn every_alert_says_how_urgent_it_is_what_is_wrong_and_where_help_is() -> anyhow::Result<()> {
+fn every_alert_has_a_severity_a_description_and_a_runbook() -> anyhow::Result<()> {
     let runbooks = read("docs/runbooks.md")?;
     let sections: Vec<&str> = runbooks.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     let rules = rules()?;
@@ -20,8 +20,8 @@ fn every_alert_says_how_urgent_it_is_what_is_wrong_and_where_help_is() -> anyhow
         let severity = &rule["labels"]["severity"];
         ensure!(severity == "warning" || severity == "critical", "{name}: {severity}");
         for text in ["summary", "description"] {
-            let said = rule["annotations"][text].as_str().unwrap_or_default();
-            ensure!(said.ends_with('.'), "{name}: its {text} is no sentence: {said}");
+            let annotation = rule["annotations"][text].as_str().unwrap_or_default();
+            ensure!(annotation.ends_with('.'), "{name}: its {text} is no sentence: {annotation}");
         }
         let url = format!("docs/runbooks.md#{}", name.to_lowercase());
         ensure!(rule["annotations"]["runbook_url"] == *url, "{name}: its runbook is {url}");
@@ -60,9 +60,9 @@ fn each_alert_fires_when_it_should_and_not_otherwise() -> anyhow::Result<()> {
     }
     let (rules, tests) = (alerts_file(), repository(TESTS));
     for (verb, file) in [("check", &rules), ("test", &tests)] {
-        let said = Command::new("promtool").args([verb, "rules"]).arg(file).output()?;
-        let words = [said.stdout, said.stderr].concat();
-        ensure!(said.status.success(), "promtool {verb} rules: {}", String::from_utf8_lossy(&words));
+        let output = Command::new("promtool").args([verb, "rules"]).arg(file).output()?;
+        let printed = [output.stdout, output.stderr].concat();
+        ensure!(output.status.success(), "promtool {verb} rules: {}", String::from_utf8_lossy(&printed));
     }
     Ok(())
 }

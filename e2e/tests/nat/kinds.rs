@@ -23,10 +23,10 @@ fn lab_with_server() -> anyhow::Result<(Lab, Running, [String; 2])> {
 }
 
 fn check(name: &str, host: &Host, server: &str, expected: [&str; 3]) -> anyhow::Result<Value> {
-    let (said, took) = look(host, &[server.to_owned()])?;
-    let outside = said["outside"][0].clone();
+    let (report, took) = look(host, &[server.to_owned()])?;
+    let outside = report["outside"][0].clone();
     let found = ["kind", "mapping", "filtering"].map(|key| outside[key].as_str().unwrap_or("not known"));
-    ensure!(found == expected, "{name}: {expected:?} was expected: {said:#}");
+    ensure!(found == expected, "{name}: {expected:?} was expected: {report:#}");
     figure("nat::kinds", &format!("{name}: {} in {:.1} s", found[0], took.as_secs_f32()))?;
     Ok(outside)
 }
@@ -36,7 +36,7 @@ const ADDRESS: &str = "address-dependent";
 const ASKED: &str = "address-and-port-dependent";
 
 #[test]
-fn each_kind_of_nat_is_told_by_its_name() -> anyhow::Result<()> {
+fn each_kind_of_nat_is_detected_and_named() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&["turnserver"]) {
         skip!("nat::kinds", reason);
     }
@@ -62,10 +62,10 @@ fn each_kind_of_nat_is_told_by_its_name() -> anyhow::Result<()> {
     let carrier = lab.public.gateway(Ports::Random)?;
     let behind = carrier.lan.host()?;
     seen_at(&check("random ports", &behind, &ipv4, [ASKED, ASKED, ASKED])?, &carrier)?;
-    let said =
+    let output =
         programs::run(&mut behind.run(programs::command("sorcha-peer").args(["nat", "--stun", &ipv4])))?
             .ok()?;
-    let mut text = stable(&said.text());
+    let mut text = stable(&output.text());
     let outside = carrier.outside.ipv4.to_string();
     let inside = behind.ipv6.context("it has IPv6")?.to_string();
     let words = [

@@ -60,7 +60,7 @@ fn serve(host: &Host, manner: Manner) -> anyhow::Result<String> {
         while let Ok((length, from)) = socket.recv_from(&mut buffer) {
             let (pause, bytes) = manner(&buffer[..length], from);
             std::thread::sleep(pause);
-            let _nobody_listens = socket.send_to(&bytes, from);
+            let _unsent = socket.send_to(&bytes, from);
         }
     });
     Ok(at.to_string())
@@ -86,15 +86,15 @@ fn bad_servers_neither_mislead_nor_delay() -> anyhow::Result<()> {
         ("one that is silent", silent, "no answer within"),
     ];
     for (name, manner, why) in bad {
-        let (said, took) = look(&alice, &[vec![serve(manner)?], good.to_vec()].concat())?;
-        let outside = &said["outside"][0];
+        let (report, took) = look(&alice, &[vec![serve(manner)?], good.to_vec()].concat())?;
+        let outside = &report["outside"][0];
         ensure!(
             outside["address"] == expected.as_str() && outside["kind"] == "endpoint-independent",
-            "{name}: {said:#}"
+            "{name}: {report:#}"
         );
-        let of_it = &said["servers"][0];
+        let of_it = &report["servers"][0];
         let error = of_it["error"].as_str().unwrap_or_default();
-        ensure!(error.contains(why) && of_it["outvoted"] == error.is_empty(), "{name}: {said:#}");
+        ensure!(error.contains(why) && of_it["outvoted"] == error.is_empty(), "{name}: {report:#}");
         figure("nat::liars", &format!("{name} beside two: {:.1} s", took.as_secs_f32()))?;
     }
     Ok(())

@@ -9,7 +9,7 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::skip;
 
 #[test]
-fn without_an_address_a_peer_listens_over_whatever_its_machine_has() -> anyhow::Result<()> {
+fn without_an_address_a_peer_listens_on_every_available_ip_version() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&[]) {
         skip!("nat::listening", reason);
     }

@@ -21,12 +21,12 @@ const LOOKS_WITHIN: Duration = Duration::from_secs(3);
 /// Runs `sorcha-peer nat` on a host. Returns its JSON output and how long it took.
 fn nat(host: &Host, args: &[&str]) -> anyhow::Result<(Value, Duration)> {
     let began = Stopwatch::start();
-    let said = programs::run(
+    let output = programs::run(
         &mut host.run(programs::command("sorcha-peer").args(["nat", "-o", "json"]).args(args)),
     )?;
     let took = began.elapsed();
-    ensure!(began.elapsed_without_load() < LOOKS_WITHIN, "it took {took:?}: {}{}", said.text(), said.err);
-    Ok((said.ok()?.json()?, took))
+    ensure!(began.elapsed_without_load() < LOOKS_WITHIN, "it took {took:?}: {}{}", output.text(), output.err);
+    Ok((output.ok()?.json()?, took))
 }
 
 /// Runs `sorcha-peer nat` with these STUN servers.

@@ -40,8 +40,8 @@ fn map_by(protocol: &str, with_pcp: bool, rules: &str) -> anyhow::Result<()> {
     let args = ["nat", "--map", "7450", "--hold", "60s"];
     let mut mapping =
         alice.run(programs::command("sorcha-peer").args(args)).stdout(Stdio::piped()).spawn()?;
-    let mut said = BufReader::new(mapping.stdout.take().context("it is piped")?).lines();
-    let line = said.find(|line| line.as_ref().is_ok_and(|line| line.starts_with("port")));
+    let mut lines = BufReader::new(mapping.stdout.take().context("it is piped")?).lines();
+    let line = lines.find(|line| line.as_ref().is_ok_and(|line| line.starts_with("port")));
     let line = line.with_context(|| router.log())??;
     ensure!(line.ends_with(&format!("at {external}, by {protocol}")), "{line}\n{}", router.log());
     figure("nat::mapping", &format!("{protocol}: mapped after {:.1} s", began.elapsed().as_secs_f32()))?;

@@ -18,17 +18,18 @@ fn status(peer: &Solo) -> Option<Value> {
 }
 
 /// Waits until the peer's status satisfies `holds`, and returns it.
-fn await_status(peer: &Solo, what: &str, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
-    wait::until(what, SOON, || status(peer).filter(&holds))
+fn await_status(peer: &Solo, description: &str, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+    wait::until(description, SOON, || status(peer).filter(&holds))
         .with_context(|| format!("{:#}\n{}", status(peer).unwrap_or_default(), peer.log()))
 }
 
 /// Waits until the peer's reachability is `state`, and returns the addresses that it advertises.
 fn await_reach(peer: &Solo, state: &str) -> anyhow::Result<Value> {
     // The advertised addresses change shortly after the state does.
-    let is_told = |status: &Value| status["addresses"].as_array().is_some_and(|told| !told.is_empty());
+    let has_addresses =
+        |status: &Value| status["addresses"].as_array().is_some_and(|addresses| !addresses.is_empty());
     let found = await_status(peer, &format!("reach '{state}'"), |status| {
-        status["reach"]["state"] == state && is_told(status) == (state == "reachable")
+        status["reach"]["state"] == state && has_addresses(status) == (state == "reachable")
     })?;
     Ok(found["addresses"].clone())
 }
@@ -82,8 +83,8 @@ fn peers_behind_two_nats_exchange_through_a_public_one() -> anyhow::Result<()> {
     ensure!(await_reach(&peers[0], "reachable")? == serde_json::json!([address]));
     for peer in &peers[1..] {
         ensure!(await_reach(peer, "unreachable")? == serde_json::json!([]));
-        let said = peer.cli(&["status"])?.ok()?;
-        ensure!(said.text().contains("only by the links that it dials"), "{}", said.text());
+        let output = peer.cli(&["status"])?.ok()?;
+        ensure!(output.text().contains("only by the links that it dials"), "{}", output.text());
         let looked = |status: &Value| status["reach"]["outside"][0]["nat"] == "translated";
         await_status(peer, "the kind of NAT, as the public peer sees it", looked)?;
         await_status(peer, "all peers", |status| status["peersKnown"] == 2)?;
@@ -166,9 +167,9 @@ fn a_forwarded_port_lets_others_in() -> anyhow::Result<()> {
     let address = format!("{}:7450", public.ipv4);
     let peers = network(public, &address, vec![("alice", behind)])?;
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
-    let told = await_reach(&peers[1], "reachable")?;
-    ensure!(told == serde_json::json!([format!("{}:7450", home.outside.ipv4)]), "{told}");
-    figure("nat::forwarded", &format!("told: {told}"))
+    let addresses = await_reach(&peers[1], "reachable")?;
+    ensure!(addresses == serde_json::json!([format!("{}:7450", home.outside.ipv4)]), "{addresses}");
+    figure("nat::forwarded", &format!("told: {addresses}"))
 }
 
 #[test]
@@ -217,7 +218,7 @@ fn the_name_of_a_service_leads_to_its_peers() -> anyhow::Result<()> {
 }
 
 #[test]
-fn two_peers_that_nobody_can_dial_say_what_their_network_needs() -> anyhow::Result<()> {
+fn two_unreachable_peers_report_how_to_fix_their_network() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&[]) {
         skip!("nat::nobody", reason);
     }
@@ -228,9 +229,9 @@ fn two_peers_that_nobody_can_dial_say_what_their_network_needs() -> anyhow::Resu
     let _running = peers.iter().map(Solo::start).collect::<anyhow::Result<Vec<_>>>()?;
     let failed = |status: &Value| status["bootstrap"][0]["failures"].as_u64() > Some(0);
     await_status(&peers[1], "a failed dial", failed)?;
-    let said = peers[1].cli(&["status"])?.ok()?;
+    let output = peers[1].cli(&["status"])?.ok()?;
     for part in ["offline", "a network needs at least one peer that others can dial", &address] {
-        ensure!(said.text().contains(part), "{part} is missing:\n{}", said.text());
+        ensure!(output.text().contains(part), "{part} is missing:\n{}", output.text());
     }
     Ok(())
 }
@@ -249,8 +250,8 @@ fn a_router_that_maps_ports_lets_others_in_as_long_as_the_peer_runs() -> anyhow:
     peers[1].configure(&format!("bootstrap: {{addresses: ['{address}']}}\nnat: {{portMapping: true}}\n"))?;
     let _carol = peers[0].start()?;
     let alice = peers[1].start()?;
-    let told = await_reach(&peers[1], "reachable")?;
-    ensure!(told == serde_json::json!([format!("{outside}:7450")]), "{told}");
+    let addresses = await_reach(&peers[1], "reachable")?;
+    ensure!(addresses == serde_json::json!([format!("{outside}:7450")]), "{addresses}");
     let let_in = || home.outside.command("nft").args(["list", "ruleset"]).output();
     let mapped = |rules: &std::process::Output| String::from_utf8_lossy(&rules.stdout).contains("dnat ip to");
     ensure!(mapped(&let_in()?), "the router says that it lets others in");
@@ -264,7 +265,7 @@ fn a_router_that_maps_ports_lets_others_in_as_long_as_the_peer_runs() -> anyhow:
     ensure!(!router.log().contains("NOT_AUTHORIZED"), "{}", router.log());
     alice.stop()?;
     ensure!(!mapped(&let_in()?), "the port is still mapped after the peer stopped");
-    figure("nat::mapped", &format!("told: {told}"))
+    figure("nat::mapped", &format!("told: {addresses}"))
 }
 
 #[test]
@@ -285,10 +286,10 @@ fn a_router_lets_others_in_over_ipv6_where_the_peer_asks_for_it() -> anyhow::Res
         // The second run follows a crash that the router has not noticed.
         for run in 1..=2 {
             let _running = alice.start()?;
-            let told = || alice.log().matches("opened its IPv6 firewall").count();
-            let is_told = || (told() == run).then_some(());
+            let openings = || alice.log().matches("opened its IPv6 firewall").count();
+            let is_opened = || (openings() == run).then_some(());
             if lets_in {
-                wait::until("the router has answered", SOON, is_told).with_context(|| router.log())?;
+                wait::until("the router has answered", SOON, is_opened).with_context(|| router.log())?;
             }
             ensure!(connects()? == lets_in, "'{setting}': {}\n{}", alice.log(), router.log());
         }
@@ -297,7 +298,7 @@ fn a_router_lets_others_in_over_ipv6_where_the_peer_asks_for_it() -> anyhow::Res
 }
 
 #[test]
-fn a_machine_that_moves_tells_its_new_address() -> anyhow::Result<()> {
+fn a_machine_that_moves_advertises_its_new_address() -> anyhow::Result<()> {
     if let Some(reason) = lab::lacks(&[]) {
         skip!("nat::moved", reason);
     }
@@ -309,8 +310,8 @@ fn a_machine_that_moves_tells_its_new_address() -> anyhow::Result<()> {
     ensure!(await_reach(&peers[1], "reachable")? == serde_json::json!([format!("{before}:7450")]));
     let now = lab.public.readdress(peers[1].machine()?)?;
     let began = Instant::now();
-    let told = serde_json::json!([format!("{now}:7450")]);
-    await_status(&peers[1], "the new address is told", |status| status["addresses"] == told)?;
+    let addresses = serde_json::json!([format!("{now}:7450")]);
+    await_status(&peers[1], "the new address is told", |status| status["addresses"] == addresses)?;
     figure("nat::moved", &format!("the new address is told after {:.1?}", began.elapsed()))
 }
 

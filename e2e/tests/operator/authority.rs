@@ -19,7 +19,7 @@ use sorcha_e2e::{plain, wait};
 
 use crate::enrolment::{files, read, rotate};
 use crate::peers::{await_all_held, cli, names, network, status};
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{SOON, Space, on_newest_server};
 
 /// Timeout for a whole rotation, including three operator kills that each wait out the 15 s Lease.
@@ -180,8 +180,8 @@ fn is_let_in(space: &Space<'_>, shown: &Path, at: &str) -> anyhow::Result<bool> 
         "%{http_code}",
     ]);
     curl.arg("--cert").arg(shown.join("tls.crt")).arg("--key").arg(shown.join("tls.key")).arg(url);
-    let said = curl.output().context("curl")?;
-    Ok(said.stdout == b"200")
+    let output = curl.output().context("curl")?;
+    Ok(output.stdout == b"200")
 }
 
 /// Whether this is a measurement run. Only then do slow submissions fail the test, because concurrent tests also slow them.
@@ -205,7 +205,7 @@ fn at_rest(space: &Space<'_>, pods: &[String]) -> anyhow::Result<Load> {
 /// Prints the submission latencies. In a measurement run, fails if they grew too much.
 fn not_much_slower(before: &Load, meanwhile: &Load) -> anyhow::Result<()> {
     let (before, meanwhile) = (before.figures(), meanwhile.figures());
-    say(&format!(
+    print_figure(&format!(
         "until two others hold it, median and p99.9: {before:.1?} before, {meanwhile:.1?} meanwhile"
     ));
     let times = meanwhile.1.as_secs_f64() / before.1.as_secs_f64();
@@ -228,7 +228,7 @@ fn peers_stay_linked_while_their_root_changes() -> anyhow::Result<()> {
             rotate(space, 1)?;
             let mut operator = operator;
             for stage in ["next.crt", "previous.crt", "retired.crt"] {
-                secret_has(space, stage).with_context(|| operator.last_words())?;
+                secret_has(space, stage).with_context(|| operator.log_tail())?;
                 operator = succeed(space, operator)?;
             }
             wait::until("all peers trust the new root alone", DONE, || {
@@ -250,11 +250,11 @@ fn peers_stay_linked_while_their_root_changes() -> anyhow::Result<()> {
 
         // A peer that joins now has never trusted the root under which most transactions were signed.
         space.change("a", &json!({ "replicas": 4 }))?;
-        space.await_ready("a").with_context(|| operator.last_words())?;
+        space.await_ready("a").with_context(|| operator.log_tail())?;
         let ids = [&before, &load].map(|load| load.ids.lock().expect("not poisoned").clone()).concat();
         await_all_held(space, "a-peers-3", &ids)?;
         let quarantined: Value = cli(space, "a-peers-3", &["quarantine", "-o", "json"])?.ok()?.json()?;
-        say(&format!(
+        print_figure(&format!(
             "a root changed in {:.0} s in use, 3 operators killed: {} transactions, 0 refused, never fewer than 2 links; a newcomer \
              holds all of both roots ({quarantined})",
             took.as_secs_f32(),

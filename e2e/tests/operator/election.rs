@@ -11,7 +11,7 @@ use sorcha_e2e::operator::Operator;
 use sorcha_e2e::wait;
 use sorcha_stopwatch::Stopwatch;
 
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{SOON, Space, lines, on_newest_server};
 
 /// Maximum time for the standby to take over from a dead leader. The Lease lasts 15 s.
@@ -48,12 +48,12 @@ fn work(space: &Space<'_>, level: &str) -> anyhow::Result<()> {
 fn two(space: &Space<'_>) -> anyhow::Result<[Replica; 2]> {
     space.network("a", &json!({ "replicas": 1 }))?;
     let first = replica(space, "operator-0")?;
-    space.await_ready("a").with_context(|| first.operator.last_words())?;
+    space.await_ready("a").with_context(|| first.operator.log_tail())?;
     let second = replica(space, "operator-1")?;
     wait::until("a second operator that is ready", SOON, || {
         second.operator.ask("/readyz").filter(|(code, _)| *code == 200)
     })
-    .with_context(|| second.operator.last_words())?;
+    .with_context(|| second.operator.log_tail())?;
     space.await_rest()?;
     Ok([first, second])
 }
@@ -71,9 +71,9 @@ fn of_two_operators_one_writes_and_the_other_takes_over() -> anyhow::Result<()> 
 
         first.operator.signal(Signal::KILL);
         let killed = Stopwatch::start();
-        work(space, "warn").with_context(|| second.operator.last_words())?;
+        work(space, "warn").with_context(|| second.operator.log_tail())?;
         let took = killed.elapsed();
-        say(&format!("takeover after a kill: {:.1} s with a Lease of 15 s", took.as_secs_f32()));
+        print_figure(&format!("takeover after a kill: {:.1} s with a Lease of 15 s", took.as_secs_f32()));
         anyhow::ensure!(killed.elapsed_without_load() <= TAKEOVER_MAX, "it took {took:?}");
 
         // An operator that shuts down gracefully releases the Lease.
@@ -83,8 +83,8 @@ fn of_two_operators_one_writes_and_the_other_takes_over() -> anyhow::Result<()> 
         })?;
         second.operator.stop()?;
         let stopped = Instant::now();
-        work(space, "info").with_context(|| third.operator.last_words())?;
-        say(&format!("takeover after an orderly end: {:.1} s", stopped.elapsed().as_secs_f32()));
+        work(space, "info").with_context(|| third.operator.log_tail())?;
+        print_figure(&format!("takeover after an orderly end: {:.1} s", stopped.elapsed().as_secs_f32()));
         Ok(())
     })
 }
@@ -98,7 +98,7 @@ fn an_operator_that_was_frozen_writes_no_more() -> anyhow::Result<()> {
             leads.operator.signal(Signal::STOP);
             let frozen = Timestamp::now();
             // When the frozen leader resumes, it receives events for work that the new leader has done or is doing.
-            work(space, level).with_context(|| follows.operator.last_words())?;
+            work(space, level).with_context(|| follows.operator.log_tail())?;
             for name in ["a-trust", "a-peers"] {
                 space.world.rest.delete(&space.path("configmaps", name), &json!({}))?.ok()?;
             }
@@ -113,7 +113,7 @@ fn an_operator_that_was_frozen_writes_no_more() -> anyhow::Result<()> {
             wait::until("the woken one stands by", SOON, || {
                 leads.operator.ask("/healthz").filter(|(code, _)| *code == 200)
             })
-            .with_context(|| leads.operator.last_words())?;
+            .with_context(|| leads.operator.log_tail())?;
         }
         Ok(())
     })

@@ -20,7 +20,7 @@ use sorcha_e2e::operator::Operator;
 use sorcha_e2e::{programs, wait};
 
 use crate::peers::{await_all_held, cli, names, network, status};
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{ACCOUNT, SOON, Space, on_every_server, on_newest_server, operator_from};
 
 const INVALID: u8 = 3;
@@ -109,8 +109,8 @@ pub(crate) fn join_token(space: &Space<'_>, peer: &str, valid_for: &str) -> anyh
     let kubeconfig = space.world.server.kubeconfig();
     let mut command = programs::command("sorcha-operator");
     command.args(["join-token", "a", "--peer", peer, "--valid-for", valid_for, "--namespace", &space.name]);
-    let said = programs::run(command.arg("--kubeconfig").arg(kubeconfig))?.ok()?;
-    Ok(said.text().trim().to_owned())
+    let output = programs::run(command.arg("--kubeconfig").arg(kubeconfig))?.ok()?;
+    Ok(output.text().trim().to_owned())
 }
 
 /// Gives network `a` a CA that has been valid for a year, so that tests can backdate certificates by weeks. Call it before the operator
@@ -166,9 +166,9 @@ struct Court<'a> {
 
 impl Court<'_> {
     #[track_caller]
-    fn refuses(&mut self, what: &str, ask: &Ask, code: u8, part: &str) -> anyhow::Result<()> {
+    fn refuses(&mut self, case: &str, ask: &Ask, code: u8, part: &str) -> anyhow::Result<()> {
         let Answer { code: found, message, .. } = send(self.port, ask)?;
-        ensure!(found == code && message.contains(part), "{what}: {found} {message}");
+        ensure!(found == code && message.contains(part), "{case}: {found} {message}");
         *self.refused += 1;
         Ok(())
     }
@@ -184,17 +184,17 @@ impl Court<'_> {
 fn a_pod_gets_the_certificate_of_its_peer_and_no_other() -> anyhow::Result<()> {
     on_every_server("a_pod_gets_the_certificate_of_its_peer_and_no_other", |space| {
         let operator = space.operator()?;
-        networks(space).with_context(|| operator.last_words())?;
+        networks(space).with_context(|| operator.log_tail())?;
         let (all, by_review) = standby(space)?;
         let mut refused = 0;
         for (of, how) in [(&operator, "keys"), (&by_review, "review")] {
             let court = Court { port: of.enrolment(), refused: &mut refused };
-            by_token(space, court).with_context(|| format!("by {how}: {}", of.last_words()))?;
+            by_token(space, court).with_context(|| format!("by {how}: {}", of.log_tail()))?;
         }
         all.was_allowed()?;
         let metrics = operator.ask("/metrics").context("it answers")?.1;
         ensure!(metrics.contains(r#"sorcha_operator_enrolments_total{result="issued"}"#), "{metrics}");
-        say(&format!("{refused} wrong requests of pods refused, each for its reason"));
+        print_figure(&format!("{refused} wrong requests of pods refused, each for its reason"));
         Ok(())
     })
 }
@@ -231,7 +231,12 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     let b = space.held("pods", "b-peers-0")?;
     let of_b = token(space, "b", "sorcha-enrol", Some(&b))?;
     court.refuses("a pod of another network", &with(&of_b)?, DENIED, "StatefulSet is not this network's")?;
-    court.refuses("a pod of nobody's", &with(&of_nobody(space)?)?, DENIED, "no StatefulSet has made it")?;
+    court.refuses(
+        "a pod of nobody's",
+        &with(&token_of_unowned_pod(space)?)?,
+        DENIED,
+        "no StatefulSet has made it",
+    )?;
 
     let wrong = |request: Vec<u8>| anyhow::Ok(Ask { request, ..with(&good)? });
     let p384 = wrong(signing_request(&PKCS_ECDSA_P384_SHA384)?)?;
@@ -246,23 +251,23 @@ fn by_token(space: &Space<'_>, mut court: Court<'_>) -> anyhow::Result<()> {
     space.world.rest.delete(&space.path("pods", "a-peers-0"), &json!({}))?.ok()?;
     space.await_held("pods", "a-peers-0", |held| held["metadata"]["uid"] != pod["metadata"]["uid"])?;
     let Answer { code, message, .. } = send(court.port, &with(&good)?)?;
-    let says = ["no longer exists", "the token is refused"].iter().any(|part| message.contains(part));
-    ensure!(code == UNAUTHENTICATED && says, "a pod that is gone: {code} {message}");
+    let has_reason = ["no longer exists", "the token is refused"].iter().any(|part| message.contains(part));
+    ensure!(code == UNAUTHENTICATED && has_reason, "a pod that is gone: {code} {message}");
     *court.refused += 1;
 
     // Requests are rate-limited per source address.
     let many = with("a.b")?;
-    let told = wait::until("a request is throttled", SOON, || {
+    let refusal = wait::until("a request is throttled", SOON, || {
         let answer = send_from("127.254.0.1", court.port, &many).ok()?;
         (answer.code == EXHAUSTED).then_some(answer.message)
     })?;
-    ensure!(told.contains("127.254.0.1 asks too often"), "{told}");
+    ensure!(refusal.contains("127.254.0.1 asks too often"), "{refusal}");
     let fresh = space.held("pods", "a-peers-0")?;
     court.grants(&with(&token(space, "a", "sorcha-enrol", Some(&fresh))?)?).context("others are served")
 }
 
 /// The token of a hand-made pod that uses the peers' service account but has no StatefulSet.
-fn of_nobody(space: &Space<'_>) -> anyhow::Result<String> {
+fn token_of_unowned_pod(space: &Space<'_>) -> anyhow::Result<String> {
     if space.get("pods", "a-peers-9")?.is_none() {
         let mut pod = space.held("pods", "a-peers-1")?;
         pod["metadata"] = json!({ "name": "a-peers-9" });
@@ -280,7 +285,7 @@ fn of_nobody(space: &Space<'_>) -> anyhow::Result<String> {
 fn a_join_token_lets_one_peer_in_once() -> anyhow::Result<()> {
     on_newest_server("a_join_token_lets_one_peer_in_once", |space| {
         let operator = space.operator()?;
-        networks(space).with_context(|| operator.last_words())?;
+        networks(space).with_context(|| operator.log_tail())?;
         let mut refused = 0;
         let mut court = Court { port: operator.enrolment(), refused: &mut refused };
         let with = |token: &str| ask(space, "laptop-1", Proof::Join(token.to_owned()));
@@ -310,8 +315,8 @@ fn a_join_token_lets_one_peer_in_once() -> anyhow::Result<()> {
         for (network, peer, part) in [("a", "a-peers-7", "choose another"), ("c", "laptop-1", "no network")] {
             let mut command = programs::command("sorcha-operator");
             command.args(["join-token", network, "--peer", peer, "--namespace", &space.name]);
-            let said = programs::run(command.arg("--kubeconfig").arg(&kubeconfig))?;
-            ensure!(said.code == Some(2) && said.err.contains(part), "{said:?}");
+            let output = programs::run(command.arg("--kubeconfig").arg(&kubeconfig))?;
+            ensure!(output.code == Some(2) && output.err.contains(part), "{output:?}");
         }
         // Of several concurrent requests with one token, only one succeeds.
         let token = join_token(space, "laptop-5", "1h")?;
@@ -334,7 +339,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
     on_newest_server("a_certificate_renews_itself_for_a_while_after_its_end", |space| {
         bring_authority(space)?;
         let operator = space.operator()?;
-        networks(space).with_context(|| operator.last_words())?;
+        networks(space).with_context(|| operator.log_tail())?;
         let mut refused = 0;
         let mut court = Court { port: operator.enrolment(), refused: &mut refused };
         let old = authority(space, "old")?;
@@ -404,7 +409,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
             DENIED,
             "former root",
         )?;
-        say(&format!("{refused} wrong renewals refused, each for its reason"));
+        print_figure(&format!("{refused} wrong renewals refused, each for its reason"));
         Ok(())
     })
 }
@@ -413,7 +418,7 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
 pub(crate) fn enrolled(space: &Space<'_>) -> anyhow::Result<Operator> {
     let operator = space.operator()?;
     let before = json!({ "tls": { "delivery": "secret" } });
-    network(space, 3, &before).with_context(|| operator.last_words())?;
+    network(space, 3, &before).with_context(|| operator.log_tail())?;
     space.change("a", &json!({ "tls": { "delivery": "enrol" } }))?;
     // In the order of the rollout, so that each step has its own timeout.
     for pod in names(3).into_iter().rev() {
@@ -423,7 +428,7 @@ pub(crate) fn enrolled(space: &Space<'_>) -> anyhow::Result<Operator> {
     let ready =
         space.await_ready("a").and_then(|()| space.await_condition("a", "CertificatesReady", "True", None));
     ready.with_context(|| {
-        format!("{}\n{}", operator.last_words(), read(&files(space, "a-peers-2").join("peer.log")))
+        format!("{}\n{}", operator.log_tail(), read(&files(space, "a-peers-2").join("peer.log")))
     })?;
     Ok(operator)
 }
@@ -467,7 +472,7 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
             wait::until(&format!("Secret a-ca has {key}"), SOON * 2, || {
                 space.get("secrets", "a-ca").ok()??["data"][key].is_string().then_some(())
             })
-            .with_context(|| operator.last_words())
+            .with_context(|| operator.log_tail())
         };
         stage("previous.crt")?;
         stage("retired.crt")?;
@@ -481,7 +486,7 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
             pods.iter().all(is_through).then_some(())
         })?;
         ensure!(read(&files(space, "a-peers-0").join("state/tls/tls.crt")) != before);
-        say(&format!(
+        print_figure(&format!(
             "a root changed in {:.0} s among peers with keys of their own",
             began.elapsed().as_secs_f32()
         ));
@@ -499,7 +504,7 @@ fn peers_make_their_own_keys_and_follow_another_root() -> anyhow::Result<()> {
 
         // Switch back to keys in a Secret.
         space.change("a", &json!({ "tls": { "delivery": "secret" } }))?;
-        space.await_ready("a").with_context(|| operator.last_words())?;
+        space.await_ready("a").with_context(|| operator.log_tail())?;
         await_all_held(space, "a-peers-2", &[id])
     })
 }

@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use serde_json::json;
 use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 
-use crate::quiet::say;
-use crate::space::{Space, on_newest_server, operator_from, told};
+use crate::quiet::print_figure;
+use crate::space::{Space, condition_message, on_newest_server, operator_from};
 
 /// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice) or for creating a network,
 /// but not for a hot loop.
@@ -61,9 +61,9 @@ fn a_network_comes_up_through_every_fault() -> anyhow::Result<()> {
             // Wait twice: the operator backs off after each failure, and with a fifth of requests failing, a long run of failures is
             // possible.
             let ready = space.await_ready(name).or_else(|_| space.await_ready(name));
-            ready.with_context(|| format!("through {name}\n{}", operator.last_words()))?;
+            ready.with_context(|| format!("through {name}\n{}", operator.log_tail()))?;
             let (total, peak) = proxy.counts().since(second);
-            say(&format!(
+            print_figure(&format!(
                 "{name}: ready after {:.1} s, {total} requests, {peak} in the busiest second",
                 begin.elapsed().as_secs_f32()
             ));
@@ -115,7 +115,7 @@ fn a_network_is_not_ready_while_its_new_template_cannot_be_written() -> anyhow::
         space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
         let held =
             space.await_held("sorchapeernetworks", "a", |held| held["status"]["observedGeneration"] == 2)?;
-        anyhow::ensure!(told(&held, "Ready", "False", None).is_some(), "{}", held["status"]);
+        anyhow::ensure!(condition_message(&held, "Ready", "False", None).is_some(), "{}", held["status"]);
         drop(operator);
         Ok(())
     })
@@ -135,26 +135,29 @@ fn an_outage_is_made_good_afterwards() -> anyhow::Result<()> {
             proxy.outage(Some(kind));
             meanwhile(space)?;
             std::thread::sleep(outage());
-            anyhow::ensure!(operator.ended().is_none(), "it ended: {}", operator.last_words());
+            anyhow::ensure!(operator.ended().is_none(), "it ended: {}", operator.log_tail());
             let (total, peak) = proxy.counts().since(second);
             let mean = f64::from(total) / outage().as_secs_f64();
-            say(&format!(
+            print_figure(&format!(
                 "{kind:?} for {:?}: {total} requests, {mean:.1} a second, {peak} in the busiest",
                 outage()
             ));
             anyhow::ensure!(mean <= OUTAGE_MEAN_MAX, "{mean:.1} requests a second while nothing is answered");
             let ended = Instant::now();
             proxy.outage(None);
-            space.await_held("networkpolicies", "a", |_| true).with_context(|| operator.last_words())?;
+            space.await_held("networkpolicies", "a", |_| true).with_context(|| operator.log_tail())?;
             space.await_held("configmaps", "a-trust", |held| {
                 held["data"]["ca.crt"].as_str().is_some_and(|text| text.contains("BEGIN"))
             })?;
-            say(&format!("{kind:?}: made good {:.1} s after its end", ended.elapsed().as_secs_f32()));
+            print_figure(&format!(
+                "{kind:?}: made good {:.1} s after its end",
+                ended.elapsed().as_secs_f32()
+            ));
             let since = Timestamp::now();
             space.await_rest()?;
             space.stays_quiet(Duration::from_secs(3))?;
             let requests = space.world.audit.since(&space.user(), since).len();
-            say(&format!("{kind:?}: {requests} requests until it rested"));
+            print_figure(&format!("{kind:?}: {requests} requests until it rested"));
         }
         drop(operator);
         Ok(())

@@ -31,14 +31,14 @@ fn every_request_of_an_account_is_known() -> anyhow::Result<()> {
             let asked = space.world.audit.since(&space.user(), began);
             (asked.len() >= 3).then_some(asked)
         })?;
-        let told: Vec<_> = asked
+        let logged: Vec<_> = asked
             .iter()
             .map(|request| (request.verb.as_str(), request.resource.as_str(), request.code))
             .collect();
         let wanted =
             [("create", "configmaps", 403), ("create", "configmaps", 201), ("get", "configmaps", 200)];
-        anyhow::ensure!(told == wanted, "{told:?}");
-        anyhow::ensure!(space.world.audit.writes(&space.user(), began).len() == 2, "{told:?}");
+        anyhow::ensure!(logged == wanted, "{logged:?}");
+        anyhow::ensure!(space.world.audit.writes(&space.user(), began).len() == 2, "{logged:?}");
         anyhow::ensure!(asked[1..].iter().all(|request| request.namespace == space.name), "{asked:?}");
         Ok(())
     })
@@ -99,8 +99,8 @@ fn pods_of_a_stateful_set_become_ready_and_end() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_proxy_does_what_networks_do() -> anyhow::Result<()> {
-    on_newest_server("a_proxy_does_what_networks_do", |space| {
+fn the_proxy_injects_network_faults() -> anyhow::Result<()> {
+    on_newest_server("the_proxy_injects_network_faults", |space| {
         let proxy = space.proxy()?;
         let client = space.as_operator(&proxy.url())?;
         let (all, one) = (space.path("configmaps", ""), space.path("configmaps", "a"));

@@ -9,7 +9,7 @@ use sorcha_e2e::apiserver::built;
 use sorcha_e2e::{programs, wait};
 
 use crate::peers::{names, status};
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{SOON, Space, on_newest_server};
 
 /// Manifests of a company's CA. It has an RSA key, whose signatures peers cannot verify themselves.
@@ -92,7 +92,7 @@ fn peers_trust_an_authority_that_an_issuer_has_signed() -> anyhow::Result<()> {
         let issuer = json!({ "issuer": { "name": "company" } });
         space.network("a", &json!({ "replicas": 3, "image": "sorcha-peer:1", "tls": issuer }))?;
         let awaited = || space.await_condition("a", "CertificatesReady", "False", Some("AuthorityAwaited"));
-        let none = awaited().with_context(|| operator.last_words())?;
+        let none = awaited().with_context(|| operator.log_tail())?;
         ensure!(none.contains("install cert-manager"), "{none}");
 
         let _cert_manager = CertManager::start(space, &program)?;
@@ -104,7 +104,7 @@ fn peers_trust_an_authority_that_an_issuer_has_signed() -> anyhow::Result<()> {
         .with_context(|| awaited().unwrap_or_else(|error| error.to_string()))?;
 
         space.world.server.kubectl_with(&["apply", "-n", &space.name], COMPANY)?.ok()?;
-        space.await_ready("a").with_context(|| operator.last_words())?;
+        space.await_ready("a").with_context(|| operator.log_tail())?;
         await_linked(space)?;
         let first = signed_by_company(space)?;
 
@@ -114,12 +114,14 @@ fn peers_trust_an_authority_that_an_issuer_has_signed() -> anyhow::Result<()> {
             let held = space.get("secrets", "a-ca").ok()??;
             held["data"]["retired.crt"].is_string().then_some(())
         })
-        .with_context(|| operator.last_words())?;
+        .with_context(|| operator.log_tail())?;
         let second = signed_by_company(space)?;
         ensure!(first != second, "it is another root");
         space.await_condition("a", "Progressing", "False", Some("Settled"))?;
         await_linked(space)?;
-        say("three peers linked under a root that a company's RSA authority has signed, and under the next");
+        print_figure(
+            "three peers linked under a root that a company's RSA authority has signed, and under the next",
+        );
         Ok(())
     })
 }

@@ -33,7 +33,7 @@ fn tools_that_prune_leave_authority_and_volumes_alone() -> anyhow::Result<()> {
     on_every_server("tools_that_prune_leave_authority_and_volumes_alone", |space| {
         space.network("a", &json!({ "replicas": 3 }))?;
         let operator = space.operator()?;
-        space.await_ready("a").with_context(|| operator.last_words())?;
+        space.await_ready("a").with_context(|| operator.log_tail())?;
         let nothing = || pruned_by_argo_cd(space, "a").ok()?.is_empty().then_some(());
         wait::until("everything without an owner is marked", SOON, nothing)?;
         // Remove the annotations, as in objects created by an earlier version.
@@ -54,11 +54,11 @@ fn tools_that_prune_leave_authority_and_volumes_alone() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_authority_goes_with_the_network_only_while_the_manifest_says_so() -> anyhow::Result<()> {
-    on_every_server("the_authority_goes_with_the_network_only_while_the_manifest_says_so", |space| {
+fn the_authority_is_deleted_with_the_network_only_while_configured() -> anyhow::Result<()> {
+    on_every_server("the_authority_is_deleted_with_the_network_only_while_configured", |space| {
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = space.operator()?;
-        space.await_ready("a").with_context(|| operator.last_words())?;
+        space.await_ready("a").with_context(|| operator.log_tail())?;
         let owners = |held: &Value| held["metadata"]["ownerReferences"].as_array().map_or(0, Vec::len);
         let retain = |retain: bool| space.change("a", &json!({ "tls": { "retainAuthority": retain } }));
         retain(false)?;
@@ -94,9 +94,9 @@ fn a_manifest_that_cannot_be_read_stops_its_own_network_alone() -> anyhow::Resul
     // One network exists before the operator starts, and another is created while it watches.
     space.network("a", &json!({ "replicas": 1 }))?;
     let operator = space.operator()?;
-    space.await_ready("a").with_context(|| operator.last_words())?;
-    let told = space.await_condition("later", "Degraded", "True", Some("InvalidManifest"))?;
-    ensure!(told.contains("spec.links.compression") && told.contains("zstd"), "{told}");
+    space.await_ready("a").with_context(|| operator.log_tail())?;
+    let message = space.await_condition("later", "Degraded", "True", Some("InvalidManifest"))?;
+    ensure!(message.contains("spec.links.compression") && message.contains("zstd"), "{message}");
     space.network("b", &json!({ "replicas": 1 }))?;
     space.await_ready("b")?;
     space.change("later", &json!({ "links": { "compression": "none" } }))?;

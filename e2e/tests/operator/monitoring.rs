@@ -20,12 +20,12 @@ fn is_clean(whose: &str, metrics: &str) -> anyhow::Result<()> {
         .stderr(Stdio::piped())
         .spawn()?;
     std::io::Write::write_all(&mut promtool.stdin.take().context("it is piped")?, metrics.as_bytes())?;
-    let said = promtool.wait_with_output()?;
-    let words = [said.stdout, said.stderr].concat();
+    let output = promtool.wait_with_output()?;
+    let printed = [output.stdout, output.stderr].concat();
     anyhow::ensure!(
-        said.status.success() && words.is_empty(),
+        output.status.success() && printed.is_empty(),
         "promtool on the metrics of {whose}: {}",
-        String::from_utf8_lossy(&words)
+        String::from_utf8_lossy(&printed)
     );
     Ok(())
 }

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use sorcha_e2e::{helm, programs, rest, wait};
 
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{SOON, Space, condition, create_namespace, lines, on_every_server};
 
 /// Every object of the single-pool network `a` that the operator restores, each with a patch that breaks it. The CA Secret is excluded: it
@@ -109,8 +109,8 @@ fn every_example_yields_its_objects() -> anyhow::Result<()> {
                 }
                 let name = network["metadata"]["name"].as_str().context("an example has a name")?.to_owned();
                 space.world.rest.create(&space.path("sorchapeernetworks", ""), &network)?.ok()?;
-                let said = programs::operator(&["render", "-f", &file.to_string_lossy()])?.ok()?;
-                networks.push((name, network, helm::documents(&said.text())?));
+                let output = programs::operator(&["render", "-f", &file.to_string_lossy()])?.ok()?;
+                networks.push((name, network, helm::documents(&output.text())?));
             }
         }
         anyhow::ensure!(networks.len() >= 6, "{} examples", networks.len());
@@ -161,7 +161,7 @@ fn every_example_yields_its_objects() -> anyhow::Result<()> {
                         .all(|ordinal| held["data"][format!("{name}-{pool}-{ordinal}.crt")].is_string())
                 })?;
             }
-            say(&format!(
+            print_figure(&format!(
                 "{name}: {} objects, as render prints them, and the Secrets with keys",
                 objects.len()
             ));
@@ -172,8 +172,8 @@ fn every_example_yields_its_objects() -> anyhow::Result<()> {
 }
 
 #[test]
-fn what_is_deleted_or_edited_by_hand_is_put_back() -> anyhow::Result<()> {
-    on_every_server("what_is_deleted_or_edited_by_hand_is_put_back", |space| {
+fn deleted_or_edited_objects_are_restored() -> anyhow::Result<()> {
+    on_every_server("deleted_or_edited_objects_are_restored", |space| {
         let rest = &space.world.rest;
         space.network("a", &spec(2))?;
         let operator = space.operator()?;
@@ -208,7 +208,7 @@ fn what_is_deleted_or_edited_by_hand_is_put_back() -> anyhow::Result<()> {
                 await_meant(space, resource, name, &wanted, "its deletion")?;
             }
         }
-        say(&format!(
+        print_figure(&format!(
             "{} objects of {} kinds put back after an edit, loss of labels, loss of owner, deletion: {:.1} s in all",
             owned().len(),
             owned().iter().map(|(resource, ..)| resource).collect::<BTreeSet<_>>().len(),
@@ -279,8 +279,8 @@ fn foreign_objects_in_the_way_are_reported_and_left_alone() -> anyhow::Result<()
         let operator = space.operator()?;
         for (network, object) in [("a", "a-peers"), ("b", "b")] {
             space.network(network, &json!({ "replicas": 1 }))?;
-            let told = space.await_condition(network, "Degraded", "True", None)?;
-            anyhow::ensure!(told.contains(object), "{network}: {told}");
+            let message = space.await_condition(network, "Degraded", "True", None)?;
+            anyhow::ensure!(message.contains(object), "{network}: {message}");
         }
         anyhow::ensure!(space.held("configmaps", "a-peers")?["data"]["peer.yaml"] == "somebody else's");
         anyhow::ensure!(space.held("services", "b")?["spec"]["ports"][0]["port"] == 80);
@@ -390,7 +390,7 @@ fn equal_names_in_two_namespaces_do_not_touch() -> anyhow::Result<()> {
             );
         }
         space.await_ready("a")?;
-        say("two networks of one name: 0 writes to the one while the other was changed and deleted");
+        print_figure("two networks of one name: 0 writes to the one while the other was changed and deleted");
         drop(operator);
         Ok(())
     })

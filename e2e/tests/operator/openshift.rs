@@ -41,13 +41,13 @@ fn pods_leave_user_and_group_ids_to_openshift() -> anyhow::Result<()> {
     let world = World::start(assets.last().context("there are assets")?)?;
     world.rest.create(&path("customresourcedefinitions", "", ""), &constraints())?.ok()?;
     wait::until("the group is served", SOON, || {
-        let said = world.server.kubectl(&["get", "securitycontextconstraints"]).ok()?;
-        (said.code == Some(0)).then_some(())
+        let output = world.server.kubectl(&["get", "securitycontextconstraints"]).ok()?;
+        (output.code == Some(0)).then_some(())
     })?;
     let space = Space::create(&world, "openshift")?;
     space.network("a", &json!({ "replicas": 1 }))?;
     let operator = space.operator()?;
-    space.await_ready("a").with_context(|| operator.last_words())?;
+    space.await_ready("a").with_context(|| operator.log_tail())?;
     let context =
         space.held("statefulsets", "a-peers")?["spec"]["template"]["spec"]["securityContext"].clone();
     let named = ["runAsUser", "runAsGroup", "fsGroup"].into_iter().find(|id| !context[*id].is_null());

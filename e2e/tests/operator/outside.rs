@@ -9,7 +9,7 @@ use sorcha_e2e::node::address_of;
 use sorcha_e2e::{plain, programs, wait};
 
 use crate::enrolment::{authority, bring_authority, ended, enrolled, files, join_token, read, rotate};
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{SOON, Space, on_newest_server};
 
 /// A peer on a machine of its own.
@@ -100,16 +100,16 @@ fn peers_from_outside_join_and_come_back_after_weeks() -> anyhow::Result<()> {
             rotate(space, number)?;
             space.await_held("secrets", "a-ca", |held| {
                 let annotations = &held["metadata"]["annotations"];
-                let is_heard = annotations["sorcha.org/rotated-for"] == json!(number.to_string());
-                is_heard
+                let is_rotated = annotations["sorcha.org/rotated-for"] == json!(number.to_string());
+                is_rotated
                     && held["data"]["retired.crt"].is_string()
                     && held["data"]["previous.crt"].is_null()
                     && held["data"]["next.crt"].is_null()
             })?;
             let began = Instant::now();
             laptop.start()?;
-            laptop.await_linked(3).with_context(|| format!("{days_ago} days: {}", operator.last_words()))?;
-            say(&format!(
+            laptop.await_linked(3).with_context(|| format!("{days_ago} days: {}", operator.log_tail()))?;
+            print_figure(&format!(
                 "away for {days_ago} days and {number} roots: linked after {:.1} s",
                 began.elapsed().as_secs_f32()
             ));

@@ -12,10 +12,10 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use sorcha_e2e::network::kill;
 use sorcha_e2e::node::{ALWAYS_READY, address_of};
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{plain, wait};
 
-use crate::quiet::{idle, is_bounded, say};
+use crate::quiet::{idle, is_bounded, print_figure};
 use crate::space::{SOON, Space, condition, on_newest_server};
 
 /// Timeout for a rollout, which takes several steps.
@@ -30,15 +30,15 @@ pub(crate) fn names(count: u32) -> Vec<String> {
 }
 
 /// Runs `sorcha-peer ARGS` against the peer of a pod.
-pub(crate) fn cli(space: &Space<'_>, pod: &str, args: &[&str]) -> anyhow::Result<Said> {
+pub(crate) fn cli(space: &Space<'_>, pod: &str, args: &[&str]) -> anyhow::Result<ProgramOutput> {
     let api = format!("{}:7451", address_of(&space.name, pod));
     programs::run(programs::command("sorcha-peer").args(["--api", &api]).args(args))
 }
 
 /// Submits a text and returns the id of the acknowledged transaction.
 fn submit(space: &Space<'_>, pod: &str, text: &str) -> anyhow::Result<String> {
-    let said = cli(space, pod, &["submit", "--text", text, "-o", "json", "--timeout", "2s"])?.ok()?;
-    Ok(said.json()?["id"].as_str().context("submit prints an id")?.to_owned())
+    let output = cli(space, pod, &["submit", "--text", text, "-o", "json", "--timeout", "2s"])?.ok()?;
+    Ok(output.json()?["id"].as_str().context("submit prints an id")?.to_owned())
 }
 
 /// Waits until a peer holds all of these transactions.
@@ -46,8 +46,8 @@ pub(crate) fn await_all_held(space: &Space<'_>, pod: &str, ids: &[String]) -> an
     let held = || -> anyhow::Result<BTreeSet<String>> {
         let count = status(space, pod).context("it answers")?["transactions"].to_string();
         let tail = ["tail", "--from", "earliest", "--count", &count, "-o", "json", "--timeout", "60s"];
-        let said = cli(space, pod, &tail)?.ok()?;
-        let lines = said.text();
+        let output = cli(space, pod, &tail)?.ok()?;
+        let lines = output.text();
         let ids = lines.lines().map(|line| anyhow::Ok(serde_json::from_str::<Value>(line)?["id"].clone()));
         ids.map(|id| Ok(id?.as_str().unwrap_or_default().to_owned())).collect()
     };
@@ -85,12 +85,12 @@ impl Drop for Frozen {
     }
 }
 
-/// Waits until the message of `Degraded` contains all of `words`, and returns it.
-fn await_told(space: &Space<'_>, words: &[&str]) -> anyhow::Result<String> {
+/// Waits until the message of `Degraded` contains all of `expected`, and returns it.
+fn await_degraded_message(space: &Space<'_>, expected: &[&str]) -> anyhow::Result<String> {
     let message = |held: &Value| condition(held, "Degraded").map_or(Value::Null, |it| it["message"].clone());
     let held = space.await_held("sorchapeernetworks", "a", |held| {
         let message = message(held).as_str().unwrap_or_default().to_owned();
-        words.iter().all(|word| message.contains(word))
+        expected.iter().all(|part| message.contains(part))
     })?;
     Ok(message(&held).as_str().unwrap_or_default().to_owned())
 }
@@ -157,8 +157,8 @@ fn in_use(
                         break;
                     }
                     if let Ok(id) = submit(space, pod, &format!("{pod} {number}")) {
-                        let told = (Instant::now(), pod.clone(), id);
-                        used.acknowledged.lock().expect("no user panics").push(told);
+                        let acknowledgement = (Instant::now(), pod.clone(), id);
+                        used.acknowledged.lock().expect("no user panics").push(acknowledgement);
                     }
                     std::thread::sleep(SAMPLE);
                 }
@@ -222,12 +222,13 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         let used = in_use(space, &pods, |_| {
             space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
             // Each step has its own timeout: on a busy machine one takes 40 s.
-            let is_ready = |held: &Value| crate::space::told(held, "Ready", "True", None).is_some();
+            let is_ready =
+                |held: &Value| crate::space::condition_message(held, "Ready", "True", None).is_some();
             for last in (0..pods.len()).rev() {
                 let has_reached =
                     |held: &Value| is_ready(held) || all_run(space, &pods[last..], "sorcha-peer:2");
                 let held = space.await_held("sorchapeernetworks", "a", has_reached);
-                if is_ready(&held.with_context(|| operator.last_words())?) {
+                if is_ready(&held.with_context(|| operator.log_tail())?) {
                     break;
                 }
             }
@@ -236,12 +237,12 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
                 all_run(space, &pods, "sorcha-peer:2"),
                 "ready before all pods run the new image"
             );
-            space.await_ready("a").with_context(|| operator.last_words())
+            space.await_ready("a").with_context(|| operator.log_tail())
         })?;
         let took = began.elapsed();
         let order = deleted(space, since);
-        let told: Vec<&str> = order.iter().map(|(_, pod)| pod.as_str()).collect();
-        anyhow::ensure!(told == ["a-peers-2", "a-peers-1", "a-peers-0"], "deleted: {told:?}");
+        let deleted_pods: Vec<&str> = order.iter().map(|(_, pod)| pod.as_str()).collect();
+        anyhow::ensure!(deleted_pods == ["a-peers-2", "a-peers-1", "a-peers-0"], "deleted: {deleted_pods:?}");
         for (when, pod) in &order {
             // These samples cover the status on which the operator based its decision, and none is later than the deletion.
             let samples = used.before(*when)?;
@@ -254,7 +255,7 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
         }
         let handed_over =
             operator.log().matches("it has handed over the transactions that only it held").count();
-        say(&format!(
+        print_figure(&format!(
             "3 peers replaced in {:.1} s in use: {} acknowledged, 0 lost, longest gap {:.2} s, {handed_over} drained \
              first",
             took.as_secs_f32(),
@@ -272,10 +273,10 @@ fn peers_at_rest_cost_no_write() -> anyhow::Result<()> {
         network(space, 3, &json!({}))?;
         space.await_rest()?;
         let since = Timestamp::now();
-        space.stays_quiet(idle()).with_context(|| operator.last_words())?;
+        space.stays_quiet(idle()).with_context(|| operator.log_tail())?;
         let asked = space.world.audit.since(&space.user(), since);
         let reads = asked.iter().filter(|request| request.resource != "leases").count();
-        say(&format!("3 real peers at rest for {:?}: 0 writes, {reads} reads", idle()));
+        print_figure(&format!("3 real peers at rest for {:?}: 0 writes, {reads} reads", idle()));
         Ok(())
     })
 }
@@ -293,16 +294,19 @@ fn peers_that_do_not_answer_stop_a_rollout() -> anyhow::Result<()> {
         let frozen = Frozen::new(space, "a-peers-0")?;
         let since = Timestamp::now();
         space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
-        let told = await_told(space, &["The rollout has stopped after 0 of 3", "a-peers-0 does not answer"])
-            .with_context(|| operator.last_words())?;
-        say(&format!("a frozen peer: {told}"));
+        let message = await_degraded_message(
+            space,
+            &["The rollout has stopped after 0 of 3", "a-peers-0 does not answer"],
+        )
+        .with_context(|| operator.log_tail())?;
+        print_figure(&format!("a frozen peer: {message}"));
         is_bounded(space, "while a rollout stands still")?;
         let gone = deleted(space, since);
         anyhow::ensure!(gone.is_empty(), "replaced nevertheless: {gone:?}");
         drop(frozen);
-        await_image(space, &names(3), "sorcha-peer:2").with_context(|| operator.last_words())?;
-        let told: Vec<String> = deleted(space, since).into_iter().map(|(_, pod)| pod).collect();
-        anyhow::ensure!(told.len() == 3, "once it answers the rollout goes on: {told:?}");
+        await_image(space, &names(3), "sorcha-peer:2").with_context(|| operator.log_tail())?;
+        let deleted_pods: Vec<String> = deleted(space, since).into_iter().map(|(_, pod)| pod).collect();
+        anyhow::ensure!(deleted_pods.len() == 3, "once it answers the rollout goes on: {deleted_pods:?}");
         Ok(())
     })
 }
@@ -317,9 +321,9 @@ fn peers_that_do_not_start_stop_a_rollout() -> anyhow::Result<()> {
         let used = in_use(space, &names(2), |_| {
             space.change("a", &json!({ "image": "sorcha-peer:broken" }))?;
             // The message quotes the peer's own error.
-            let words = ["The rollout has stopped after 1 of 3", "a-peers-2 does not run", "log level"];
-            let told = await_told(space, &words).with_context(|| operator.last_words())?;
-            say(&format!("a peer that does not start: {told}"));
+            let expected = ["The rollout has stopped after 1 of 3", "a-peers-2 does not run", "log level"];
+            let message = await_degraded_message(space, &expected).with_context(|| operator.log_tail())?;
+            print_figure(&format!("a peer that does not start: {message}"));
             is_bounded(space, "while a peer crashes").map(drop)
         })?;
         for (ordinal, before) in stay.iter().enumerate() {
@@ -329,17 +333,17 @@ fn peers_that_do_not_start_stop_a_rollout() -> anyhow::Result<()> {
                 "the others are left as they are"
             );
         }
-        say(&format!(
+        print_figure(&format!(
             "meanwhile {} acknowledged, longest gap {:.2} s",
             used.ids(None).len(),
             used.longest_gap().as_secs_f32()
         ));
         space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
-        await_image(space, &names(3), "sorcha-peer:2").with_context(|| operator.last_words())?;
+        await_image(space, &names(3), "sorcha-peer:2").with_context(|| operator.log_tail())?;
         await_all_held(space, "a-peers-2", &used.ids(None))?;
-        let mut told: Vec<String> = deleted(space, since).into_iter().map(|(_, pod)| pod).collect();
-        told.dedup();
-        anyhow::ensure!(told == ["a-peers-2", "a-peers-1", "a-peers-0"], "{told:?}");
+        let mut deleted_pods: Vec<String> = deleted(space, since).into_iter().map(|(_, pod)| pod).collect();
+        deleted_pods.dedup();
+        anyhow::ensure!(deleted_pods == ["a-peers-2", "a-peers-1", "a-peers-0"], "{deleted_pods:?}");
         Ok(())
     })
 }
@@ -358,7 +362,7 @@ fn peers_hand_over_before_they_leave() -> anyhow::Result<()> {
                 let gone = |pod: &str| matches!(space.get("pods", pod), Ok(None));
                 (gone("a-peers-2") && gone("a-peers-3")).then_some(())
             })
-            .with_context(|| operator.last_words())?;
+            .with_context(|| operator.log_tail())?;
             space.await_ready("a")
         })?;
         let took = began.elapsed();
@@ -389,7 +393,7 @@ fn peers_hand_over_before_they_leave() -> anyhow::Result<()> {
         for pod in &pods[..2] {
             await_all_held(space, pod, &all)?;
         }
-        say(&format!(
+        print_figure(&format!(
             "4 to 2 peers in {:.1} s in use: {} acknowledged, {} of them by those that left, 0 lost, longest gap {:.2} s",
             took.as_secs_f32(),
             all.len(),
@@ -408,9 +412,9 @@ fn peers_that_cannot_hand_over_stay() -> anyhow::Result<()> {
         let frozen = Frozen::new(space, "a-peers-0")?;
         let alone = submit(space, "a-peers-1", "nobody else holds this")?;
         space.change("a", &json!({ "replicas": 1 }))?;
-        let told =
-            await_told(space, &["cannot leave yet", "a-peers-1"]).with_context(|| operator.last_words())?;
-        say(&format!("a peer that cannot leave yet: {told}"));
+        let message = await_degraded_message(space, &["cannot leave yet", "a-peers-1"])
+            .with_context(|| operator.log_tail())?;
+        print_figure(&format!("a peer that cannot leave yet: {message}"));
         is_bounded(space, "while a peer cannot leave yet")?;
         anyhow::ensure!(
             space.held("statefulsets", "a-peers")?["spec"]["replicas"] == 2,
@@ -419,10 +423,10 @@ fn peers_that_cannot_hand_over_stay() -> anyhow::Result<()> {
         space.held("pods", "a-peers-1")?;
         drop(frozen);
         wait::until("it has left", DONE, || matches!(space.get("pods", "a-peers-1"), Ok(None)).then_some(()))
-            .with_context(|| operator.last_words())?;
+            .with_context(|| operator.log_tail())?;
         space.await_ready("a")?;
         await_all_held(space, "a-peers-0", &[alone])?;
-        say("it left once the other took over: 0 lost");
+        print_figure("it left once the other took over: 0 lost");
         Ok(())
     })
 }
@@ -445,7 +449,7 @@ fn peers_that_leave_before_they_have_a_certificate_get_one_and_hand_over() -> an
             let gone = |pod: &str| matches!(space.get("pods", pod), Ok(None));
             (gone("a-peers-2") && gone("a-peers-3")).then_some(())
         })
-        .with_context(|| operator.last_words())?;
+        .with_context(|| operator.log_tail())?;
         space.await_ready("a")?;
         await_all_held(space, "a-peers-0", &[alone])
     })

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::transcript::{Transcript, stable};
 use sorcha_e2e::{kubelet, wait};
 
@@ -17,7 +17,7 @@ fn command(space: &Space<'_>, args: &[&str]) -> Command {
 }
 
 /// Runs a subcommand and records it in the transcript.
-fn run(space: &Space<'_>, transcript: &mut Transcript, args: &[&str]) -> anyhow::Result<Said> {
+fn run(space: &Space<'_>, transcript: &mut Transcript, args: &[&str]) -> anyhow::Result<ProgramOutput> {
     let shown = stable(&args.join(" "));
     transcript.run(&format!("kubectl sorcha {}", shown.trim_end()), &mut command(space, args))
 }
@@ -25,29 +25,30 @@ fn run(space: &Space<'_>, transcript: &mut Transcript, args: &[&str]) -> anyhow:
 #[test]
 fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
     on_newest_server("peers_plugin", |space| {
-        let mut told = Transcript::default();
-        let none = run(space, &mut told, &["status"])?;
+        let mut transcript = Transcript::default();
+        let none = run(space, &mut transcript, &["status"])?;
         ensure!(none.code == Some(0), "{}", none.err);
-        ensure!(run(space, &mut told, &["peers"])?.code == Some(2));
+        ensure!(run(space, &mut transcript, &["peers"])?.code == Some(2));
         kubelet::start(&space.world.rest)?;
         let _operator = space.operator()?;
         space.network("a", &json!({ "replicas": 3, "networkId": "ledger" }))?;
         space.await_ready("a")?;
         let linked = || {
-            let said = programs::run(&mut command(space, &["status", "-o", "json"])).ok()?.json().ok()?;
-            let peers = said["peers"].as_array()?;
+            let status = programs::run(&mut command(space, &["status", "-o", "json"])).ok()?.json().ok()?;
+            let peers = status["peers"].as_array()?;
             (peers.len() == 3 && peers.iter().all(|peer| peer["status"]["peersLinked"] == 2)).then_some(())
         };
         wait::until("all are linked", SOON, linked)?;
 
-        let id =
-            run(space, &mut told, &["submit", "--peer", "0", "--text", "hello", "--ack", "2"])?.ok()?.text();
-        run(space, &mut told, &["status"])?.ok()?;
-        run(space, &mut told, &["links", "--peer", "1"])?.ok()?;
-        run(space, &mut told, &["ping", "2", "--peer", "1"])?.ok()?;
-        run(space, &mut told, &["tail", "--peer", "2", "--count", "1"])?.ok()?;
-        run(space, &mut told, &["trace", id.trim(), "--all"])?.ok()?;
-        run(space, &mut told, &["certificates"])?.ok()?;
+        let id = run(space, &mut transcript, &["submit", "--peer", "0", "--text", "hello", "--ack", "2"])?
+            .ok()?
+            .text();
+        run(space, &mut transcript, &["status"])?.ok()?;
+        run(space, &mut transcript, &["links", "--peer", "1"])?.ok()?;
+        run(space, &mut transcript, &["ping", "2", "--peer", "1"])?.ok()?;
+        run(space, &mut transcript, &["tail", "--peer", "2", "--count", "1"])?.ok()?;
+        run(space, &mut transcript, &["trace", id.trim(), "--all"])?.ok()?;
+        run(space, &mut transcript, &["certificates"])?.ok()?;
 
         // A ban applied by another field manager is left alone.
         let theirs = json!({
@@ -55,30 +56,30 @@ fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
             "spec": { "bans": ["192.0.2.7"] },
         });
         space.world.rest.apply(&space.path("sorchapeernetworks", "a"), &theirs)?.ok()?;
-        run(space, &mut told, &["ban", "2"])?.ok()?;
+        run(space, &mut transcript, &["ban", "2"])?.ok()?;
         let bans = || anyhow::Ok(space.held("sorchapeernetworks", "a")?["spec"]["bans"].clone());
         let mut held: Vec<Value> = serde_json::from_value(bans()?)?;
         held.sort_by_key(ToString::to_string);
         ensure!(held == ["192.0.2.7", "a-peers-2"], "{held:?}");
-        let refused = run(space, &mut told, &["unban", "192.0.2.7"])?;
+        let refused = run(space, &mut transcript, &["unban", "192.0.2.7"])?;
         ensure!(refused.code == Some(4), "{}", refused.err);
-        run(space, &mut told, &["unban", "2"])?.ok()?;
+        run(space, &mut transcript, &["unban", "2"])?.ok()?;
         ensure!(bans()? == json!(["192.0.2.7"]), "{}", bans()?);
         wait::until("peer 0 has the manifest's bans", SOON, || {
             let text = programs::run(&mut command(space, &["bans", "--peer", "0"])).ok()?.text();
             (text.contains("192.0.2.7") && !text.contains("a-peers-2")).then_some(())
         })?;
-        run(space, &mut told, &["ban", "2", "--for", "1h", "--reason", "maintenance"])?.ok()?;
-        run(space, &mut told, &["bans", "--peer", "0"])?.ok()?;
-        run(space, &mut told, &["unban", "2"])?.ok()?;
-        run(space, &mut told, &["ban", "2", "--print"])?.ok()?;
+        run(space, &mut transcript, &["ban", "2", "--for", "1h", "--reason", "maintenance"])?.ok()?;
+        run(space, &mut transcript, &["bans", "--peer", "0"])?.ok()?;
+        run(space, &mut transcript, &["unban", "2"])?.ok()?;
+        run(space, &mut transcript, &["ban", "2", "--print"])?.ok()?;
 
-        ensure!(run(space, &mut told, &["drain"])?.code == Some(2), "it must be named");
-        run(space, &mut told, &["resume", "--peer", "1"])?.ok()?;
-        run(space, &mut told, &["rotate"])?.ok()?;
+        ensure!(run(space, &mut transcript, &["drain"])?.code == Some(2), "it must be named");
+        run(space, &mut transcript, &["resume", "--peer", "1"])?.ok()?;
+        run(space, &mut transcript, &["rotate"])?.ok()?;
         let rotated = space.held("sorchapeernetworks", "a")?;
         ensure!(rotated["metadata"]["annotations"]["sorcha.org/rotate-authority"].is_string(), "{rotated}");
-        let again = run(space, &mut told, &["rotate"])?.ok()?.text();
+        let again = run(space, &mut transcript, &["rotate"])?.ok()?.text();
         ensure!(again.contains("is being replaced already"), "{again}");
         let asked = space.held("sorchapeernetworks", "a")?["metadata"]["annotations"].take();
         ensure!(asked == rotated["metadata"]["annotations"], "nothing more was asked for: {asked}");
@@ -99,9 +100,9 @@ fn peers_in_a_cluster_are_seen_and_steered() -> anyhow::Result<()> {
         for part in ["network.yaml", "events.txt", "a-peers-2/pod.yaml", "a-peers-2/metrics.txt"] {
             ensure!(listed.contains(part), "{part} is missing: {listed}");
         }
-        let preflight = run(space, &mut told, &["preflight"])?;
+        let preflight = run(space, &mut transcript, &["preflight"])?;
         ensure!(preflight.code == Some(1), "no operator runs as a Deployment here: {}", preflight.text());
-        insta::assert_snapshot!(told.text());
+        insta::assert_snapshot!(transcript.text());
         Ok(())
     })
 }

@@ -25,7 +25,7 @@ pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> 
     let mut asked = space.world.audit.since(&space.user(), since);
     asked.retain(|request| request.resource != "leases");
     let rate = audit::rate(&asked);
-    say(&format!("{when}: {} requests in 20 s, {} in the busiest second", rate.total, rate.peak));
+    print_figure(&format!("{when}: {} requests in 20 s, {} in the busiest second", rate.total, rate.peak));
     anyhow::ensure!(
         rate.total <= TROUBLED_REQUESTS_MAX,
         "a hot loop {when}:\n{}",
@@ -35,7 +35,7 @@ pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> 
 }
 
 /// Prints a measurement, bypassing the harness's output capture.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_figure(line: &str) {
     use std::io::Write as _;
     drop(std::io::stderr().write_all(format!("FIGURE: {line}\n").as_bytes()));
 }
@@ -68,7 +68,7 @@ fn an_operator_at_rest_writes_nothing() -> anyhow::Result<()> {
         space.stays_quiet(idle())?;
         let asked = space.world.audit.since(&space.user(), since);
         let leases = asked.iter().filter(|request| request.resource == "leases").count();
-        say(&format!(
+        print_figure(&format!(
             "{}: two networks at rest for {:?}: 0 writes, {} reads, {leases} requests for the Lease",
             space.world.server.version(),
             idle(),
@@ -166,7 +166,7 @@ fn a_new_operator_changes_no_pod_template() -> anyhow::Result<()> {
         })?;
         let container = &set["spec"]["template"]["spec"]["containers"][0];
         anyhow::ensure!(!container["env"].to_string().contains("SORCHA_OLDER"), "{container}");
-        say(&format!("image after the user's change: {}", container["image"]));
+        print_figure(&format!("image after the user's change: {}", container["image"]));
         drop(operator);
         Ok(())
     })

@@ -10,7 +10,7 @@ use sorcha_e2e::node::WITH_PEERS;
 use sorcha_e2e::rest::path;
 use sorcha_e2e::wait;
 
-use crate::quiet::say;
+use crate::quiet::print_figure;
 use crate::space::{SOON, Space, World, assets, create_namespace};
 
 /// (verb, group, resource).
@@ -100,13 +100,13 @@ impl Team<'_> {
 
     fn await_held(
         &self,
-        what: &str,
+        description: &str,
         resource: &str,
         name: &str,
         holds: impl Fn(Option<&Value>) -> bool,
     ) -> anyhow::Result<()> {
         let mut last = None;
-        wait::until(what, SOON * 2, || {
+        wait::until(description, SOON * 2, || {
             last = self.space.world.rest.get(&self.at(resource, name)).ok()?;
             holds(last.as_ref()).then_some(())
         })
@@ -128,10 +128,10 @@ impl Team<'_> {
 }
 
 #[test]
-fn the_role_holds_exactly_what_is_asked_for() -> anyhow::Result<()> {
+fn the_role_grants_exactly_the_permissions_in_use() -> anyhow::Result<()> {
     let assets = match assets() {
         Ok(assets) => assets,
-        Err(reason) => sorcha_e2e::skip!("the_role_holds_exactly_what_is_asked_for", reason),
+        Err(reason) => sorcha_e2e::skip!("the_role_grants_exactly_the_permissions_in_use", reason),
     };
     // This operator watches all namespaces, so it needs a server without other operators.
     let world = World::start(assets.last().context("there are servers")?)?;
@@ -140,7 +140,7 @@ fn the_role_holds_exactly_what_is_asked_for() -> anyhow::Result<()> {
     let began = Timestamp::now();
     let space = Space::create_with(&world, "sorcha-system", &[])?;
     let operator = space.operator()?;
-    live(&space).with_context(|| operator.last_words())?;
+    live(&space).with_context(|| operator.log_tail())?;
     operator.stop()?;
 
     let user = space.user();
@@ -155,7 +155,11 @@ fn the_role_holds_exactly_what_is_asked_for() -> anyhow::Result<()> {
     let unseen: BTreeSet<Right> =
         UNSEEN.iter().map(|(verb, group, resource)| (verb, group, resource)).map(owned).collect();
     let too_much: Vec<&Right> = given.difference(&used).filter(|right| !unseen.contains(*right)).collect();
-    say(&format!("the role gives {} rights, {} were used", given.len(), used.intersection(&given).count()));
+    print_figure(&format!(
+        "the role gives {} rights, {} were used",
+        given.len(),
+        used.intersection(&given).count()
+    ));
     anyhow::ensure!(too_much.is_empty(), "rights that no call needs: {too_much:?}");
     Ok(())
 }

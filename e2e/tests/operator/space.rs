@@ -60,8 +60,8 @@ pub(crate) fn define(server: &ApiServer) -> anyhow::Result<()> {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("../crds/generated/sorchapeernetworks.sorcha.org.yaml");
     let apply = ["apply", "--server-side", "--force-conflicts", "--filename", &file.to_string_lossy()];
-    let said = server.kubectl(&apply)?;
-    said.ok().context("the definition is not taken").map(drop)
+    let output = server.kubectl(&apply)?;
+    output.ok().context("the definition is not taken").map(drop)
 }
 
 /// The programs to test with, or why there are none.
@@ -125,7 +125,7 @@ fn on(
         };
         let threads: Vec<_> = worlds.iter().map(|world| scope.spawn(move || run(world))).collect();
         for thread in threads {
-            thread.join().map_err(|_| anyhow::anyhow!("a check panicked; its words are above"))??;
+            thread.join().map_err(|_| anyhow::anyhow!("a check panicked; its message is above"))??;
         }
         Ok(())
     })
@@ -297,9 +297,10 @@ impl<'a> Space<'a> {
         status: &str,
         reason: Option<&str>,
     ) -> anyhow::Result<String> {
-        let held = self
-            .await_held("sorchapeernetworks", network, |held| told(held, kind, status, reason).is_some())?;
-        Ok(told(&held, kind, status, reason).context("it was there")?.to_owned())
+        let held = self.await_held("sorchapeernetworks", network, |held| {
+            condition_message(held, kind, status, reason).is_some()
+        })?;
+        Ok(condition_message(&held, kind, status, reason).context("it was there")?.to_owned())
     }
 
     /// Waits until a network is ready.
@@ -312,7 +313,7 @@ impl<'a> Space<'a> {
     pub(crate) fn await_silence(&self, network: &str) -> anyhow::Result<()> {
         self.await_held("sorchapeernetworks", network, |held| {
             let all = format!("{} peer", held["spec"]["replicas"]);
-            told(held, "Degraded", "True", Some("PeersSilent"))
+            condition_message(held, "Degraded", "True", Some("PeersSilent"))
                 .is_some_and(|message| message.starts_with(&all))
         })
         .map(drop)
@@ -363,11 +364,11 @@ pub(crate) fn operator_from(setup: &Setup) -> anyhow::Result<Operator> {
     let mut operator = Operator::start(setup)?;
     wait::until("an operator that is ready", SOON, || {
         if let Some(status) = operator.ended() {
-            return Some(Err(anyhow::anyhow!("it ended with {status}: {}", operator.last_words())));
+            return Some(Err(anyhow::anyhow!("it ended with {status}: {}", operator.log_tail())));
         }
         operator.ask("/readyz").filter(|(code, _)| *code == 200).map(|_| Ok(()))
     })
-    .with_context(|| operator.last_words())??;
+    .with_context(|| operator.log_tail())??;
     Ok(operator)
 }
 
@@ -396,7 +397,12 @@ pub(crate) fn condition<'a>(held: &'a Value, kind: &str) -> Option<&'a Value> {
 }
 
 /// The message of a condition, if it has this status and (if given) this reason, and the status is of the current generation.
-pub(crate) fn told<'a>(held: &'a Value, kind: &str, status: &str, reason: Option<&str>) -> Option<&'a str> {
+pub(crate) fn condition_message<'a>(
+    held: &'a Value,
+    kind: &str,
+    status: &str,
+    reason: Option<&str>,
+) -> Option<&'a str> {
     let found = condition(held, kind)?;
     let is_now = held["status"]["observedGeneration"] == held["metadata"]["generation"];
     (is_now && found["status"] == status && reason.is_none_or(|reason| found["reason"] == reason))

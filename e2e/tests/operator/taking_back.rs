@@ -69,7 +69,7 @@ fn scaling_past_a_quota_for_pods_is_taken_back() -> anyhow::Result<()> {
                 operator = space.operator()?;
             }
             space.change("a", &json!({ "replicas": 2 }))?;
-            space.await_ready("a").with_context(|| operator.last_words())?;
+            space.await_ready("a").with_context(|| operator.log_tail())?;
         }
         Ok(())
     })
@@ -144,10 +144,10 @@ fn a_refused_request_is_named_in_the_conditions() -> anyhow::Result<()> {
                 }
             })?;
             let operator = sorcha_e2e::operator::Operator::start(&space.setup())?;
-            let words = format!("cannot {verb} resource \"{resource}\"");
+            let expected = format!("cannot {verb} resource \"{resource}\"");
             space.await_held("sorchapeernetworks", "a", |held| {
-                crate::space::told(held, "Degraded", "True", None)
-                    .is_some_and(|message| message.contains(&words))
+                crate::space::condition_message(held, "Degraded", "True", None)
+                    .is_some_and(|message| message.contains(&expected))
             })?;
             space.world.rest.merge(&role, &restore)?.ok()?;
             space.await_held("sorchapeernetworks", "a", |held| {

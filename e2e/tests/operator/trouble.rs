@@ -6,12 +6,18 @@ use serde_json::json;
 use crate::quiet::is_bounded;
 use crate::space::{Space, World, assets, condition, define, on_every_server, on_newest_server};
 
-/// Waits until a condition has this status and its message contains `words`. Checks the form of its reason and message.
-fn tells(space: &Space<'_>, network: &str, kind: &str, status: &str, words: &[&str]) -> anyhow::Result<()> {
+/// Waits until a condition has this status and its message contains `expected`. Checks the form of its reason and message.
+fn await_condition_message(
+    space: &Space<'_>,
+    network: &str,
+    kind: &str,
+    status: &str,
+    expected: &[&str],
+) -> anyhow::Result<()> {
     let held = space.await_held("sorchapeernetworks", network, |held| {
         condition(held, kind).is_some_and(|found| {
             let message = found["message"].as_str().unwrap_or_default();
-            found["status"] == status && words.iter().all(|word| message.contains(word))
+            found["status"] == status && expected.iter().all(|part| message.contains(part))
         })
     })?;
     let found = condition(&held, kind).context("it was there")?;
@@ -20,7 +26,7 @@ fn tells(space: &Space<'_>, network: &str, kind: &str, status: &str, words: &[&s
     anyhow::ensure!(camel, "'{reason}' is no reason in CamelCase");
     let message = found["message"].as_str().unwrap_or_default();
     anyhow::ensure!(message.ends_with('.') || message.ends_with(')'), "no sentence: {message}");
-    crate::quiet::say(&format!("{network}: {kind}={status} {reason}: {message}"));
+    crate::quiet::print_figure(&format!("{network}: {kind}={status} {reason}: {message}"));
     Ok(())
 }
 
@@ -34,7 +40,7 @@ fn an_authority_that_cannot_be_used_is_reported_and_kept() -> anyhow::Result<()>
         space.world.rest.create(&space.path("secrets", ""), &broken)?.ok()?;
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = space.operator()?;
-        tells(space, "a", "CertificatesReady", "False", &["a-ca"])?;
+        await_condition_message(space, "a", "CertificatesReady", "False", &["a-ca"])?;
         is_bounded(space, "with a broken authority")?;
         let held = space.held("secrets", "a-ca")?;
         anyhow::ensure!(held["data"]["tls.crt"] == "bm8gY2VydGlmaWNhdGU=", "it was written over: {held}");
@@ -55,7 +61,7 @@ fn a_lost_authority_is_reported_and_not_made_anew() -> anyhow::Result<()> {
         let mut kept = space.held("secrets", "a-ca")?;
         space.world.rest.delete(&space.path("secrets", "a-ca"), &json!({}))?.ok()?;
         // The operator must not create a new root: it would cut the peers off from one another.
-        tells(space, "a", "CertificatesReady", "False", &["a-ca"])?;
+        await_condition_message(space, "a", "CertificatesReady", "False", &["a-ca"])?;
         space.await_condition("a", "Degraded", "True", Some("AuthorityMissing"))?;
         is_bounded(space, "without its authority")?;
         anyhow::ensure!(space.get("secrets", "a-ca")?.is_none(), "it was made anew");
@@ -80,7 +86,7 @@ fn an_exceeded_quota_is_reported() -> anyhow::Result<()> {
         space.await_held("resourcequotas", "few", |held| held["status"]["hard"]["pods"] == "1")?;
         space.network("a", &json!({ "replicas": 3 }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["quota"])?;
+        await_condition_message(space, "a", "Degraded", "True", &["quota"])?;
         is_bounded(space, "with an exceeded quota")?;
         space.world.rest.delete(&space.path("resourcequotas", "few"), &json!({}))?.ok()?;
         drop(operator);
@@ -99,7 +105,7 @@ fn objects_over_quota_are_reported() -> anyhow::Result<()> {
         space.await_held("resourcequotas", "few", |held| held["status"]["hard"]["services"] == "0")?;
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["quota"])?;
+        await_condition_message(space, "a", "Degraded", "True", &["quota"])?;
         is_bounded(space, "with a quota that refuses objects")?;
         space.world.rest.delete(&space.path("resourcequotas", "few"), &json!({}))?.ok()?;
         space.await_ready("a")?;
@@ -125,7 +131,7 @@ fn missing_rights_are_reported() -> anyhow::Result<()> {
         space.world.rest.merge(&space.path("roles", &name), &rules)?.ok()?;
         space.network("a", &json!({ "replicas": 1 }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["networkpolicies"])?;
+        await_condition_message(space, "a", "Degraded", "True", &["networkpolicies"])?;
         is_bounded(space, "without a right")?;
         drop(operator);
         Ok(())
@@ -137,7 +143,7 @@ fn an_image_that_cannot_be_had_is_reported() -> anyhow::Result<()> {
     on_newest_server("an_image_that_cannot_be_had_is_reported", |space| {
         space.network("a", &json!({ "replicas": 2, "image": "example.org/missing:1" }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["image"])?;
+        await_condition_message(space, "a", "Degraded", "True", &["image"])?;
         is_bounded(space, "with an image that cannot be had")?;
         // After the image is corrected, the network recovers automatically.
         space.change("a", &json!({ "image": "example.org/there:1" }))?;
@@ -152,7 +158,13 @@ fn a_volume_that_never_binds_is_reported() -> anyhow::Result<()> {
     on_newest_server("a_volume_that_never_binds_is_reported", |space| {
         space.network("a", &json!({ "replicas": 1, "storage": { "className": "never" } }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["PersistentVolumeClaims", "storage.className"])?;
+        await_condition_message(
+            space,
+            "a",
+            "Degraded",
+            "True",
+            &["PersistentVolumeClaims", "storage.className"],
+        )?;
         is_bounded(space, "with a volume that never binds")?;
         drop(operator);
         Ok(())
@@ -168,7 +180,7 @@ fn a_contradiction_that_only_the_operator_sees_is_reported() -> anyhow::Result<(
         for kind in ["Ready", "Progressing"] {
             space.await_condition("a", kind, "False", Some("InvalidManifest"))?;
         }
-        tells(space, "a", "Degraded", "True", &["spec.log.level", "'loud'"])?;
+        await_condition_message(space, "a", "Degraded", "True", &["spec.log.level", "'loud'"])?;
         is_bounded(space, "with a manifest that contradicts itself")?;
         anyhow::ensure!(space.get("statefulsets", "a-peers")?.is_none(), "nothing is made of it");
         space.change("a", &json!({ "log": { "level": "debug" } }))?;
@@ -176,7 +188,7 @@ fn a_contradiction_that_only_the_operator_sees_is_reported() -> anyhow::Result<(
         // If the manifest of a running network becomes invalid, its objects are left unchanged.
         let before = space.held("statefulsets", "a-peers")?;
         space.change("a", &json!({ "log": { "level": "quiet" } }))?;
-        tells(space, "a", "Degraded", "True", &["spec.log.level", "'quiet'"])?;
+        await_condition_message(space, "a", "Degraded", "True", &["spec.log.level", "'quiet'"])?;
         space.await_rest()?;
         let after = space.held("statefulsets", "a-peers")?;
         anyhow::ensure!(after["metadata"]["generation"] == before["metadata"]["generation"], "{after}");
@@ -192,7 +204,13 @@ fn a_pod_template_that_no_server_takes_is_reported() -> anyhow::Result<()> {
         let wrong = beside(json!([{ "containerPort": 70_000 }]));
         space.network("a", &json!({ "replicas": 1, "podTemplate": wrong }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["StatefulSet a-peers", "containerPort", "70000"])?;
+        await_condition_message(
+            space,
+            "a",
+            "Degraded",
+            "True",
+            &["StatefulSet a-peers", "containerPort", "70000"],
+        )?;
         is_bounded(space, "with an invalid podTemplate")?;
         let left: Vec<_> = ["services", "configmaps"]
             .iter()
@@ -220,7 +238,13 @@ fn a_secret_that_is_missing_is_reported() -> anyhow::Result<()> {
         }});
         space.network("a", &json!({ "replicas": 1, "podTemplate": template }))?;
         let operator = space.operator()?;
-        tells(space, "a", "Degraded", "True", &["app-password", "not found", "podTemplate"])?;
+        await_condition_message(
+            space,
+            "a",
+            "Degraded",
+            "True",
+            &["app-password", "not found", "podTemplate"],
+        )?;
         is_bounded(space, "with a missing Secret")?;
         let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "app-password" } });
         space.world.rest.create(&space.path("secrets", ""), &secret)?.ok()?;
@@ -234,8 +258,8 @@ fn a_secret_that_is_missing_is_reported() -> anyhow::Result<()> {
 }
 
 #[test]
-fn an_earlier_definition_is_told_and_what_it_knows_is_written() -> anyhow::Result<()> {
-    let test = "an_earlier_definition_is_told_and_what_it_knows_is_written";
+fn an_outdated_crd_is_reported_and_its_known_status_fields_are_written() -> anyhow::Result<()> {
+    let test = "an_outdated_crd_is_reported_and_its_known_status_fields_are_written";
     // Needs its own server, because it changes the cluster-wide CRD.
     let assets = match assets() {
         Ok(assets) => assets,
@@ -256,13 +280,13 @@ fn an_earlier_definition_is_told_and_what_it_knows_is_written() -> anyhow::Resul
     let held = space.held("sorchapeernetworks", "a")?;
     let status = &held["status"];
     anyhow::ensure!(status["peers"].is_null() && status["readyReplicas"] == 1, "{status}");
-    let told = sorcha_e2e::wait::until("an Event tells it", crate::space::SOON, || {
+    let event = sorcha_e2e::wait::until("an Event tells it", crate::space::SOON, || {
         let events = world.rest.list(&space.path("events", "")).ok()?;
         events.into_iter().find(|event| event["reason"] == "DefinitionIsOlder")
     })?;
-    let note = told["message"].as_str().or_else(|| told["note"].as_str()).unwrap_or_default();
-    anyhow::ensure!(note.contains(".status.peers") && note.contains("sorcha-operator crd"), "{told}");
-    crate::quiet::say(note);
+    let note = event["message"].as_str().or_else(|| event["note"].as_str()).unwrap_or_default();
+    anyhow::ensure!(note.contains(".status.peers") && note.contains("sorcha-operator crd"), "{event}");
+    crate::quiet::print_figure(note);
     space.await_silence("a")?;
     space.await_rest()?;
     space.stays_quiet(std::time::Duration::from_secs(5))?;

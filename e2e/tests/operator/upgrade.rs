@@ -39,7 +39,7 @@ fn a_new_operator_replaces_no_pod_of_a_released_one() -> anyhow::Result<()> {
             let old = Operator::start_command(programs::command_of(&released.operator), &setup)?;
             for (name, spec) in &specs {
                 space.network(name, spec)?;
-                space.await_ready(name).with_context(|| old.last_words())?;
+                space.await_ready(name).with_context(|| old.log_tail())?;
             }
             old.stop()?;
             let (before, since) = (pods_and_templates(space)?, Timestamp::now());

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use sorcha_e2e::lab::{self, Host};
 use sorcha_e2e::network::kill;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::wait;
 
 /// Nothing here takes longer, even on a busy machine.
@@ -154,7 +154,7 @@ impl Machine {
     }
 
     /// Runs a command as root.
-    pub(crate) fn run(&self, arguments: &[&str]) -> anyhow::Result<Said> {
+    pub(crate) fn run(&self, arguments: &[&str]) -> anyhow::Result<ProgramOutput> {
         programs::run(&mut self.command(arguments))
     }
 

@@ -21,7 +21,7 @@ fn installed(host: &Host) -> anyhow::Result<Machine> {
 }
 
 #[test]
-fn five_offices_are_built_by_typing_what_the_start_page_says() -> anyhow::Result<()> {
+fn five_offices_are_built_with_the_commands_of_the_start_page() -> anyhow::Result<()> {
     if let Some(reason) = lacks() {
         skip!("packages::offices", reason);
     }
@@ -66,8 +66,8 @@ fn systemd_accepts_the_service_and_checksums_match() -> anyhow::Result<()> {
         programs::run(Command::new("dpkg-deb").arg("--contents").arg(package("sorcha-peer_")?))?.ok()?;
     ensure!(contents.text().contains("/man1/sorcha-peer-join.1.gz"), "{}", contents.text());
     let unit = "/usr/lib/systemd/system/sorcha-peer.service";
-    let said = machine.run(&["systemd-analyze", "verify", "--man=no", unit])?.ok()?;
-    ensure!(!said.err.contains("sorcha-peer.service"), "{}", said.err);
+    let output = machine.run(&["systemd-analyze", "verify", "--man=no", unit])?.ok()?;
+    ensure!(!output.err.contains("sorcha-peer.service"), "{}", output.err);
     let exposure = machine.run(&["systemd-analyze", "security", "--offline=true", "--threshold=20", unit])?;
     ensure!(exposure.code == Some(0), "{}", exposure.text());
     figure("packages::service", exposure.text().lines().last().unwrap_or_default())

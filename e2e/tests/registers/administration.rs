@@ -7,19 +7,22 @@ use sorcha_e2e::plain;
 use sorcha_e2e::released::Release;
 
 use crate::harness::{
-    ORDERS, SOON, await_answer, await_delivered, await_register, create, ensure_refused, get, items, lists,
-    metric_sum, network, register, says, start_linked, submit, try_submit,
+    ORDERS, SOON, await_answer, await_delivered, await_register, contains_peer, contains_text, create,
+    ensure_refused, get, items, metric_sum, network, run_register_command, start_linked, submit, try_submit,
 };
 
 /// Whether a register has a warning with these words.
-pub(crate) fn warns(register: &Value, words: &str) -> bool {
-    items(&register["warnings"]).iter().any(|warning| says(warning, words))
+pub(crate) fn warns(register: &Value, expected: &str) -> bool {
+    items(&register["warnings"]).iter().any(|warning| contains_text(warning, expected))
 }
 
 /// Runs a command that must fail with all these words.
-fn ensure_fails(peer: &Solo, args: &[&str], words: &[&str]) -> anyhow::Result<()> {
-    let said = peer.cli(args)?;
-    ensure!(said.code != Some(0) && words.iter().all(|words| said.err.contains(words)), "{args:?}: {said:?}");
+fn ensure_fails(peer: &Solo, args: &[&str], expected: &[&str]) -> anyhow::Result<()> {
+    let output = peer.cli(args)?;
+    ensure!(
+        output.code != Some(0) && expected.iter().all(|part| output.err.contains(part)),
+        "{args:?}: {output:?}"
+    );
     Ok(())
 }
 
@@ -37,14 +40,18 @@ fn a_writer_is_not_removed_while_an_absent_member_may_hold_its_confirmed_transac
 
     let _running = start_linked([owner, member])?;
     await_register(owner, ORDERS, |known| known["caughtUp"] == true)?;
-    for what in [&["writer"][..], &["writer", "--writer"], &["writer,holder"]] {
-        ensure_fails(owner, &[&["register", "remove", "orders"], what].concat(), &["could void", "--force"])?;
+    for removal in [&["writer"][..], &["writer", "--writer"], &["writer,holder"]] {
+        ensure_fails(
+            owner,
+            &[&["register", "remove", "orders"], removal].concat(),
+            &["could void", "--force"],
+        )?;
     }
     let _holder_runs = holder.start()?;
-    await_register(owner, ORDERS, |known| lists(&known["linked"], holder))?;
-    register(owner, &["remove", "orders", "writer"])?;
+    await_register(owner, ORDERS, |known| contains_peer(&known["linked"], holder))?;
+    run_register_command(owner, &["remove", "orders", "writer"])?;
     for peer in [owner, member, holder] {
-        await_register(peer, ORDERS, |known| !lists(&known["members"], writer))?;
+        await_register(peer, ORDERS, |known| !contains_peer(&known["members"], writer))?;
         await_delivered(peer, ORDERS, &confirmed)?;
     }
     Ok(())
@@ -60,26 +67,26 @@ fn a_member_that_was_just_removed_still_counts_as_a_holder_and_a_linked_writer_n
     writer_runs.stop()?;
     holder_runs.stop()?;
     await_register(owner, ORDERS, |known| items(&known["linked"]).len() == 1)?;
-    register(owner, &["remove", "orders", "holder", "--force"])?;
+    run_register_command(owner, &["remove", "orders", "holder", "--force"])?;
     ensure_fails(owner, &["register", "remove", "orders", "writer"], &[&holder.uri(), "--force"])?;
-    register(owner, &["remove", "orders", "member", "--writer"]).map(drop)
+    run_register_command(owner, &["remove", "orders", "member", "--writer"]).map(drop)
 }
 
 #[test]
-fn the_last_owner_leaves_only_by_force_and_the_members_say_that_it_is_gone() -> anyhow::Result<()> {
+fn the_last_owner_leaves_only_by_force_and_the_members_report_that_it_is_gone() -> anyhow::Result<()> {
     let [first, last, member] = &network(["first", "last", "member"])?;
     let _running = start_linked([first, last, member])?;
     create(first, ORDERS, &[last, member])?;
     // An owner that does not exist is no successor.
-    register(first, &["add", "orders", "mistyped", "--owner"])?;
+    run_register_command(first, &["add", "orders", "mistyped", "--owner"])?;
     ensure_fails(first, &["drain", "--leave"], &["only owner", ORDERS, "--force"])?;
     for path in ["/v1/drain?leave=true", "/v1/leave"] {
         ensure_refused(&plain::request(&first.api(), "POST", path, None, b"", SOON)?, 409, "only owner")?;
     }
     submit(first, ORDERS, b"a refusal starts no drain")?;
 
-    register(first, &["add", "orders", "last", "--owner"])?;
-    await_register(last, ORDERS, |known| lists(&known["owners"], last))?;
+    run_register_command(first, &["add", "orders", "last", "--owner"])?;
+    await_register(last, ORDERS, |known| contains_peer(&known["owners"], last))?;
     first.cli(&["drain", "--leave"])?.ok()?;
     await_answer(last, "/v1/status", SOON, |status| status["peersKnown"] == 1)?;
     ensure_fails(last, &["drain", "--leave"], &["only owner"])?;
@@ -88,7 +95,7 @@ fn the_last_owner_leaves_only_by_force_and_the_members_say_that_it_is_gone() -> 
 }
 
 #[test]
-fn a_register_that_an_emptied_owner_creates_again_is_said_to_reach_no_member() -> anyhow::Result<()> {
+fn an_emptied_owner_that_creates_a_register_again_warns_that_it_reaches_no_member() -> anyhow::Result<()> {
     let [owner, member] = &network(["owner", "member"])?;
     let [owner_runs, member_runs] = start_linked([owner, member])?;
     create(owner, ORDERS, &[member])?;
@@ -98,7 +105,7 @@ fn a_register_that_an_emptied_owner_creates_again_is_said_to_reach_no_member() -
     std::fs::remove_dir_all(owner.state())?;
 
     let owner_runs = owner.start()?;
-    let created = register(owner, &["create", "orders", "--members", "member"])?;
+    let created = run_register_command(owner, &["create", "orders", "--members", "member"])?;
     ensure!(created.contains("no member was asked"), "{created}");
     let stranded = submit(owner, ORDERS, b"stranded")?;
     let _member_runs = member.start()?;
@@ -108,12 +115,12 @@ fn a_register_that_an_emptied_owner_creates_again_is_said_to_reach_no_member() -
     ensure!(owner.cli(&["status"])?.ok()?.text().contains("1 not shared"));
     ensure!(metric_sum(owner, "sorcha_peer_private_registers")? == 3, "held, conflict and not_shared");
     let answer = try_submit(owner, ORDERS, b"stranded too")?;
-    ensure!(says(&answer.json()["warning"], "reaches no member"), "{answer:?}");
+    ensure!(contains_text(&answer.json()["warning"], "reaches no member"), "{answer:?}");
 
     // The way out that the warning names.
     ensure!(items(&get(owner, "/v1/outbox")?["entries"]).iter().any(|entry| entry["id"] == stranded));
     let saved = owner.cli(&["get", &stranded])?.ok()?.out;
-    register(owner, &["recover", "orders", "--owner", "owner"])?;
+    run_register_command(owner, &["recover", "orders", "--owner", "owner"])?;
     await_delivered(owner, ORDERS, std::slice::from_ref(&first))?;
     owner_runs.stop()?;
     std::fs::remove_dir_all(owner.state())?;
@@ -147,7 +154,7 @@ fn a_member_whose_version_has_no_private_registers_is_pointed_out() -> anyhow::R
     let (owner, member, old) = (&owner, &member, &old.by(&released.peer));
     let _running = start_linked([owner, member, old])?;
     create(owner, ORDERS, &[member])?;
-    let added = register(owner, &["add", "orders", "old"])?;
+    let added = run_register_command(owner, &["add", "orders", "old"])?;
     ensure!(added.contains(&format!("too old: upgrade {}, ", old.uri())), "{added}");
     await_register(member, ORDERS, |known| warns(known, "has no private registers"))?;
     assert_eq!(get(member, "/v1/status")?["registers"]["outdated"], 1);

@@ -5,7 +5,7 @@ use sorcha_e2e::peer::{Running, Solo};
 use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::wait;
 
-use crate::harness::{ORDERS, SOON, ensure_refused, items, register};
+use crate::harness::{ORDERS, SOON, ensure_refused, items, run_register_command};
 
 const INVOICES: &str = "solo.test/invoices";
 const ADMIN: &str = "token-of-the-administrator";
@@ -51,7 +51,7 @@ fn an_application_writes_orders_and_reads_invoices_and_nothing_else() -> anyhow:
     let peer = &Solo::prepare("till")?;
     let running = peer.start()?;
     for name in [ORDERS, INVOICES] {
-        register(peer, &["create", name, "--members", "till"])?;
+        run_register_command(peer, &["create", name, "--members", "till"])?;
     }
     running.stop()?;
     require_tokens(peer)?;
@@ -70,8 +70,8 @@ fn an_application_writes_orders_and_reads_invoices_and_nothing_else() -> anyhow:
         assert_eq!(try_submit(token, ORDERS)?.code, 401, "also on the peer's machine");
     }
     let refused = try_submit(SHOP, INVOICES)?;
-    for words in ["shop", INVOICES] {
-        ensure_refused(&refused, 403, words)?;
+    for expected in ["shop", INVOICES] {
+        ensure_refused(&refused, 403, expected)?;
     }
 
     let read = |id: &str| send(peer, SHOP, &format!("GET /v1/transactions/{id}/body"), "");

@@ -79,24 +79,24 @@ pub(crate) fn items(array: &Value) -> &[Value] {
 }
 
 /// Whether a JSON array of URIs has this peer's.
-pub(crate) fn lists(uris: &Value, peer: &Solo) -> bool {
+pub(crate) fn contains_peer(uris: &Value, peer: &Solo) -> bool {
     items(uris).contains(&Value::from(peer.uri()))
 }
 
-/// Whether a JSON value is a text that contains these words.
-pub(crate) fn says(text: &Value, words: &str) -> bool {
-    text.as_str().is_some_and(|text| text.contains(words))
+/// Whether a JSON value is a string that contains `expected`.
+pub(crate) fn contains_text(value: &Value, expected: &str) -> bool {
+    value.as_str().is_some_and(|text| text.contains(expected))
 }
 
-/// Runs `sorcha-peer register ARGS`, which must succeed.
-pub(crate) fn register(peer: &Solo, args: &[&str]) -> anyhow::Result<String> {
+/// Runs `sorcha-peer register ARGS`, which must succeed, and returns its standard output.
+pub(crate) fn run_register_command(peer: &Solo, args: &[&str]) -> anyhow::Result<String> {
     Ok(peer.cli(&[&["register"], args].concat())?.ok()?.text())
 }
 
 /// Creates a register in which all members write, waits until all know it, and returns its id.
 pub(crate) fn create(owner: &Solo, name: &str, others: &[&Solo]) -> anyhow::Result<String> {
     let uris: Vec<String> = others.iter().map(|peer| peer.uri()).collect();
-    register(owner, &["create", name, "--members", &uris.join(",")])?;
+    run_register_command(owner, &["create", name, "--members", &uris.join(",")])?;
     for peer in others {
         await_register(peer, name, |known| known["isMember"] == true)?;
     }
@@ -115,9 +115,12 @@ pub(crate) fn submit(peer: &Solo, query: &str, body: &[u8]) -> anyhow::Result<St
     id_of(&answer.json())
 }
 
-/// Fails unless a request was refused with this status and these words.
-pub(crate) fn ensure_refused(answer: &Answer, code: u16, words: &str) -> anyhow::Result<()> {
-    ensure!(answer.code == code && says(&answer.json()["detail"], words), "not {code} '{words}': {answer:?}");
+/// Fails unless a request was refused with this status and a `detail` that contains `expected`.
+pub(crate) fn ensure_refused(answer: &Answer, code: u16, expected: &str) -> anyhow::Result<()> {
+    ensure!(
+        answer.code == code && contains_text(&answer.json()["detail"], expected),
+        "not {code} '{expected}': {answer:?}"
+    );
     Ok(())
 }
 
@@ -126,27 +129,27 @@ fn id_of(object: &Value) -> anyhow::Result<String> {
 }
 
 /// The ids of the transactions of a register that a subscriber gets now.
-pub(crate) fn held(peer: &Solo, name: &str) -> anyhow::Result<BTreeSet<String>> {
+pub(crate) fn stored_ids(peer: &Solo, name: &str) -> anyhow::Result<BTreeSet<String>> {
     tail(peer, name, &["--no-follow"])?.iter().map(id_of).collect()
 }
 
 /// What `tail` prints of a register. Fails if it reports a gap.
 fn tail(peer: &Solo, name: &str, args: &[&str]) -> anyhow::Result<Vec<Value>> {
     let timeout = format!("{}s", SOON.as_secs());
-    let said =
+    let output =
         peer.cli(&[&["tail", "--register", name, "--timeout", &timeout, "-o", "json"], args].concat())?;
-    let said = said.ok().with_context(|| format!("{name} at {}:\n{}", peer.uri(), peer.log()))?;
+    let output = output.ok().with_context(|| format!("{name} at {}:\n{}", peer.uri(), peer.log()))?;
     // The peer may not have the declaration yet when the command starts.
     let is_early = |line: &str| line.contains("knows no private register");
-    ensure!(said.err.lines().all(is_early), "{name} at {}: {}", peer.uri(), said.err);
-    Ok(said.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
+    ensure!(output.err.lines().all(is_early), "{name} at {}: {}", peer.uri(), output.err);
+    Ok(output.text().lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
 }
 
 /// Waits until a subscriber of a register has got exactly these transactions, and returns them in the order of delivery.
 pub(crate) fn await_delivered(peer: &Solo, name: &str, ids: &[String]) -> anyhow::Result<Vec<Value>> {
     let delivered = tail(peer, name, &["--count", &ids.len().to_string()])?;
-    let (held, wanted) = (held(peer, name)?, ids.iter().cloned().collect::<BTreeSet<_>>());
-    ensure!(held == wanted, "{name} at {} has {held:?} instead of {wanted:?}", peer.uri());
+    let (stored, wanted) = (stored_ids(peer, name)?, ids.iter().cloned().collect::<BTreeSet<_>>());
+    ensure!(stored == wanted, "{name} at {} has {stored:?} instead of {wanted:?}", peer.uri());
     Ok(delivered)
 }
 

@@ -4,8 +4,8 @@ use anyhow::ensure;
 use sorcha_e2e::wait;
 
 use crate::harness::{
-    ORDERS, SOON, await_answer, await_in_order, await_register, create, ensure_refused, get, items, network,
-    register, says, start_linked, submit, try_submit,
+    ORDERS, SOON, await_answer, await_in_order, await_register, contains_text, create, ensure_refused, get,
+    items, network, run_register_command, start_linked, submit, try_submit,
 };
 
 #[test]
@@ -25,24 +25,24 @@ fn more_acknowledgements_than_other_members_are_refused_at_once() -> anyhow::Res
 fn a_single_holder_is_flagged_and_cannot_be_drained() -> anyhow::Result<()> {
     let [owner, other] = &network(["owner", "other"])?;
     let _running = start_linked([owner, other])?;
-    register(owner, &["create", "orders", "--members", "owner"])?;
+    run_register_command(owner, &["create", "orders", "--members", "owner"])?;
     let ids = [submit(owner, ORDERS, b"the only copy")?];
     await_register(owner, ORDERS, |known| !items(&known["warnings"]).is_empty())?;
     assert_eq!(get(owner, "/v1/status")?["registers"]["singleHolder"], 1);
     await_answer(owner, "/v1/outbox", SOON, |outbox| {
-        says(&outbox["entries"][0]["undeliverable"], "no other member")
+        contains_text(&outbox["entries"][0]["undeliverable"], "no other member")
     })?;
     let reason = format!("no staying member of register {ORDERS}");
     let blocked = wait::until("the drain names the register", SOON, || {
         owner
             .cli(&["drain", "--wait", "200ms"])
             .ok()
-            .filter(|said| said.code == Some(0) || said.err.contains(&reason))
+            .filter(|output| output.code == Some(0) || output.err.contains(&reason))
     })?;
     ensure!(blocked.code == Some(5), "{blocked:?}");
 
     // The remedy works while the drain goes on.
-    register(owner, &["add", "orders", "other"])?;
+    run_register_command(owner, &["add", "orders", "other"])?;
     owner.cli(&["drain"])?.ok()?;
     await_in_order(other, ORDERS, &ids)?;
     assert_eq!(get(owner, "/v1/status")?["registers"]["singleHolder"], 0);

@@ -29,8 +29,8 @@ fn registers_are_listed_by_name_up_to_a_limit_and_found_by_their_short_name() ->
             items(&answer["registers"]).iter().filter_map(|one| one["name"].as_str()).collect();
         assert_eq!(listed, names[..count]);
     }
-    let said = owner.cli(&["submit", "--register", "shop-79", "--text", "for all"])?.ok()?;
-    ensure!(said.err.contains("--register solo.test/shop-79"), "{said:?}");
+    let output = owner.cli(&["submit", "--register", "shop-79", "--text", "for all"])?.ok()?;
+    ensure!(output.err.contains("--register solo.test/shop-79"), "{output:?}");
     Ok(())
 }
 

@@ -53,8 +53,8 @@ fn submission(register: &str, seed: usize, bytes: usize) -> (String, Vec<u8>) {
 
 fn await_count(peer: &Solo, transactions: usize) -> anyhow::Result<()> {
     let holds = || get(peer, "/v1/status").ok().filter(|status| status["transactions"] == transactions);
-    let what = format!("{} holds {transactions} transactions", peer.uri());
-    wait::until(&what, Duration::from_secs(180), holds).map(drop)
+    let description = format!("{} holds {transactions} transactions", peer.uri());
+    wait::until(&description, Duration::from_secs(180), holds).map(drop)
 }
 
 fn directory_bytes(peer: &Solo) -> anyhow::Result<u64> {

@@ -4,8 +4,8 @@ use anyhow::ensure;
 use serde_json::json;
 
 use crate::harness::{
-    ORDERS, await_in_order, await_register, create, ensure_refused, get, items, lists, network, noise,
-    register, start_linked, submit, try_submit,
+    ORDERS, await_in_order, await_register, contains_peer, create, ensure_refused, get, items, network,
+    noise, run_register_command, start_linked, submit, try_submit,
 };
 
 #[test]
@@ -13,13 +13,16 @@ fn patterns_name_members_and_only_writers_publish_and_only_owners_change() -> an
     let [office, berlin, paris, rome] = &network(["office", "berlin-0", "paris", "rome"])?;
     let _running = start_linked([office, berlin, paris, rome])?;
     let roles = ["--members", "berlin-*,paris", "--writers", "berlin-*", "--retention-age", "365d"];
-    register(office, &[&["create", "orders"][..], &roles].concat())?;
+    run_register_command(office, &[&["create", "orders"][..], &roles].concat())?;
     await_register(berlin, ORDERS, |known| known["isMember"] == true)?;
     let known = await_register(paris, ORDERS, |known| known["isMember"] == true)?;
     assert_eq!(known["members"], json!([berlin.uri(), office.uri(), paris.uri()]));
     assert_eq!([&known["writers"], &known["owners"]], [&json!([berlin.uri()]), &json!([office.uri()])]);
     assert_eq!(known["retentionAgeMs"], 365 * 86_400_000_u64);
-    ensure!(register(paris, &["list"])?.contains(ORDERS) && !register(rome, &["list"])?.contains(ORDERS));
+    ensure!(
+        run_register_command(paris, &["list"])?.contains(ORDERS)
+            && !run_register_command(rome, &["list"])?.contains(ORDERS)
+    );
 
     let id = berlin.cli(&["submit", "--register", ORDERS, "--text", "an order"])?.ok()?.text();
     await_in_order(paris, ORDERS, &[id.trim().to_owned()])?;
@@ -34,12 +37,12 @@ fn patterns_name_members_and_only_writers_publish_and_only_owners_change() -> an
         ensure_refused(&try_submit(berlin, mistyped, b"not for all")?, 409, "no declaration")?;
     }
 
-    register(office, &["set", "orders", "--retention-age", "30d"])?;
+    run_register_command(office, &["set", "orders", "--retention-age", "30d"])?;
     await_register(paris, ORDERS, |known| known["retentionAgeMs"] == 30 * 86_400_000_u64).map(drop)
 }
 
 #[test]
-fn a_new_member_gets_the_history_and_the_declaration_says_who_could_read_it() -> anyhow::Result<()> {
+fn a_new_member_gets_the_history_and_the_declaration_lists_its_readers() -> anyhow::Result<()> {
     let [owner, member, new] = &network(["owner", "member", "newcomer"])?;
     let _running = start_linked([owner, member, new])?;
     create(owner, ORDERS, &[member])?;
@@ -48,18 +51,18 @@ fn a_new_member_gets_the_history_and_the_declaration_says_who_could_read_it() ->
         ids.push(submit([owner, member][seed % 2], ORDERS, &noise(seed, bytes))?);
     }
     await_in_order(owner, ORDERS, &ids)?;
-    let said = new.cli(&["tail", "--register", ORDERS, "--no-follow"])?.ok()?;
-    ensure!(said.out.is_empty() && said.err.contains("knows no private register"), "{said:?}");
+    let output = new.cli(&["tail", "--register", ORDERS, "--no-follow"])?.ok()?;
+    ensure!(output.out.is_empty() && output.err.contains("knows no private register"), "{output:?}");
 
-    register(owner, &["add", "orders", "newcomer"])?;
+    run_register_command(owner, &["add", "orders", "newcomer"])?;
     await_in_order(new, ORDERS, &ids)?;
     ensure!(new.cli(&["get", &ids[1]])?.ok()?.out == noise(1, 200_000), "the large body is whole");
-    let known = await_register(member, ORDERS, |known| lists(&known["members"], new))?;
+    let known = await_register(member, ORDERS, |known| contains_peer(&known["members"], new))?;
     let changes: Vec<_> =
         items(&known["history"]).iter().filter(|change| change["peer"] == new.uri()).collect();
     ensure!(changes.len() == 1 && changes[0]["by"] == owner.uri(), "{known}");
     ensure!(changes[0]["role"] == "member" && changes[0]["action"] == "granted", "{known}");
-    let readers = register(member, &["show", "orders", "--transaction", &ids[0]])?;
+    let readers = run_register_command(member, &["show", "orders", "--transaction", &ids[0]])?;
     ensure!(readers.contains("newcomer"), "a later member reads earlier transactions: {readers}");
     Ok(())
 }
@@ -70,7 +73,7 @@ fn a_restart_keeps_the_declarations() -> anyhow::Result<()> {
     let running = start_linked([owner, member])?;
     create(owner, ORDERS, &[member])?;
     let first = submit(owner, &format!("{ORDERS}&ack=1"), b"before")?;
-    register(owner, &["add", "orders", "not-started-yet"])?;
+    run_register_command(owner, &["add", "orders", "not-started-yet"])?;
     let before = await_register(owner, ORDERS, |_| true)?;
     // Kills both.
     drop(running);

@@ -4,8 +4,8 @@ use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
 
 use crate::harness::{
-    ORDERS, SOON, await_answer, bootstrap, create, ensure_refused, get, network, says, start_linked, submit,
-    try_submit,
+    ORDERS, SOON, await_answer, bootstrap, contains_text, create, ensure_refused, get, network, start_linked,
+    submit, try_submit,
 };
 
 const FOUNDED: &str = "founder.test/orders";
@@ -87,7 +87,7 @@ fn a_label_of_another_domain_is_open_and_stays_so_while_the_peer_is_offline() ->
     let answer = try_submit(one, UNRELATED, b"rain")?;
     let accepted = answer.json();
     ensure!(answer.code == 201 && accepted["private"] == false, "{answer:?}");
-    ensure!(says(&accepted["warning"], "registers.open"), "{accepted}");
+    ensure!(contains_text(&accepted["warning"], "registers.open"), "{accepted}");
     other_runs.stop()?;
     one_runs.stop()?;
 
@@ -115,12 +115,12 @@ fn a_name_that_is_nearly_private_is_refused_unless_listed_and_a_bare_one_is_warn
     let [private, listed, bare] = [outcome(ORDERS)?, outcome("polo.test/orders")?, outcome("Orders")?];
     ensure!(private["private"] == true && private["warning"] == "", "{private}");
     ensure!(listed["private"] == false && listed["warning"] == "", "{listed}");
-    ensure!(bare["private"] == false && says(&bare["warning"], ORDERS), "{bare}");
+    ensure!(bare["private"] == false && contains_text(&bare["warning"], ORDERS), "{bare}");
     Ok(())
 }
 
 #[test]
-fn tail_says_when_a_name_is_no_private_register() -> anyhow::Result<()> {
+fn tail_warns_when_a_name_is_no_private_register() -> anyhow::Result<()> {
     let peer = &Solo::prepare("owner")?;
     let _running = peer.start()?;
     create(peer, ORDERS, &[peer])?;

@@ -4,12 +4,12 @@ use std::fs;
 
 use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::{self, Said};
+use sorcha_e2e::programs::{self, ProgramOutput};
 
 use crate::administration::warns;
 use crate::harness::{
-    ORDERS, SOON, await_answer, await_delivered, await_register, bootstrap, create, get, items, lists,
-    register, says, start_linked, submit,
+    ORDERS, SOON, await_answer, await_delivered, await_register, bootstrap, contains_peer, contains_text,
+    create, get, items, run_register_command, start_linked, submit,
 };
 
 /// One peer of each firm, as (trust domain, name). They trust and contact one another.
@@ -44,27 +44,28 @@ fn a_short_name_means_the_one_partner_that_has_it_and_an_unknown_peer_is_pointed
     let [owner, paris, rome, other_rome] =
         &firms([("solo.test", "owner"), ("b.test", "paris"), ("c.test", "rome"), ("d.test", "rome")])?;
     let _running = start_linked([owner, paris, rome, other_rome])?;
-    let created = register(owner, &["create", "orders", "--members", "Paris"])?;
+    let created = run_register_command(owner, &["create", "orders", "--members", "Paris"])?;
     ensure!(created.contains("was taken for") && !created.contains("unknown peer"), "{created}");
     await_register(paris, ORDERS, |known| known["isMember"] == true)?;
 
     for unknown in ["rome", "spiffe://c.tset/solo/rome"] {
-        let added = register(owner, &["add", "orders", unknown])?;
+        let added = run_register_command(owner, &["add", "orders", unknown])?;
         ensure!(added.contains("unknown peer") && added.contains(&rome.uri()), "{added}");
     }
-    register(owner, &["remove", "orders", "paris"])?;
+    run_register_command(owner, &["remove", "orders", "paris"])?;
     let known = get(owner, &format!("/v1/registers/{ORDERS}"))?;
-    ensure!([paris, rome, other_rome].iter().all(|peer| !lists(&known["members"], peer)), "{known}");
+    ensure!([paris, rome, other_rome].iter().all(|peer| !contains_peer(&known["members"], peer)), "{known}");
 
     // A peer of the own firm that is away keeps its name.
-    register(owner, &["create", "wages", "--members", "spiffe://solo.test/solo/paris"])?;
-    let created = register(owner, &["create", "prices", "--members", "paris"])?;
-    ensure!(!lists(&get(owner, "/v1/registers/solo.test/prices")?["members"], paris), "{created}");
+    run_register_command(owner, &["create", "wages", "--members", "spiffe://solo.test/solo/paris"])?;
+    let created = run_register_command(owner, &["create", "prices", "--members", "paris"])?;
+    ensure!(!contains_peer(&get(owner, "/v1/registers/solo.test/prices")?["members"], paris), "{created}");
     Ok(())
 }
 
 #[test]
-fn a_later_member_says_what_it_lacks_of_a_firm_that_left_until_its_root_is_retired() -> anyhow::Result<()> {
+fn a_later_member_reports_missing_transactions_of_a_firm_that_left_until_its_root_is_retired()
+-> anyhow::Result<()> {
     let [owner, leaver, auditor] =
         &firms([("solo.test", "owner"), ("b.test", "leaver"), ("c.test", "auditor")])?;
     let [_owner_runs, _leaver_runs, _auditor_runs] = start_linked([owner, leaver, auditor])?;
@@ -72,7 +73,7 @@ fn a_later_member_says_what_it_lacks_of_a_firm_that_left_until_its_root_is_retir
     let history = [submit(owner, ORDERS, b"an order")?, submit(leaver, ORDERS, b"an invoice")?];
 
     leaver.cli(&["drain"])?.ok()?;
-    register(owner, &["remove", "orders", "spiffe://b.test/solo/*"])?;
+    run_register_command(owner, &["remove", "orders", "spiffe://b.test/solo/*"])?;
     leaver.cli(&["drain", "--leave"])?.ok()?;
     retire(owner, leaver)?;
     distrust(owner, leaver)?;
@@ -84,14 +85,14 @@ fn a_later_member_says_what_it_lacks_of_a_firm_that_left_until_its_root_is_retir
             peer.log().contains("without a root here").then_some(())
         })?;
     }
-    register(owner, &["add", "orders", &auditor.uri()])?;
+    run_register_command(owner, &["add", "orders", &auditor.uri()])?;
     let known = await_register(auditor, ORDERS, |known| warns(known, "incomplete"))?;
     ensure!(warns(&known, &leaver.uri()) && known["caughtUp"] == false, "{known}");
-    ensure!(register(auditor, &["list"])?.contains("incomplete"));
+    ensure!(run_register_command(auditor, &["list"])?.contains("incomplete"));
     ensure!(auditor.cli(&["status"])?.ok()?.text().contains("1 incomplete"));
     let quarantine = get(auditor, "/v1/quarantine")?;
     let reason = &items(&quarantine["entries"])[0]["reason"];
-    ensure!(says(reason, "retired.crt") && !says(reason, "ca.crt"), "{reason}");
+    ensure!(contains_text(reason, "retired.crt") && !contains_text(reason, "ca.crt"), "{reason}");
 
     retire(auditor, leaver)?;
     await_delivered(auditor, ORDERS, &history)?;
@@ -121,28 +122,28 @@ fn a_register_outlives_the_disk_and_the_ca_of_its_only_owner() -> anyhow::Result
     owner.issue("ca", &[])?;
 
     let _running = start_linked([owner, member, later])?;
-    await_register(owner, ORDERS, |known| lists(&known["owners"], owner))?;
+    await_register(owner, ORDERS, |known| contains_peer(&known["owners"], owner))?;
     await_delivered(owner, ORDERS, &history)?;
-    register(owner, &["add", "orders", &later.uri()])?;
+    run_register_command(owner, &["add", "orders", &later.uri()])?;
     await_register(later, ORDERS, |known| known["isMember"] == true)?;
     await_delivered(later, ORDERS, &history).map(drop)
 }
 
 #[test]
-fn a_member_that_cannot_verify_the_owner_says_so_in_its_status() -> anyhow::Result<()> {
+fn a_member_that_cannot_verify_the_owner_reports_it_in_its_status() -> anyhow::Result<()> {
     let [owner, member, new] = &firms([("solo.test", "owner"), ("b.test", "member"), ("c.test", "new")])?;
     distrust(new, owner)?;
     let _running = [owner.start()?, member.start()?, new.start()?];
     create(owner, ORDERS, &[member])?;
-    register(owner, &["add", "orders", &new.uri()])?;
-    await_answer(new, "/v1/status", SOON, |status| says(&status["refusedRegisters"][0], ORDERS))?;
+    run_register_command(owner, &["add", "orders", &new.uri()])?;
+    await_answer(new, "/v1/status", SOON, |status| contains_text(&status["refusedRegisters"][0], ORDERS))?;
     ensure!(new.cli(&["status"])?.ok()?.text().contains(&format!("private register {ORDERS}")));
     ensure!(new.cli(&["register", "show", ORDERS])?.err.contains("refuses"));
     await_register(member, ORDERS, |known| warns(known, "not shared") && warns(known, &new.uri())).map(drop)
 }
 
 /// `cert network` for the peer `tls`, whose directory is that of the running peer's certificate.
-fn certify_network(firm: &Solo) -> anyhow::Result<Said> {
+fn certify_network(firm: &Solo) -> anyhow::Result<ProgramOutput> {
     let args = ["cert", "network", "--trust-domain", "solo.test", "--network-id", "solo", "tls", "--out"];
     programs::run(programs::command("sorcha-peer").args(args).arg(firm.path()))?.ok()
 }

@@ -127,7 +127,7 @@ fn members_get_everything_and_a_third_organisation_nothing() -> anyhow::Result<(
 }
 
 #[test]
-fn a_third_organisation_neither_carries_nor_counts_what_waits_for_a_member() -> anyhow::Result<()> {
+fn a_third_organisation_neither_carries_nor_counts_transactions_waiting_for_a_member() -> anyhow::Result<()> {
     let [anna, bert, cleo] = &organisations()?;
     let [_anna_runs, bert_runs, cleo_runs] = start_linked([anna, bert, cleo])?;
     let register_id = create(anna, AB, &[bert])?;

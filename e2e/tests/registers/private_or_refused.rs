@@ -8,11 +8,11 @@ use hyper_util::rt::TokioExecutor;
 use sorcha_e2e::all_released_programs;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
-use sorcha_e2e::programs::Said;
+use sorcha_e2e::programs::ProgramOutput;
 use sorcha_e2e::rest::runtime;
 
 use crate::applications::{SHOP, require_tokens, send, start_with_tokens};
-use crate::harness::{ORDERS, SOON, create, ensure_refused, get, says, submit, try_submit};
+use crate::harness::{ORDERS, SOON, contains_text, create, ensure_refused, get, submit, try_submit};
 
 const PRIVATE_ROUTE: &str = "/v1/private-transactions";
 const OPEN_ROUTE: &str = "/v1/transactions";
@@ -43,7 +43,7 @@ fn call_submit_private(peer: &Solo, register: &str) -> anyhow::Result<String> {
 }
 
 /// `submit --private`, which calls `SubmitPrivateStream`.
-fn run_submit_private(peer: &Solo, register: &str) -> anyhow::Result<Said> {
+fn run_submit_private(peer: &Solo, register: &str) -> anyhow::Result<ProgramOutput> {
     peer.cli(&["submit", "--private", "--register", register, "--text", "text", "-o", "json"])
 }
 
@@ -56,8 +56,8 @@ fn a_submission_that_must_be_private_is_refused_under_any_other_label() -> anyho
     for label in ["", "orders", "news", "solo.test/listed", "partner.example/orders"] {
         ensure_refused(&post(peer, PRIVATE_ROUTE, label, "")?, 409, "must stay private")?;
         assert_eq!(call_submit_private(peer, label)?, FAILED_PRECONDITION);
-        let said = run_submit_private(peer, label)?;
-        ensure!(said.code == Some(4) && said.err.contains("must stay private"), "{said:?}");
+        let output = run_submit_private(peer, label)?;
+        ensure!(output.code == Some(4) && output.err.contains("must stay private"), "{output:?}");
     }
     assert_eq!(get(peer, "/v1/status")?["transactions"], 0);
 
@@ -69,7 +69,7 @@ fn a_submission_that_must_be_private_is_refused_under_any_other_label() -> anyho
 }
 
 #[test]
-fn the_answer_to_a_repeated_key_says_what_the_first_transaction_was() -> anyhow::Result<()> {
+fn the_answer_to_a_repeated_key_describes_the_first_transaction() -> anyhow::Result<()> {
     let peer = &Solo::prepare("owner")?;
     let _running = peer.start()?;
     create(peer, ORDERS, &[peer])?;
@@ -93,8 +93,8 @@ fn released_peers_refuse_a_submission_that_must_be_private() -> anyhow::Result<(
         for label in [ORDERS, "orders"] {
             assert_eq!(post(peer, PRIVATE_ROUTE, label, "")?.code, 404);
             assert_eq!(call_submit_private(peer, label)?, UNIMPLEMENTED);
-            let said = run_submit_private(peer, label)?;
-            ensure!(said.code == Some(4) && said.err.contains("older than 0.2.0"), "{said:?}");
+            let output = run_submit_private(peer, label)?;
+            ensure!(output.code == Some(4) && output.err.contains("older than 0.2.0"), "{output:?}");
         }
         assert_eq!(get(peer, "/v1/status")?["transactions"], 0);
         let open = peer.submit("text")?.ok()?.json()?;
@@ -128,7 +128,7 @@ fn an_application_with_a_private_right_publishes_nothing_open_under_it() -> anyh
     assert_eq!(post(OPEN_ROUTE, "news")?.json()["private"], false);
     let near = post(OPEN_ROUTE, "solo.tset/salaries")?;
     ensure!(
-        near.code == 409 && !says(&near.json()["detail"], "solo.test"),
+        near.code == 409 && !contains_text(&near.json()["detail"], "solo.test"),
         "it may not know the name: {near:?}"
     );
 

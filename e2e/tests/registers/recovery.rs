@@ -5,20 +5,20 @@ use serde_json::Value;
 use sorcha_e2e::peer::Solo;
 
 use crate::harness::{
-    ORDERS, await_delivered, await_register, create, held, items, lists, network, register, says,
-    start_linked, submit,
+    ORDERS, await_delivered, await_register, contains_peer, contains_text, create, items, network,
+    run_register_command, start_linked, stored_ids, submit,
 };
 
-fn warns(known: &Value, words: &str) -> bool {
-    items(&known["warnings"]).iter().any(|warning| says(warning, words))
+fn warns(known: &Value, expected: &str) -> bool {
+    items(&known["warnings"]).iter().any(|warning| contains_text(warning, expected))
 }
 
 /// Creates a register in which all write, and which the first two own.
 fn create_with_two_owners(peers: &[&Solo]) -> anyhow::Result<()> {
     create(peers[0], ORDERS, &peers[1..])?;
-    register(peers[0], &["add", "orders", &peers[1].uri(), "--owner"])?;
+    run_register_command(peers[0], &["add", "orders", &peers[1].uri(), "--owner"])?;
     peers.iter().try_for_each(|peer| {
-        await_register(peer, ORDERS, |known| lists(&known["owners"], peers[1])).map(drop)
+        await_register(peer, ORDERS, |known| contains_peer(&known["owners"], peers[1])).map(drop)
     })
 }
 
@@ -29,23 +29,23 @@ fn a_removal_outlives_its_owner_voids_nothing_and_is_undone_with_one_command() -
     create_with_two_owners(&[lost, second, member, laptop])?;
     let earlier = submit(laptop, &format!("{ORDERS}&ack=3"), b"before its removal")?;
     second_runs.stop()?;
-    register(lost, &["remove", "orders", "laptop", "--force"])?;
-    await_register(member, ORDERS, |known| !lists(&known["members"], laptop))?;
+    run_register_command(lost, &["remove", "orders", "laptop", "--force"])?;
+    await_register(member, ORDERS, |known| !contains_peer(&known["members"], laptop))?;
     let later = submit(member, ORDERS, b"after its removal")?;
     [lost_runs, member_runs, laptop_runs].into_iter().try_for_each(|running| running.stop().map(drop))?;
 
     let _second_runs = second.start()?;
-    register(second, &["remove", "orders", "lost", "--force"])?;
+    run_register_command(second, &["remove", "orders", "lost", "--force"])?;
     let _others = [member.start()?, laptop.start()?];
     for peer in [second, member] {
         await_register(peer, ORDERS, |known| {
-            !lists(&known["members"], laptop) && !lists(&known["members"], lost)
+            !contains_peer(&known["members"], laptop) && !contains_peer(&known["members"], lost)
         })?;
         await_delivered(peer, ORDERS, &[earlier.clone(), later.clone()])?;
     }
-    ensure!(!held(laptop, ORDERS)?.contains(&later));
+    ensure!(!stored_ids(laptop, ORDERS)?.contains(&later));
 
-    register(second, &["add", "orders", "laptop", "--writer"])?;
+    run_register_command(second, &["add", "orders", "laptop", "--writer"])?;
     await_register(laptop, ORDERS, |known| known["isMember"] == true)?;
     await_delivered(laptop, ORDERS, &[earlier, later]).map(drop)
 }
@@ -60,8 +60,8 @@ fn owners_that_have_removed_each_other_recover_the_register_with_the_consent_of_
     running.into_iter().try_for_each(|running| running.stop().map(drop))?;
     for (owner, rival, witness) in [(one, two, left), (two, one, right)] {
         let running = [owner.start()?, witness.start()?];
-        register(owner, &["remove", "orders", &rival.uri(), "--force"])?;
-        await_register(witness, ORDERS, |known| !lists(&known["members"], rival))?;
+        run_register_command(owner, &["remove", "orders", &rival.uri(), "--force"])?;
+        await_register(witness, ORDERS, |known| !contains_peer(&known["members"], rival))?;
         running.into_iter().try_for_each(|running| running.stop().map(drop))?;
     }
 
@@ -69,19 +69,19 @@ fn owners_that_have_removed_each_other_recover_the_register_with_the_consent_of_
     for peer in [one, left, right] {
         await_register(peer, ORDERS, |known| warns(known, "no owner: "))?;
     }
-    let printed = register(one, &["recover", "orders"])?;
+    let printed = run_register_command(one, &["recover", "orders"])?;
     ensure!(printed.contains(&format!("register recover {ORDERS} --owner {}", one.uri())), "{printed}");
     for peer in [left, right] {
         let known = await_register(peer, ORDERS, |known| warns(known, "claimed: "))?;
         ensure!(items(&known["owners"]).is_empty(), "followed without consent: {known}");
         ensure!(peer.cli(&["register", "recover", "orders", "--owner", "two"])?.code != Some(0));
-        register(peer, &["recover", "orders", "--owner", "one"])?;
+        run_register_command(peer, &["recover", "orders", "--owner", "one"])?;
     }
-    register(one, &["add", "orders", "one", "--writer"])?;
+    run_register_command(one, &["add", "orders", "one", "--writer"])?;
     let later = submit(one, ORDERS, b"after the recovery")?;
     for peer in [one, left, right] {
         await_register(peer, ORDERS, |known| {
-            lists(&known["writers"], one) && items(&known["warnings"]).is_empty()
+            contains_peer(&known["writers"], one) && items(&known["warnings"]).is_empty()
         })?;
         await_delivered(peer, ORDERS, &[kept.clone(), later.clone()])?;
     }
@@ -96,13 +96,15 @@ fn a_member_takes_over_from_an_owner_that_is_lost_for_good() -> anyhow::Result<(
     owner_runs.stop()?;
     let refused = heir.cli(&["register", "recover", "orders"])?;
     ensure!(refused.code != Some(0) && refused.err.contains("--force"), "{refused:?}");
-    register(heir, &["recover", "orders", "--force"])?;
+    run_register_command(heir, &["recover", "orders", "--force"])?;
     await_register(member, ORDERS, |known| warns(known, "claimed: "))?;
-    register(member, &["recover", "orders", "--owner", "heir"])?;
+    run_register_command(member, &["recover", "orders", "--owner", "heir"])?;
 
     member_runs.stop()?;
     let _member_runs = member.start()?;
-    register(heir, &["remove", "orders", "owner", "--force"])?;
-    await_register(member, ORDERS, |known| lists(&known["owners"], heir) && !lists(&known["members"], owner))
-        .map(drop)
+    run_register_command(heir, &["remove", "orders", "owner", "--force"])?;
+    await_register(member, ORDERS, |known| {
+        contains_peer(&known["owners"], heir) && !contains_peer(&known["members"], owner)
+    })
+    .map(drop)
 }

@@ -5,7 +5,7 @@ use sorcha_e2e::released_programs;
 
 use crate::harness::{
     SOON, await_answer, await_delivered, bootstrap, create, ensure_refused, get, items, metric_sum, network,
-    noise, register, start_linked, submit, try_submit,
+    noise, run_register_command, start_linked, submit, try_submit,
 };
 use crate::search::{Search, Trace, disk_of, memory_of, secret_body};
 
@@ -18,7 +18,7 @@ fn a_released_peer_exchanges_open_registers_and_is_sent_nothing_private() -> any
     let (owner, member, old) = (&owner, &member, &old.by(&released.peer));
     let [_owner_runs, member_runs, old_runs] = start_linked([owner, member, old])?;
     let register_id = create(owner, PRIVATE, &[member])?;
-    register(owner, &["add", PRIVATE, "old", "--writer"])?;
+    run_register_command(owner, &["add", PRIVATE, "old", "--writer"])?;
 
     let (mut secret, mut open) = (Vec::new(), Vec::new());
     for bytes in [200, 200_000] {

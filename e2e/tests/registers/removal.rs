@@ -9,8 +9,9 @@ use sorcha_e2e::{figure, plain, wait};
 use sorcha_stopwatch::Stopwatch;
 
 use crate::harness::{
-    ORDERS, SOON, await_answer, await_delivered, await_in_order, await_register, create, ensure_refused, get,
-    held, items, lists, network, noise, register, says, start_linked, submit, try_submit,
+    ORDERS, SOON, await_answer, await_delivered, await_in_order, await_register, contains_peer,
+    contains_text, create, ensure_refused, get, items, network, noise, run_register_command, start_linked,
+    stored_ids, submit, try_submit,
 };
 
 /// On a healthy network all members know of a removal within this time.
@@ -33,9 +34,9 @@ fn all_know_of_a_removal_in_seconds_and_the_removed_member_gets_nothing_later() 
     await_caught_up(owner)?;
 
     let began = Stopwatch::start();
-    register(owner, &["remove", "orders", "removed"])?;
+    run_register_command(owner, &["remove", "orders", "removed"])?;
     for peer in [owner, member, removed] {
-        await_register(peer, ORDERS, |known| !lists(&known["members"], removed))?;
+        await_register(peer, ORDERS, |known| !contains_peer(&known["members"], removed))?;
     }
     let took = began.elapsed();
     ensure!(began.elapsed_without_load() <= KNOWN_WITHIN, "all knew after {took:?}");
@@ -68,8 +69,8 @@ fn publish_late(writer: &Solo) -> anyhow::Result<[String; 2]> {
 
 fn remove_writer(owner: &Solo, member: &Solo, writer: &Solo) -> anyhow::Result<()> {
     await_caught_up(owner)?;
-    register(owner, &["remove", "orders", "writer"])?;
-    await_register(member, ORDERS, |known| !lists(&known["members"], writer)).map(drop)
+    run_register_command(owner, &["remove", "orders", "writer"])?;
+    await_register(member, ORDERS, |known| !contains_peer(&known["members"], writer)).map(drop)
 }
 
 /// The removed writer is back: its `late` transactions return to its outbox, and reach the members only when it is added again.
@@ -82,7 +83,7 @@ fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) 
             && entries.iter().all(|entry| {
                 late.iter().any(|id| entry["id"] == *id)
                     && entry["register"] == ORDERS
-                    && says(&entry["undeliverable"], &reason)
+                    && contains_text(&entry["undeliverable"], &reason)
             })
     })?;
     ensure!(writer.cli(&["outbox", "list"])?.ok()?.text().contains("removed this peer"));
@@ -97,11 +98,11 @@ fn ensure_returned_until_added(peers: [&Solo; 3], first: &str, late: &[String]) 
     let open = [submit(writer, "news", b"still in the network")?];
     for peer in peers {
         await_in_order(peer, "news", &open)?;
-        assert_eq!(held(peer, ORDERS)?, BTreeSet::from([first.to_owned()]), "at {}", peer.uri());
+        assert_eq!(stored_ids(peer, ORDERS)?, BTreeSet::from([first.to_owned()]), "at {}", peer.uri());
     }
 
     let meanwhile = submit(member, ORDERS, b"while the writer was out")?;
-    register(owner, &["add", "orders", "writer", "--writer"])?;
+    run_register_command(owner, &["add", "orders", "writer", "--writer"])?;
     let all = [&[first.to_owned(), meanwhile], late].concat();
     for peer in peers {
         await_in_order(peer, ORDERS, &all)?;
@@ -148,8 +149,10 @@ fn a_writer_that_becomes_a_reader_still_gets_everything() -> anyhow::Result<()> 
     let _running = start_linked([owner, member, writer])?;
     let first = publish_first([owner, member, writer])?;
     await_caught_up(owner)?;
-    register(owner, &["remove", "orders", "writer", "--writer"])?;
-    await_register(writer, ORDERS, |known| known["isMember"] == true && !lists(&known["writers"], writer))?;
+    run_register_command(owner, &["remove", "orders", "writer", "--writer"])?;
+    await_register(writer, ORDERS, |known| {
+        known["isMember"] == true && !contains_peer(&known["writers"], writer)
+    })?;
     ensure_refused(&try_submit(writer, ORDERS, b"as a reader")?, 403, "no writer")?;
     await_delivered(writer, ORDERS, &[first, submit(member, ORDERS, b"for all members")?]).map(drop)
 }
@@ -164,16 +167,16 @@ fn a_revoked_or_denied_peer_is_removed_from_the_members() -> anyhow::Result<()> 
     std::fs::write(owner.config_file().with_file_name("denied"), "revoke stolen\nban denied\n")?;
     for peer in [owner, member] {
         await_register(peer, ORDERS, |known| {
-            items(&known["members"]).len() == 2 && lists(&known["members"], member)
+            items(&known["members"]).len() == 2 && contains_peer(&known["members"], member)
         })?;
     }
     let later = submit(member, &format!("{ORDERS}&ack=1"), b"later")?;
     let open = submit(member, "news", b"over a link that still works")?;
     for peer in [stolen, denied] {
         wait::until("the open one arrives", SOON, || {
-            held(peer, "news").ok().filter(|ids| ids.contains(&open))
+            stored_ids(peer, "news").ok().filter(|ids| ids.contains(&open))
         })?;
-        ensure!(!held(peer, ORDERS)?.contains(&later), "{} has got it", peer.uri());
+        ensure!(!stored_ids(peer, ORDERS)?.contains(&later), "{} has got it", peer.uri());
     }
     Ok(())
 }

@@ -1,11 +1,12 @@
 //! What has expired in a private register stays expired when its retention is lengthened or lifted.
 
 use crate::harness::{
-    ORDERS, SOON, await_answer, await_register, create, items, network, register, start_linked, submit,
+    ORDERS, SOON, await_answer, await_register, create, items, network, run_register_command, start_linked,
+    submit,
 };
 
 #[test]
-fn a_member_that_was_off_neither_keeps_nor_brings_back_what_has_expired() -> anyhow::Result<()> {
+fn a_member_that_was_off_neither_keeps_nor_brings_back_expired_transactions() -> anyhow::Result<()> {
     let [owner, absent, newcomer] = &network(["owner", "absent", "newcomer"])?;
     let [owner_runs, absent_runs, _newcomer_runs] = start_linked([owner, absent, newcomer])?;
     create(owner, ORDERS, &[absent])?;
@@ -13,12 +14,12 @@ fn a_member_that_was_off_neither_keeps_nor_brings_back_what_has_expired() -> any
     absent_runs.stop()?;
 
     // The shortest retention is one minute.
-    register(owner, &["set", ORDERS, "--retention-age", "1m"])?;
+    run_register_command(owner, &["set", ORDERS, "--retention-age", "1m"])?;
     await_answer(owner, &format!("/v1/registers/{ORDERS}"), 3 * SOON, |known| known["transactions"] == 0)?;
     for age in ["365d", "none"] {
-        register(owner, &["set", ORDERS, "--retention-age", age])?;
+        run_register_command(owner, &["set", ORDERS, "--retention-age", age])?;
     }
-    register(owner, &["add", ORDERS, "newcomer"])?;
+    run_register_command(owner, &["add", ORDERS, "newcomer"])?;
     let later = submit(owner, ORDERS, b"later")?;
     owner_runs.stop()?;
 

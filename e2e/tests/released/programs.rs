@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::{Said, command_of, directory, run};
+use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run};
 use sorcha_e2e::wait;
 
 use crate::all_released_programs;
@@ -50,7 +50,7 @@ fn a_released_command_asks_todays_peer_and_the_other_way_round() -> anyhow::Resu
         for (command, peer) in [(&released.peer, &today), (&today, &released.peer)] {
             let solo = Solo::prepare("asked")?.by(peer);
             let _running = solo.start()?;
-            let ask = |args: &[&str]| -> anyhow::Result<Said> {
+            let ask = |args: &[&str]| -> anyhow::Result<ProgramOutput> {
                 run(command_of(command).args(["--api", &solo.api()]).args(args))?.ok()
             };
             let id = ask(&["submit", "--text", "asked", "--register", "orders"])?.text();

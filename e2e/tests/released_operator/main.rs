@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use sorcha_e2e::all_released_programs;
-use sorcha_e2e::programs::{Said, command_of, directory, run};
+use sorcha_e2e::programs::{ProgramOutput, command_of, directory, run};
 use sorcha_e2e::released::Release;
 
 /// Manifests that combine several values.
@@ -46,13 +46,13 @@ fn manifest<'a>(settings: impl IntoIterator<Item = &'a Setting>) -> Value {
     json!({ "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaPeerNetwork", "metadata": { "name": "net" }, "spec": spec })
 }
 
-fn render(operator: &Path, manifest: &Value) -> anyhow::Result<Said> {
+fn render(operator: &Path, manifest: &Value) -> anyhow::Result<ProgramOutput> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, manifest.to_string())?;
     run(command_of(operator).args(["render", "-o", "json", "-f"]).arg(file.path()))
 }
 
-fn objects(rendered: &Said) -> anyhow::Result<Objects> {
+fn objects(rendered: &ProgramOutput) -> anyhow::Result<Objects> {
     let list = rendered.json()?;
     let named =
         |object: &Value| (format!("{} {}", object["kind"], object["metadata"]["name"]), object.clone());

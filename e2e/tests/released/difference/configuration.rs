@@ -299,7 +299,7 @@ fn a_file_denied_that_a_release_started_with_has_the_same_effect_today() -> anyh
     {
         let mut comparison = Comparison::new(Area::Denied, programs.release)?;
         let (released, today) = (Solo::prepare("denying")?.by(&programs.peer), Solo::prepare("denying")?);
-        for line in PEERS.iter().map(|who| format!("ban {who}")).chain(others.map(str::to_owned)) {
+        for line in PEERS.iter().map(|target| format!("ban {target}")).chain(others.map(str::to_owned)) {
             let text = format!("{line}\nban laptop\n");
             comparison.compare(&line, bans_at_start(&released, &text)?, || {
                 let bans = bans_at_start(&today, &text)?;
