@@ -15,7 +15,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 
-use crate::shell::{Usage, Workspace, run as run_command, say};
+use crate::shell::{Usage, Workspace, print_line, run as run_command};
 
 const PEER: &str = "sorcha-peer";
 /// The binary of the peer simulator.
@@ -241,7 +241,7 @@ fn build_release(workspace: &Workspace, targets: &[&str]) -> Result<PathBuf> {
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.name == "list" {
         for bench in BENCHES {
-            say(&format!("{:<20} {}", bench.name, bench.about));
+            print_line(&format!("{:<20} {}", bench.name, bench.about));
         }
         return Ok(());
     }
@@ -259,7 +259,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         bail!(Usage(format!("`bench {}` does not run sorcha-peer: leave --programs out", bench.name)));
     }
     if args.output == Output::Table && !matches!(bench.kind, Kind::Scenarios(..)) {
-        say(&format!("{}: {}", bench.name, bench.about));
+        print_line(&format!("{}: {}", bench.name, bench.about));
     }
     match bench.kind {
         Kind::Scenarios(verb, directory) => scenarios::run(workspace, verb, directory, args),

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::llvm;
-use crate::shell::{Workspace, output, say};
+use crate::shell::{Workspace, output, print_line};
 
 /// The subdirectory of cargo's target directory for the instrumented build, apart from other builds.
 const DIRECTORY: &str = "coverage";
@@ -74,11 +74,21 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let tracefile = output(&mut export)?;
     let mut total = Lines::default();
     for (name, lines) in by_crate(workspace, &tracefile)? {
-        say(&format!("{:>6.1} %  {name} ({} of {} lines)", lines.percent(), lines.executed, lines.all));
+        print_line(&format!(
+            "{:>6.1} %  {name} ({} of {} lines)",
+            lines.percent(),
+            lines.executed,
+            lines.all
+        ));
         total.executed += lines.executed;
         total.all += lines.all;
     }
-    say(&format!("{:>6.1} %  all crates ({} of {} lines)", total.percent(), total.executed, total.all));
+    print_line(&format!(
+        "{:>6.1} %  all crates ({} of {} lines)",
+        total.percent(),
+        total.executed,
+        total.all
+    ));
     tested
 }
 

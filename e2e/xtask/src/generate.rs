@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::chart::{template, values};
 use crate::metrics;
-use crate::shell::{Workspace, complain, output, run as run_command, say};
+use crate::shell::{Workspace, output, print_error, print_line, run as run_command};
 
 /// Write the generated files that are committed, or check that they are current.
 #[derive(Debug, clap::Args)]
@@ -76,14 +76,14 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
             stale.push(format!("{path} is not what `{origin}` makes of it"));
         } else {
             std::fs::write(&file, text).with_context(|| format!("{path} cannot be written"))?;
-            say(&format!("wrote {path}"));
+            print_line(&format!("wrote {path}"));
         }
     }
     if !stale.is_empty() {
         bail!("{}: run `cargo xtask generate` and commit what it writes", stale.join("; "));
     }
     update_vectors(workspace, args.check)?;
-    say(&format!("generate: {count} files and the test vectors are current"));
+    print_line(&format!("generate: {count} files and the test vectors are current"));
     Ok(())
 }
 
@@ -103,7 +103,7 @@ fn update_vectors(workspace: &Workspace, check: bool) -> Result<()> {
     }
     let done = workspace.cargo(tests).env_remove(WRITE_VECTORS).output().context("cargo does not start")?;
     if !done.status.success() {
-        complain(&String::from_utf8_lossy(&[done.stdout, done.stderr].concat()));
+        print_error(&String::from_utf8_lossy(&[done.stdout, done.stderr].concat()));
         bail!("proto/vectors is not current: run `cargo xtask generate` if the protocol is to change");
     }
     Ok(())

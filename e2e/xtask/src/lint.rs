@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::shell::{Workspace, run as run_command, say, step};
+use crate::shell::{Workspace, print_line, run as run_command, step};
 use crate::{assets, generate, tidy};
 
 /// Runs all checks; stops at the first that fails.
@@ -30,7 +30,9 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
 /// The files in .github/workflows.
 fn check_workflows(workspace: &Workspace) -> Result<()> {
     let Some(actionlint) = assets::find_actionlint() else {
-        say("SKIPPED: workflows: actionlint is not installed (`cargo xtask test --no-run --install=tools`)");
+        print_line(
+            "SKIPPED: workflows: actionlint is not installed (`cargo xtask test --no-run --install=tools`)",
+        );
         return Ok(());
     };
     run_command(Command::new(actionlint).current_dir(workspace.root()))
@@ -43,7 +45,7 @@ fn check_dependencies(workspace: &Workspace) -> Result<()> {
         output.is_ok_and(|output| output.status.success())
     };
     if !works(&["--version"]) {
-        say(
+        print_line(
             "SKIPPED: licences, sources, duplicates and known vulnerabilities of dependencies: cargo-deny is not \
              installed (`cargo install --locked cargo-deny`)",
         );
@@ -53,7 +55,7 @@ fn check_dependencies(workspace: &Workspace) -> Result<()> {
         |what: &[&str]| run_command(workspace.cargo(["deny", "--workspace", "--locked", "check"]).args(what));
     check(&["licenses", "bans", "sources"])?;
     if !works(&["fetch", "db"]) {
-        say("SKIPPED: known vulnerabilities: their database cannot be fetched from here");
+        print_line("SKIPPED: known vulnerabilities: their database cannot be fetched from here");
         return Ok(());
     }
     check(&["advisories"])

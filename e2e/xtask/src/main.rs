@@ -29,7 +29,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-use shell::{Reported, Usage, Workspace, complain};
+use shell::{Reported, Usage, Workspace, print_error};
 
 /// Everything a developer does with Sorcha Peer Network.
 #[derive(Debug, Parser)]
@@ -83,7 +83,7 @@ fn main() -> ExitCode {
     }
     let Err(error) = run(Cli::parse().verb) else { return ExitCode::SUCCESS };
     if !error.is::<Reported>() {
-        complain(&format!("error: {error:#}"));
+        print_error(&format!("error: {error:#}"));
     }
     ExitCode::from(if error.is::<Usage>() { 2 } else { 1 })
 }

@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::llvm;
-use crate::shell::{Workspace, run, say, step};
+use crate::shell::{Workspace, print_line, run, step};
 use crate::static_programs::{Platform, build_with};
 
 const PEER: &str = "sorcha-peer";
@@ -51,7 +51,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<PathBuf> {
     step("training", || train(workspace, &instrumented))?;
     run(Command::new(tools.join("llvm-profdata")).args(["merge", "-o"]).args([&profile, &counters]))?;
     let built = build_peer("profile-use", &profile)?;
-    say(&built.join(PEER).to_string_lossy());
+    print_line(&built.join(PEER).to_string_lossy());
     Ok(built)
 }
 

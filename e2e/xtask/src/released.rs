@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
-use crate::shell::{Workspace, run as run_command, say, step};
+use crate::shell::{Workspace, print_line, run as run_command, step};
 
 /// Names the folder of the released programs, for this command and for the tests.
 const FOLDER_VARIABLE: &str = "SORCHA_RELEASED";
@@ -42,7 +42,7 @@ pub(crate) fn run(workspace: &Workspace, _: &Args) -> Result<()> {
                 release.build(workspace, workspace.root(), &directory)
             })?;
         }
-        say(&directory.display().to_string());
+        print_line(&directory.display().to_string());
     }
     Ok(())
 }

@@ -10,13 +10,13 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 /// Writes a line to standard output. A closed pipe is no error.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_line(line: &str) {
     let mut out = std::io::stdout().lock();
     let _closed = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
 /// Writes a line to standard error.
-pub(crate) fn complain(line: &str) {
+pub(crate) fn print_error(line: &str) {
     let _closed = writeln!(std::io::stderr(), "{line}");
 }
 
@@ -139,9 +139,9 @@ pub(crate) fn retry<T>(
 
 /// Prints the step's name, runs `work`, and prints how long it took.
 pub(crate) fn step(name: &str, work: impl FnOnce() -> Result<()>) -> Result<()> {
-    say(&format!("== {name}"));
+    print_line(&format!("== {name}"));
     let started = Instant::now();
     work().with_context(|| format!("{name} failed"))?;
-    say(&format!("== {name}: ok, {}", human(started.elapsed())));
+    print_line(&format!("== {name}: ok, {}", human(started.elapsed())));
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::shell::{Workspace, human, run, say};
+use crate::shell::{Workspace, human, print_line, run};
 
 /// The cargo profile of these builds (Cargo.toml): nearly as fast as release, built in half the time.
 const PROFILE: &str = "image";
@@ -75,7 +75,7 @@ pub(crate) fn build_with(
     more_flags: &str,
 ) -> Result<PathBuf> {
     let started = Instant::now();
-    say("Building static programs (some minutes the first time).");
+    print_line("Building static programs (some minutes the first time).");
     let mut cargo = workspace.cargo(["build", "--profile", profile, "--target", platform.target()]);
     for (package, program) in programs {
         cargo.args(["--package", package, "--bin", program]);
@@ -84,7 +84,7 @@ pub(crate) fn build_with(
         cargo.env(platform.variable("LINKER"), platform.linker()).env(ARM_PAGES.0, ARM_PAGES.1);
     }
     run(cargo.env(platform.variable("RUSTFLAGS"), format!("{} {more_flags}", flags())))?;
-    say(&format!("built in {}", human(started.elapsed())));
+    print_line(&format!("built in {}", human(started.elapsed())));
     Ok(workspace.target_directory()?.join(platform.target()).join(profile))
 }
 
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_with_a_loader_is_told_from_a_static_one() {
+    fn a_program_with_a_loader_is_distinguished_from_a_static_one() {
         let own = std::fs::read(std::env::current_exe().expect("it has a path")).expect("it can be read");
         assert!(!is_static(&own), "tests are linked dynamically");
         assert!(!is_static(b"#!/bin/sh\n"));

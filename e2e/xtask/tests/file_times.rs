@@ -12,12 +12,21 @@ fn run(command: &mut Command) -> String {
     output
 }
 
+/// The result of one `cargo run`.
+struct Build {
+    was_compiled: bool,
+    /// The word that the program printed, in its parentheses.
+    printed: String,
+}
+
 /// A repository `origin` with a program that prints its file `word.txt`, and a target directory that its clones share.
-struct Project(tempfile::TempDir);
+struct Project {
+    directory: tempfile::TempDir,
+}
 
 impl Project {
     fn new() -> Self {
-        let project = Self(tempfile::tempdir().unwrap());
+        let project = Self { directory: tempfile::tempdir().unwrap() };
         let origin = project.path("origin");
         std::fs::create_dir_all(origin.join("src")).unwrap();
         std::fs::create_dir(project.path("target")).unwrap();
@@ -31,7 +40,7 @@ impl Project {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.directory.path().join(name)
     }
 
     fn commit(&self, word: &str) {
@@ -45,19 +54,23 @@ impl Project {
 
     fn clone_into(&self, name: &str) -> PathBuf {
         let _absent = std::fs::remove_dir_all(self.path(name));
-        run(Command::new("git").current_dir(self.0.path()).args(["clone", "--quiet", "origin", name]));
+        run(Command::new("git")
+            .current_dir(self.directory.path())
+            .args(["clone", "--quiet", "origin", name]));
         self.path(name)
     }
 
-    /// Returns whether the program was compiled, and what it printed.
-    fn build_and_run(&self, clone: &Path) -> (bool, String) {
+    fn build_and_run(&self, clone: &Path) -> Build {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.current_dir(clone).args(["run", "--offline", "--target-dir"]).arg(self.path("target"));
         let output = run(cargo.env_remove("CARGO_TERM_QUIET"));
-        (output.contains("Compiling"), output.split_whitespace().next().unwrap().to_owned())
+        Build {
+            was_compiled: output.contains("Compiling"),
+            printed: output.split_whitespace().next().unwrap().to_owned(),
+        }
     }
 
-    fn run_ci(&self, clone: &Path) -> (bool, String) {
+    fn run_ci(&self, clone: &Path) -> Build {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../.ci/file-times");
         let times = |verb| run(Command::new(&script).current_dir(clone).arg(verb).arg(self.path("target")));
         times("restore");
@@ -70,16 +83,16 @@ impl Project {
 #[test]
 fn a_fresh_clone_is_compiled_only_after_a_change_or_in_another_folder() {
     let project = Project::new();
-    assert!(project.run_ci(&project.clone_into("one")).0);
-    assert!(!project.run_ci(&project.clone_into("one")).0);
+    assert!(project.run_ci(&project.clone_into("one")).was_compiled);
+    assert!(!project.run_ci(&project.clone_into("one")).was_compiled);
     project.commit("second");
-    assert_eq!(project.run_ci(&project.clone_into("one")).1, "(second)");
-    assert!(!project.run_ci(&project.clone_into("one")).0);
-    assert!(project.run_ci(&project.clone_into("other")).0);
+    assert_eq!(project.run_ci(&project.clone_into("one")).printed, "(second)");
+    assert!(!project.run_ci(&project.clone_into("one")).was_compiled);
+    assert!(project.run_ci(&project.clone_into("other")).was_compiled);
 }
 
 #[test]
-fn what_another_build_or_an_uncommitted_change_has_left_is_not_reused() {
+fn artifacts_of_another_build_or_an_uncommitted_change_are_not_reused() {
     let project = Project::new();
     let changed_clone = || {
         let clone = project.clone_into("one");
@@ -87,8 +100,8 @@ fn what_another_build_or_an_uncommitted_change_has_left_is_not_reused() {
         clone
     };
     project.run_ci(&project.clone_into("one"));
-    assert_eq!(project.build_and_run(&changed_clone()).1, "(changed)");
-    assert_eq!(project.run_ci(&project.clone_into("one")).1, "(first)");
-    assert_eq!(project.run_ci(&changed_clone()).1, "(changed)");
-    assert_eq!(project.run_ci(&project.clone_into("one")).1, "(first)");
+    assert_eq!(project.build_and_run(&changed_clone()).printed, "(changed)");
+    assert_eq!(project.run_ci(&project.clone_into("one")).printed, "(first)");
+    assert_eq!(project.run_ci(&changed_clone()).printed, "(changed)");
+    assert_eq!(project.run_ci(&project.clone_into("one")).printed, "(first)");
 }

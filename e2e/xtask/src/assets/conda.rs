@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::shell::say;
+use crate::shell::print_line;
 
 /// Copies those of `programs` that the packages have into `directory`, and returns their names.
 ///
@@ -25,7 +25,10 @@ pub(super) fn install<'a>(
     micromamba.args(["create", "--yes", "--quiet", "--no-deps", "--channel", "conda-forge", "--prefix"]);
     micromamba.arg(&environment).args(packages.iter().map(|package| format!("{package}=={version}")));
     if !micromamba.output().is_ok_and(|output| output.status.success()) {
-        say(&format!("{} {version} cannot be installed with micromamba, and is built", packages.join(", ")));
+        print_line(&format!(
+            "{} {version} cannot be installed with micromamba, and is built",
+            packages.join(", ")
+        ));
         return Ok(Vec::new());
     }
     let mut installed = Vec::new();

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::shell::{output, say};
+use crate::shell::{output, print_line};
 
 /// Directories of programs that may be in root's PATH alone.
 const DIRECTORIES: [&str; 6] =
@@ -36,7 +36,7 @@ pub(crate) fn missing(needed: &[(&str, &'static str)]) -> Vec<&'static str> {
 
 /// Installs packages, with `sudo` unless the caller is root, and disables and stops their services.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
-    say(&format!("Installing {}", packages.join(" ")));
+    print_line(&format!("Installing {}", packages.join(" ")));
     let apt = ["apt-get", "-qq", "-o", "Dpkg::Use-Pty=0", "-o", "DPkg::Lock::Timeout=300"];
     output(as_root().args(apt).arg("update"))?;
     output(as_root().args(apt).args(["install", "-y", "--no-install-recommends"]).args(packages))?;
@@ -46,7 +46,9 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
         let mut systemctl = as_root();
         systemctl.args(["systemctl", "disable", "--quiet"]).args(now).arg(format!("{service}.service"));
         if is_there("systemctl") && output(&mut systemctl).is_err() {
-            say(&format!("warning: the service {service} may run: the tests do not need it, so stop it"));
+            print_line(&format!(
+                "warning: the service {service} may run: the tests do not need it, so stop it"
+            ));
         }
     }
     Ok(())

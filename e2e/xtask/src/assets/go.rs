@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::shell::{output, say};
+use crate::shell::{output, print_line};
 
 /// Major and minor version.
 pub(super) type Version = (u32, u32);
@@ -20,18 +20,18 @@ pub(super) fn version(otherwise: &str) -> Result<Version> {
     let mut go = Command::new("go");
     // The Go that is installed, not one that it would fetch.
     go.arg("version").env("GOTOOLCHAIN", "local");
-    let Ok(said) = output(&mut go) else {
+    let Ok(text) = output(&mut go) else {
         bail!(
             "there is no working `go` in PATH, and these programs are built by it: install Go \
              (https://go.dev/dl; that of a distribution may be too old), or {otherwise}"
         );
     };
-    parse_version(&said).with_context(|| format!("`go version` says {:?}, no version", said.trim()))
+    parse_version(&text).with_context(|| format!("`go version` says {:?}, no version", text.trim()))
 }
 
 /// `go version go1.26.8 linux/amd64`
-fn parse_version(said: &str) -> Option<Version> {
-    let version = said.split_whitespace().find_map(|word| word.strip_prefix("go1."))?;
+fn parse_version(text: &str) -> Option<Version> {
+    let version = text.split_whitespace().find_map(|word| word.strip_prefix("go1."))?;
     let minor: String = version.chars().take_while(char::is_ascii_digit).collect();
     Some((1, minor.parse().ok()?))
 }
@@ -51,7 +51,7 @@ pub(super) fn write_module(work: &Path, modules: &[(&str, &str)], go: Version) -
     let mut text = format!("module sorcha.org/assets\n\ngo {}.{}.0\n", go.0, go.1);
     for &(module, version) in modules {
         if module == KUBERNETES {
-            say(&format!("Kubernetes {version}: fetching its module"));
+            print_line(&format!("Kubernetes {version}: fetching its module"));
             let download = ["mod", "download", "-json", &format!("{module}@v{version}")];
             let found: Value = serde_json::from_str(&output(&mut command(work, &download))?)?;
             let file = found["GoMod"].as_str().context("`go mod download` names no go.mod")?;
@@ -110,9 +110,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_version_of_go_is_read_from_its_own_words() {
-        fn check(said: &str, wanted: Option<Version>) {
-            assert_eq!(parse_version(said), wanted, "{said}");
+    fn the_output_of_go_version_is_parsed() {
+        fn check(text: &str, wanted: Option<Version>) {
+            assert_eq!(parse_version(text), wanted, "{text}");
         }
         check("go version go1.26.8 linux/amd64\n", Some((1, 26)));
         check("go version go1.27rc1 linux/arm64\n", Some((1, 27)));

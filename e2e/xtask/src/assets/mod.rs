@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::shell::{human, run as run_command, say};
+use crate::shell::{human, print_line, run as run_command};
 use sets::{
     ACTIONLINT, CERT_MANAGER, GRPCURL, HELM_3, HELM_4, NATS_SERVER, NEWEST, NODE_EXTRAS, OLDEST, Set,
 };
@@ -60,11 +60,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     }
     let shown: BTreeSet<PathBuf> = wanted.iter().map(|set| directory.join(set.directory)).collect();
     for path in shown {
-        say(&path.display().to_string());
+        print_line(&path.display().to_string());
     }
-    say(&format!("assets: {} sets of programs are built, {}", wanted.len(), human(started.elapsed())));
+    print_line(&format!("assets: {} sets of programs are built, {}", wanted.len(), human(started.elapsed())));
     if std::env::var_os("KUBEBUILDER_ASSETS").is_some() {
-        say("note: KUBEBUILDER_ASSETS is set, so tests take the API servers of that directory instead");
+        print_line(
+            "note: KUBEBUILDER_ASSETS is set, so tests take the API servers of that directory instead",
+        );
     }
     Ok(())
 }

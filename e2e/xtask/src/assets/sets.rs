@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 
 use super::{conda, go};
-use crate::shell::{human, run as run_command, say};
+use crate::shell::{human, print_line, run as run_command};
 
 /// Goes up whenever the same version is to be built in another way.
 const RECIPE: &str = "1";
@@ -228,7 +228,7 @@ impl Set {
         std::fs::create_dir_all(&work).with_context(|| format!("{} cannot be made", work.display()))?;
         let lock = File::create(directory.join(".lock"))?;
         if lock.try_lock().is_err() {
-            say(&format!("{what} {version}: another call builds it; waiting for its end"));
+            print_line(&format!("{what} {version}: another call builds it; waiting for its end"));
             lock.lock()?;
             if self.is_built(assets) {
                 return Ok(());
@@ -251,14 +251,14 @@ impl Set {
         let variables = self.version_in.iter().map(|variable| format!(" -X {variable}=v{version}"));
         let flags = format!("-s -w{}", variables.collect::<String>());
         for (package, program) in to_build {
-            say(&format!("{what} {version}: building {program} (some minutes the first time)"));
+            print_line(&format!("{what} {version}: building {program} (some minutes the first time)"));
             let started = Instant::now();
             // Built aside and moved, so that no incomplete program is ever run, and none that runs is written over.
             let aside = work.join(program);
             let mut go = go::command(&work, &["build", "-mod=mod", "-trimpath", "-ldflags", &flags, "-o"]);
             run_command(go.arg(&aside).args(COMPILER_FLAGS).arg(package))?;
             std::fs::rename(&aside, directory.join(program))?;
-            say(&format!("{what} {version}: {program} took {}", human(started.elapsed())));
+            print_line(&format!("{what} {version}: {program} took {}", human(started.elapsed())));
         }
         if let Some(data) = self.data {
             go::copy_data(&work, self.module, data, &directory)?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{ANY_MORE, Args, Output, PEER, build_release};
 use crate::assets;
-use crate::shell::{Workspace, output, say};
+use crate::shell::{Workspace, output, print_line};
 
 /// How long the largest rate must be sustained, in seconds: the target of docs/internals/benchmarks.md.
 const SECONDS: u32 = 300;
@@ -89,18 +89,20 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let missed: Vec<String> =
         targets.iter().filter(|target| !target.is_met()).map(Target::describe).collect();
     if args.output == Output::Json {
-        say(&json!({ "bench": args.name, "missed": missed, "report": report }).to_string());
+        print_line(&json!({ "bench": args.name, "missed": missed, "report": report }).to_string());
     } else {
         let (version, processors) = (assets::NATS_VERSION, &report["processors"]);
-        say(&format!("\nnats-server {version}, {processors} processors, medians of {rounds} rounds"));
+        print_line(&format!("\nnats-server {version}, {processors} processors, medians of {rounds} rounds"));
         show_table(&report);
         for target in &targets {
-            say(&target.describe());
+            print_line(&target.describe());
         }
         if seconds < SECONDS {
-            say(&format!("note: the targets are meant for runs of {SECONDS} s, and these took {seconds} s"));
+            print_line(&format!(
+                "note: the targets are meant for runs of {SECONDS} s, and these took {seconds} s"
+            ));
         }
-        say(&format!("each round: {}", file.display()));
+        print_line(&format!("each round: {}", file.display()));
     }
     ensure!(!args.check || missed.is_empty(), "limits are missed: {}", missed.join("; "));
     Ok(())
@@ -108,7 +110,9 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
 
 fn show_table(report: &Value) {
     let show = |name: &str, cells: [String; COLUMNS.len()], remark: &str| {
-        say(format!("{name:<19}{}  {remark}", cells.map(|cell| format!("{cell:>10}")).concat()).trim_end());
+        print_line(
+            format!("{name:<19}{}  {remark}", cells.map(|cell| format!("{cell:>10}")).concat()).trim_end(),
+        );
     };
     let show_row = |name: &str, row: &Value| {
         // `null`: too many messages never arrived.
@@ -128,7 +132,9 @@ fn show_table(report: &Value) {
             show_row(&format!("{system}, {phase}"), &report[system][phase]);
         }
     }
-    say("CPU, client and written are per message; CPU, peak and written are sums over the five servers.\n");
+    print_line(
+        "CPU, client and written are per message; CPU, peak and written are sums over the five servers.\n",
+    );
 }
 
 /// A measured value of Sorcha with its allowed range.
@@ -214,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_target_says_by_how_much() {
+    fn a_missed_target_is_reported_with_its_margin() {
         let fixed = |rate: u32, us: u32| json!({ "offered": rate, "holds": true, "cpuUs": us });
         let mut report = json!({
             "sorcha": {

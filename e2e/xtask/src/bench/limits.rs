@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{Args, Limit, Output, PEER, build_release};
-use crate::shell::{Workspace, output, say};
+use crate::shell::{Workspace, output, print_line};
 
 /// In the `attacks` benchmark, peers and attackers get separate addresses in this /24, because clients with one address share limits.
 const ISOLATED: &str = "10.77.0.1";
@@ -45,13 +45,13 @@ pub(super) fn run(command: &mut Command, limits: &[Limit], args: &Args) -> Resul
     let values = find_values(limits, &report)?;
     let missed = missed(limits, &values);
     if args.output == Output::Json {
-        say(&json!({ "bench": args.name, "missed": missed, "report": report }).to_string());
+        print_line(&json!({ "bench": args.name, "missed": missed, "report": report }).to_string());
     } else {
         for ((_, what, range), value) in limits.iter().zip(&values) {
             let verdict = if range.contains(value) { "met" } else { "missed" };
-            say(&format!("{what:<48} {value:>12.1}  {verdict:<6}  limits: {range:?}"));
+            print_line(&format!("{what:<48} {value:>12.1}  {verdict:<6}  limits: {range:?}"));
         }
-        say(&serde_json::to_string_pretty(&report)?);
+        print_line(&serde_json::to_string_pretty(&report)?);
     }
     ensure!(!args.check || missed.is_empty(), "limits are missed: {}", missed.join(", "));
     Ok(())

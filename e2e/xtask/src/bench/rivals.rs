@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{Args, Output};
-use crate::shell::{Workspace, run as run_command, say};
+use crate::shell::{Workspace, print_line, run as run_command};
 
 /// Sorcha with durable storage, although the others store nothing.
 const OURS: &str = "sorcha-disk";
@@ -40,11 +40,11 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let report: Value = serde_json::from_str(&report).context("the comparison writes no JSON")?;
     let behind = find_behind(&report)?;
     if args.output == Output::Json {
-        say(&json!({ "bench": args.name, "behind": behind, "report": report }).to_string());
+        print_line(&json!({ "bench": args.name, "behind": behind, "report": report }).to_string());
     } else {
-        say(&format!("\neverything, and each round: {}", file.display()));
+        print_line(&format!("\neverything, and each round: {}", file.display()));
         let verdict = if behind.is_empty() { "ahead of all in time and bytes" } else { "behind:" };
-        say(&format!("{OURS} is {verdict}\n{}", behind.join("\n")));
+        print_line(&format!("{OURS} is {verdict}\n{}", behind.join("\n")));
     }
     ensure!(!args.check || behind.is_empty(), "{OURS} is behind a rival: {}", behind.join("; "));
     Ok(())
@@ -58,7 +58,7 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
         let payloads = contender.and_then(|contender| contender["payloads"].as_array());
         payloads.with_context(|| format!("the report lacks {name}"))
     };
-    let mut sentences = Vec::new();
+    let mut messages = Vec::new();
     for rival in RIVALS {
         for (ours, theirs) in payloads_of(OURS)?.iter().zip(payloads_of(rival)?) {
             for (field, what) in COMPARED {
@@ -66,7 +66,7 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
                 let value = |payload: &Value| payload[field].as_f64().unwrap_or(f64::INFINITY);
                 let (our_value, their_value) = (value(ours), value(theirs));
                 if our_value >= their_value {
-                    sentences.push(format!(
+                    messages.push(format!(
                         "{} bytes, {what}: {our_value:.2} against {rival}'s {their_value:.2}",
                         ours["bytes"]
                     ));
@@ -79,10 +79,10 @@ fn find_behind(report: &Value) -> Result<Vec<String>> {
             |payload: &Value| payload["cpuPerDeliveryUs"].as_f64().context("the report lacks processor time");
         let (bytes, ratio) = (ours["bytes"].as_u64().unwrap_or_default(), cpu(ours)? / cpu(theirs)?);
         if bytes <= SMALL_BYTES_MAX && ratio > CPU_RATIO_MAX {
-            sentences.push(format!("{bytes} bytes, processor time: {ratio:.2} times gossipsub's"));
+            messages.push(format!("{bytes} bytes, processor time: {ratio:.2} times gossipsub's"));
         }
     }
-    Ok(sentences)
+    Ok(messages)
 }
 
 #[cfg(test)]
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_not_ahead_is_behind() {
+    fn every_metric_without_a_lead_is_reported_as_behind() {
         let row = |ms: Option<f64>| json!([{ "bytes": 256, "lastP50Ms": ms, "lastP95Ms": ms, "wirePerPayload": ms.unwrap_or(1.0) / 10.0, "cpuPerDeliveryUs": ms.unwrap_or(1.0) }]);
         let report = |ours: Option<f64>| {
             let of =
@@ -100,17 +100,17 @@ mod tests {
             ] })
         };
         assert_eq!(find_behind(&report(Some(0.9))).unwrap(), Vec::<String>::new());
-        let sentences = find_behind(&report(Some(110.0))).unwrap();
-        assert_eq!(sentences.len(), 4, "{sentences:?}");
+        let messages = find_behind(&report(Some(110.0))).unwrap();
+        assert_eq!(messages.len(), 4, "{messages:?}");
         assert_eq!(
-            sentences[0],
+            messages[0],
             "256 bytes, median time to the last peer, ms: 110.00 against gossipsub's 100.00"
         );
-        let sentences = find_behind(&report(Some(130.0))).unwrap();
-        assert_eq!(sentences.last().unwrap(), "256 bytes, processor time: 1.30 times gossipsub's");
+        let messages = find_behind(&report(Some(130.0))).unwrap();
+        assert_eq!(messages.last().unwrap(), "256 bytes, processor time: 1.30 times gossipsub's");
         // Nothing arrived at Sorcha: it is behind all, in time also behind those at which nothing arrived.
-        let sentences = find_behind(&report(None)).unwrap();
-        assert_eq!(sentences.iter().filter(|line| line.contains("inf against")).count(), 6);
+        let messages = find_behind(&report(None)).unwrap();
+        assert_eq!(messages.iter().filter(|line| line.contains("inf against")).count(), 6);
         assert!(find_behind(&json!({ "contenders": [] })).is_err());
     }
 }

@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{Args, Output, SIMULATOR, build_release};
-use crate::shell::{Workspace, output_unless_failed, say};
+use crate::shell::{Workspace, output_unless_failed, print_line};
 
 /// Default of `--seeds`.
 const SEEDS: u64 = 300;
@@ -34,11 +34,13 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let injected = simulate("plants", INJECTED_SEEDS_MAX)?;
     let missed = judge(&soak, &again, &injected)?;
     if args.output == Output::Json {
-        say(&json!({ "bench": args.name, "missed": missed, "soak": soak, "plants": injected }).to_string());
+        print_line(
+            &json!({ "bench": args.name, "missed": missed, "soak": soak, "plants": injected }).to_string(),
+        );
     } else {
         show(&soak, &injected)?;
         let verdict = if missed.is_empty() { "met".to_owned() } else { missed.join("; ") };
-        say(&format!("verdict: {verdict}"));
+        print_line(&format!("verdict: {verdict}"));
     }
     ensure!(!args.check || missed.is_empty(), "limits are missed: {}", missed.join(", "));
     Ok(())
@@ -79,7 +81,7 @@ fn show(soak: &Value, injected: &Value) -> Result<()> {
         |field: &str| runs.iter().map(|run| run[field].as_f64().unwrap_or_default()).collect::<Vec<_>>();
     let sum = |field: &str| numbers(field).iter().sum::<f64>();
     let real = soak["realS"].as_f64().unwrap_or_default();
-    say(&format!(
+    print_line(&format!(
         "{} seeds in {real:.0} s, {:.2} seeds/s, {:.1} virtual hours, {} transactions accepted",
         runs.len(),
         runs.len() as f64 / real.max(0.001),
@@ -89,20 +91,20 @@ fn show(soak: &Value, injected: &Value) -> Result<()> {
     let mut converged = numbers("convergedAfterS");
     converged.sort_by(f64::total_cmp);
     if let (Some(median), Some(last)) = (converged.get(converged.len() / 2), converged.last()) {
-        say(&format!("converged after healing: median {median:.1} s, latest {last:.1} s (virtual)"));
+        print_line(&format!("converged after healing: median {median:.1} s, latest {last:.1} s (virtual)"));
     }
     let mut faults: BTreeMap<&String, u64> = BTreeMap::new();
     for (kind, count) in runs.iter().filter_map(|run| run["faults"].as_object()).flatten() {
         *faults.entry(kind).or_default() += count.as_u64().unwrap_or_default();
     }
     for (kind, count) in faults {
-        say(&format!("  {kind:<28} {count:>9}"));
+        print_line(&format!("  {kind:<28} {count:>9}"));
     }
-    say(&format!("{:<28} {:>5}  caught by", "injected fault", "seed"));
+    print_line(&format!("{:<28} {:>5}  caught by", "injected fault", "seed"));
     for fault in list(injected, "plants")? {
         let text = |field: &str| fault[field].as_str().unwrap_or("-");
         let seed = fault["seed"].as_u64().map_or("-".to_owned(), |seed| seed.to_string());
-        say(&format!("{:<28} {seed:>5}  {}", text("plant"), text("property")));
+        print_line(&format!("{:<28} {seed:>5}  {}", text("plant"), text("property")));
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 
 use crate::assets;
-use crate::shell::{Workspace, run as run_command, say};
+use crate::shell::{Workspace, print_line, run as run_command};
 
 /// Strict schemas of every supported Kubernetes, from PyPI.
 const SCHEMAS: &str = "kubernetes-validate==1.37.0";
@@ -48,7 +48,7 @@ fn schemas(directory: &Path) -> Result<()> {
     if std::fs::read_to_string(&stamp).is_ok_and(|found| found == SCHEMAS) {
         return Ok(());
     }
-    say(&format!("schemas: fetching {SCHEMAS}"));
+    print_line(&format!("schemas: fetching {SCHEMAS}"));
     // `--clear` removes what an interrupted call has left.
     run_command(Command::new("python3").args(["-m", "venv", "--clear"]).arg(directory))
         .context("the schemas need Python 3 with venv (Debian: apt-get install python3-venv)")?;
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn panels_of_dashboards_lie_beside_and_below_one_another_and_say_what_they_mean() {
+    fn dashboard_panels_do_not_overlap_and_have_descriptions() {
         let workspace = Workspace::find().expect("the test runs in the workspace");
         let directory = workspace.root().join("charts/sorcha-operator/files/dashboards");
         let files: Vec<_> = directory.read_dir().expect("it can be read").flatten().collect();

@@ -52,10 +52,10 @@ mod tests {
     }
 
     #[test]
-    fn what_a_template_would_lose_or_change_is_refused() {
-        let check = |text: &str, says: &str| {
+    fn input_that_a_template_would_lose_or_change_is_refused() {
+        let check = |text: &str, expected: &str| {
             let error = definition(text).expect_err("it cannot be one").to_string();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(expected), "{error}");
         };
         check(&DEFINITION.replace("group: b", "group: '{{ x }}'"), "take for a template");
         check(&DEFINITION.replace("  name: a.b\n", "  name: a.b\n  finalizers: []\n"), "holds finalizers");

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use super::layout::{LINK_HERE, Layout, MARK};
 use super::packages;
 use crate::processes;
-use crate::shell::{retry, say};
+use crate::shell::{print_line, retry};
 
 /// How long processes, interface and cgroups may take to go (a guess: they go within a second on an idle machine).
 const GONE_MAX: Duration = Duration::from_secs(30);
@@ -33,11 +33,11 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
         );
         std::fs::remove_dir_all(root).with_context(|| format!("{} cannot be removed", root.display()))?;
     }
-    say("the node is down, nothing of it is left");
+    print_line("the node is down, nothing of it is left");
     let packages = packages::installed_before();
     if !packages.is_empty() {
         let packages = packages.into_iter().collect::<Vec<_>>().join(" ");
-        say(&format!(
+        print_line(&format!(
             "packages that were installed for it stay, without any service: `apt-get purge {packages}` removes them"
         ));
     }

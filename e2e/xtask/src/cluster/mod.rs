@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use clap::Subcommand;
 
-use crate::shell::{Workspace, say};
+use crate::shell::{Workspace, print_line};
 use layout::{CGROUP, Layout};
 
 /// A whole Kubernetes of one node on this machine, to test on.
@@ -76,13 +76,13 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
 fn status(layout: &Layout) -> Result<()> {
     if layout.running_pid().is_none() {
-        say("no node runs here: `cargo xtask cluster up` starts one");
+        print_line("no node runs here: `cargo xtask cluster up` starts one");
         return Ok(());
     }
-    say(&format!("export KUBECONFIG={}", layout.kubeconfig().display()));
+    print_line(&format!("export KUBECONFIG={}", layout.kubeconfig().display()));
     let kubectl = kubectl::Kubectl::new(layout);
-    say(kubectl.run(&["get", "nodes", "-o", "wide"])?.trim_end());
-    say(kubectl.run(&["get", "pods", "-A", "-o", "wide"])?.trim_end());
+    print_line(kubectl.run(&["get", "nodes", "-o", "wide"])?.trim_end());
+    print_line(kubectl.run(&["get", "pods", "-A", "-o", "wide"])?.trim_end());
     Ok(())
 }
 
@@ -93,7 +93,7 @@ fn check(layout: &Layout) -> Result<()> {
     if layout.running_pid().is_some() {
         bail!("a node runs here already: `cargo xtask cluster down` ends it");
     }
-    say("this machine can hold a node");
+    print_line("this machine can hold a node");
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use rustix::process::{Pid, WaitOptions};
 
 use super::components;
 use super::layout::{BRIDGE, CGROUP, LINK_THERE, LINK_THERE_ADDRESS, Layout, NODE_ADDRESS, SERVICES};
-use crate::shell::{output, retry, run as run_command, say};
+use crate::shell::{output, print_line, retry, run as run_command};
 
 /// The pause before a program that has exited is restarted, one at a time (a guess: long enough to avoid a busy loop, short beside the
 /// seconds that the programs take to start).
@@ -104,7 +104,10 @@ fn watch(layout: &Layout) -> Result<()> {
     loop {
         let Some((pid, status)) = rustix::process::wait(WaitOptions::empty())? else { continue };
         if let Some(mut command) = running.remove(&Pid::as_raw(Some(pid))) {
-            say(&format!("{} has ended ({status:?}); it is started again", command.get_program().display()));
+            print_line(&format!(
+                "{} has ended ({status:?}); it is started again",
+                command.get_program().display()
+            ));
             std::thread::sleep(RESTART_PAUSE);
             running.insert(start(layout, &mut command)?, command);
         }

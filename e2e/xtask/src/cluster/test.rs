@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::layout::Layout;
 use super::up;
 use crate::assets;
-use crate::shell::{Workspace, output, run as run_command, say};
+use crate::shell::{Workspace, output, print_line, run as run_command};
 
 /// Test the operator and the network on the node, or on the cluster of KUBECONFIG.
 #[derive(Debug, clap::Args)]
@@ -79,10 +79,10 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     } else {
         cargo.env("PATH", programs_path()?);
     }
-    say(&format!("Testing on the cluster of {}", kubeconfig.display()));
+    print_line(&format!("Testing on the cluster of {}", kubeconfig.display()));
     let outcome = run_command(&mut cargo).context("the tests on the cluster");
     if !is_own {
-        say(
+        print_line(
             "The chart's release `sorcha` stays installed in the namespace sorcha-system: `helm uninstall sorcha -n sorcha-system`",
         );
     }

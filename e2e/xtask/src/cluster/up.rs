@@ -15,7 +15,7 @@ use super::layout::{
     STORAGE_CLASS,
 };
 use super::{components, credentials, down, node, packages};
-use crate::shell::{Workspace, human, retry, run as run_command, say};
+use crate::shell::{Workspace, human, print_line, retry, run as run_command};
 use crate::{assets, image, processes};
 
 /// Start the node, or say that it runs; build and import the images of the programs.
@@ -44,7 +44,7 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     }
     let prepared = Instant::now();
     if layout.running_pid().is_some() {
-        say("the node runs already");
+        print_line("the node runs already");
     } else {
         down::end(layout)?;
         start(layout, &programs)?;
@@ -56,13 +56,13 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     for name in image::NAMES.into_iter().filter(|_| !args.no_images) {
         import(layout, &images.join(format!("{name}.oci.tar")))?;
     }
-    say(&format!(
+    print_line(&format!(
         "cluster: Kubernetes {} is ready in {} (prepared in {})",
         assets::NODE_VERSION,
         human(prepared.elapsed()),
         human(prepared - started)
     ));
-    say(&format!("export KUBECONFIG={}", layout.kubeconfig().display()));
+    print_line(&format!("export KUBECONFIG={}", layout.kubeconfig().display()));
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use serde_json::{Deserializer, Value, json};
 
 use super::kubectl::Kubectl;
 use super::layout::{Layout, NODE, STORAGE_CLASS};
-use crate::shell::say;
+use crate::shell::print_line;
 
 /// Marks volumes that are made here.
 const LABEL: &str = "sorcha.org/test-volume";
@@ -38,7 +38,7 @@ pub(super) fn run(layout: &Layout) -> Result<()> {
             _ => Ok(()),
         };
         if let Err(error) = outcome {
-            say(&format!("volume of {}: {error:#}", claim["metadata"]["name"]));
+            print_line(&format!("volume of {}: {error:#}", claim["metadata"]["name"]));
         }
     }
     watch.wait()?;

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::FUZZ;
 use super::run::{Target, files};
-use crate::shell::{Workspace, complain, say};
+use crate::shell::{Workspace, print_error, print_line};
 
 /// The line that separates the findings, which people and runs add, from the other inputs, which `--keep` replaces.
 const REST: &str = "# What reaches much with little, by `cargo xtask fuzz --keep`:";
@@ -43,7 +43,7 @@ fn write(file: &Path, findings: &str, rest: &str) -> Result<()> {
 pub(super) fn add_finding(workspace: &Workspace, target: &Target, finding: &Path) -> Result<()> {
     let input = target.minimize(finding)?;
     let kind = finding.file_name().and_then(|name| name.to_str()?.split('-').next()).unwrap_or("crash");
-    complain(&format!("{}: a {kind} by {} bytes", target.name, input.len()));
+    print_error(&format!("{}: a {kind} by {} bytes", target.name, input.len()));
     let file = file(workspace, target);
     let (findings, rest) = read(&file);
     let line = STANDARD.encode(input);
@@ -77,6 +77,6 @@ pub(super) fn rewrite(workspace: &Workspace, target: &Target) -> Result<()> {
     let lines: Vec<String> = fits.map(|input| format!("{}\n", STANDARD.encode(input))).collect();
     let file = file(workspace, target);
     write(&file, &read(&file).0, &lines.concat())?;
-    say(&format!("{:14} keeps {} of {} inputs", "", lines.len(), inputs.len()));
+    print_line(&format!("{:14} keeps {} of {} inputs", "", lines.len(), inputs.len()));
     Ok(())
 }

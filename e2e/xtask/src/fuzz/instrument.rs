@@ -7,7 +7,7 @@
 use std::ffi::OsString;
 use std::process::{Command, ExitCode};
 
-use crate::shell::complain;
+use crate::shell::print_error;
 
 /// The environment variable that tells xtask that cargo calls it as the compiler's wrapper.
 pub(super) const VARIABLE: &str = "SORCHA_FUZZ_RUSTC";
@@ -41,7 +41,7 @@ pub(crate) fn as_compiler() -> Option<ExitCode> {
     Some(match command.status() {
         Ok(status) => status.code().map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)),
         Err(error) => {
-            complain(&format!("{} does not start: {error}", compiler.display()));
+            print_error(&format!("{} does not start: {error}", compiler.display()));
             ExitCode::FAILURE
         }
     })

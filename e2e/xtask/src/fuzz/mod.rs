@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use crate::shell::{Reported, Usage, Workspace, complain, human, say};
+use crate::shell::{Reported, Usage, Workspace, human, print_error, print_line};
 pub(crate) use instrument::as_compiler;
 use run::{Outcome, Target, files};
 
@@ -59,7 +59,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let all = list_targets(workspace)?;
     if args.list {
         for (name, about) in &all {
-            say(&format!("{name:14} {about}"));
+            print_line(&format!("{name:14} {about}"));
         }
         return Ok(());
     }
@@ -71,12 +71,12 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let wanted: Vec<&str> = all.iter().map(|(name, _)| name.as_str()).filter(is_wanted).collect();
 
     let began = Instant::now();
-    say("Building the targets (some minutes the first time).");
+    print_line("Building the targets (some minutes the first time).");
     let programs = build(workspace, &wanted)?;
-    say(&format!("Built in {}.", human(began.elapsed())));
+    print_line(&format!("Built in {}.", human(began.elapsed())));
     let time = if args.check { CHECK / wanted.len() as u32 } else { Duration::from_secs(args.seconds) };
     let home = workspace.target_directory()?.join("fuzz");
-    say(&format!(
+    print_line(&format!(
         "{:14} {:>12} {:>9} {:>7} {:>9}  found",
         "target", "executions", "a second", "edges", "inputs"
     ));
@@ -84,7 +84,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     for (name, program) in programs {
         let target = Target::new(name, program, &home)?;
         let outcome = target.run(time)?;
-        say(&row(&target.name, &outcome));
+        print_line(&row(&target.name, &outcome));
         for finding in &outcome.findings {
             findings += 1;
             corpora::add_finding(workspace, &target, finding)?;
@@ -94,7 +94,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         }
     }
     if findings > 0 {
-        complain(&format!(
+        print_error(&format!(
             "{findings} findings: the messages are above, the inputs in {FUZZ}/corpora. Fix the faults, and say there in a remark what each was"
         ));
     }

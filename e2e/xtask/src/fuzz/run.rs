@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 
-use crate::shell::complain;
+use crate::shell::print_error;
 
 /// Timeout for one input. Most take microseconds, but the machine may be busy.
 const INPUT_TAKES_MAX: Duration = Duration::from_secs(10);
@@ -18,7 +18,7 @@ const MEMORY_MIB_MAX: usize = 2048;
 /// Time limit for minimising a finding.
 const MINIMIZE_MAX: Duration = Duration::from_secs(20);
 /// How many of the last output lines of a failed target are printed; they give the cause.
-const WORDS_MAX: usize = 25;
+const FAILURE_LINES_MAX: usize = 25;
 
 /// A target that is built.
 #[derive(Debug)]
@@ -81,13 +81,13 @@ impl Target {
         fuzzer.arg(format!("-max_total_time={}", time.as_secs().max(1))).arg("-print_final_stats=1");
         let output = fuzzer.args([&self.corpus, &self.kept]).output();
         let output = output.with_context(|| format!("{} does not start", self.program.display()))?;
-        let words = String::from_utf8_lossy(&output.stderr);
-        let mut outcome = parse_output(&words);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let mut outcome = parse_output(&stderr);
         outcome.seconds = began.elapsed().as_secs();
         outcome.findings = files(&self.findings)?;
         if !output.status.success() {
-            let lines: Vec<&str> = words.lines().filter(|line| !line.starts_with('#')).collect();
-            complain(&lines[lines.len().saturating_sub(WORDS_MAX)..].join("\n"));
+            let lines: Vec<&str> = stderr.lines().filter(|line| !line.starts_with('#')).collect();
+            print_error(&lines[lines.len().saturating_sub(FAILURE_LINES_MAX)..].join("\n"));
             if outcome.findings.is_empty() {
                 anyhow::bail!("{} ended with {} and no finding", self.name, output.status);
             }
@@ -117,9 +117,9 @@ pub(super) fn files(directory: &Path) -> Result<Vec<PathBuf>> {
 
 /// Parses libFuzzer's statistics: `#8192 pulse cov: 310 ft: 802 corp: 120/4096b …` while it runs, and
 /// `stat::number_of_executed_units: 8192` at the end.
-fn parse_output(words: &str) -> Outcome {
+fn parse_output(stderr: &str) -> Outcome {
     let mut outcome = Outcome::default();
-    for line in words.lines() {
+    for line in stderr.lines() {
         let mut parts = line.split_whitespace();
         let number = |text: Option<&str>| {
             text.and_then(|text| text.split('/').next()?.parse().ok()).unwrap_or_default()
@@ -146,10 +146,10 @@ mod tests {
 
     #[test]
     fn the_output_of_a_run_is_read() {
-        let words = "INFO: Seed: 7\n#2\tINITED cov: 12 ft: 13 corp: 1/1b exec/s: 0 rss: 40Mb\n\
+        let stderr = "INFO: Seed: 7\n#2\tINITED cov: 12 ft: 13 corp: 1/1b exec/s: 0 rss: 40Mb\n\
                      #524288\tpulse  cov: 310 ft: 802 corp: 120/4096b lim: 4096 exec/s: 9000 rss: 50Mb\n\
                      stat::number_of_executed_units: 600000\nstat::peak_rss_mb: 51\n";
-        let outcome = parse_output(words);
+        let outcome = parse_output(stderr);
         assert_eq!((outcome.executions, outcome.edges, outcome.inputs), (600_000, 310, 120));
         assert_eq!(
             parse_output("#77\tNEW    cov: 3 corp: 2/9b\n==1== ERROR: libFuzzer: deadly signal\n").executions,

@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_docker_index_names_what_the_archive_holds() {
+    fn the_docker_index_names_the_files_of_the_archive() {
         let (id, archive) = example();
         let at = unpack(&archive);
         let manifest = read(&at.path().join("manifest.json"));

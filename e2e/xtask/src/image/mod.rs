@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use serde_json::json;
 
-use crate::shell::{Workspace, say};
+use crate::shell::{Workspace, print_line};
 use crate::static_programs::{Platform, build, read_static};
 use archive::{Entry, ROOT};
 
@@ -70,11 +70,11 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
             std::fs::write(&aside, &archive)
                 .with_context(|| format!("{} cannot be written", aside.display()))?;
             std::fs::rename(&aside, &path)?;
-            say(&format!("{} ({} MiB)", path.display(), archive.len() >> 20));
+            print_line(&format!("{} ({} MiB)", path.display(), archive.len() >> 20));
         }
-        say(&format!("{name}:{tag} sha256:{id}"));
+        print_line(&format!("{name}:{tag} sha256:{id}"));
     }
-    say(&format!("image: {} images in {}", names.len(), output.display()));
+    print_line(&format!("image: {} images in {}", names.len(), output.display()));
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::image::archive::digest;
 use crate::pgo;
-use crate::shell::{Usage, Workspace, output as run_for_text, say};
+use crate::shell::{Usage, Workspace, output as run_for_text, print_line};
 use crate::static_programs::{Platform, build, read_static};
 use deb::{Build, Package};
 use files::{File, archive, gzip};
@@ -105,7 +105,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let mut write = |name: &str, content: &[u8]| -> Result<()> {
         let path = output.join(name);
         std::fs::write(&path, content).with_context(|| format!("{} cannot be written", path.display()))?;
-        say(&format!("{} ({} KiB)", path.display(), content.len() >> 10));
+        print_line(&format!("{} ({} KiB)", path.display(), content.len() >> 10));
         checksums.extend([&digest(content), "  ", name, "\n"]);
         Ok(())
     };

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::assets;
 use crate::assets::debian::{self, is_there};
-use crate::shell::{Workspace, run as run_command, say, step};
+use crate::shell::{Workspace, print_line, run as run_command, step};
 
 /// A program that tests run, and the Debian package that provides it.
 const NEEDED: &[(&str, &str)] = &[
@@ -79,19 +79,19 @@ fn install_part(workspace: &Workspace, part: Part) -> Result<()> {
         Part::Tools => {
             install_packages()?;
             if let Err(error) = assets::build_actionlint() {
-                say(&format!("left out: actionlint needs micromamba or Go: {error:#}"));
+                print_line(&format!("left out: actionlint needs micromamba or Go: {error:#}"));
             }
             install_axe()
         }
         Part::Kubernetes | Part::Schemas if !is_there("go") => {
-            say("left out: it needs Go (https://go.dev/dl)");
+            print_line("left out: it needs Go (https://go.dev/dl)");
             Ok(())
         }
         Part::Kubernetes => xtask(&["assets", "--node"]),
         Part::Schemas => xtask(&["chart", "--prepare"]),
         Part::Released => xtask(&["released"]),
         Part::Images if !cfg!(all(target_os = "linux", target_arch = "x86_64")) => {
-            say("left out: the tests of packages and images run on Linux x86_64 only");
+            print_line("left out: the tests of packages and images run on Linux x86_64 only");
             Ok(())
         }
         Part::Images => {
@@ -113,7 +113,10 @@ fn install_packages() -> Result<()> {
         return Ok(());
     }
     if !is_there("apt-get") {
-        say(&format!("left out: install the equivalents of the Debian packages {}", missing.join(" ")));
+        print_line(&format!(
+            "left out: install the equivalents of the Debian packages {}",
+            missing.join(" ")
+        ));
         return Ok(());
     }
     debian::install(&missing)
@@ -125,7 +128,7 @@ fn install_axe() -> Result<()> {
         return Ok(());
     }
     if !is_there("npm") {
-        say("left out: axe-core needs Node.js 20 or later (https://nodejs.org)");
+        print_line("left out: axe-core needs Node.js 20 or later (https://nodejs.org)");
         return Ok(());
     }
     std::fs::create_dir_all(&directory)?;

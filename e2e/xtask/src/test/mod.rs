@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 
-use crate::shell::{Reported, Workspace, complain, human, run as run_command, say};
+use crate::shell::{Reported, Workspace, human, print_error, print_line, run as run_command};
 use install::Part;
 use summary::Summary;
 
@@ -52,7 +52,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         return Ok(());
     }
     let started = Instant::now();
-    say("Building the programs and all tests in debug (some minutes the first time, seconds later).");
+    print_line("Building the programs and all tests in debug (some minutes the first time, seconds later).");
     let to_run = match (args.unit, args.e2e) {
         (true, _) => vec!["--workspace", "--exclude", E2E],
         (_, true) => vec!["--package", E2E],
@@ -68,8 +68,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let filter = args.filter.as_deref();
     let mut summary = Summary::default();
     let mut report = |run: programs::Run| {
-        say(&format!("\n=== {}, {}", run.name, human(run.took)));
-        run.lines.iter().for_each(|line| say(line));
+        print_line(&format!("\n=== {}, {}", run.name, human(run.took)));
+        run.lines.iter().for_each(|line| print_line(line));
         summary.add(&run);
     };
     programs::run(programs, filter, &workspace.target_directory()?.join("debug"), &mut report)?;
@@ -78,19 +78,23 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         examples.args(to_run).args(filter.iter().flat_map(|filter| ["--", filter]));
         report(programs::run_to_end("documentation".to_owned(), examples)?);
     }
-    say("");
+    print_line("");
     for line in summary.report() {
-        say(&line);
+        print_line(&line);
     }
-    say(&format!("built in {}, ran in {}", human(built), human(started.elapsed().saturating_sub(built))));
+    print_line(&format!(
+        "built in {}, ran in {}",
+        human(built),
+        human(started.elapsed().saturating_sub(built))
+    ));
     if args.install.is_none() && summary.has_skips() {
-        say("`cargo xtask test --install` installs what most skipped tests need");
+        print_line("`cargo xtask test --install` installs what most skipped tests need");
     }
     let failed = summary.failed();
     if failed > 0 {
-        complain(&format!("{failed} tests failed; run one again with `cargo xtask test NAME`"));
+        print_error(&format!("{failed} tests failed; run one again with `cargo xtask test NAME`"));
     }
-    say(&summary.closing_line());
+    print_line(&summary.closing_line());
     ensure!(failed == 0, Reported);
     Ok(())
 }

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn test_programs_are_told_from_other_artifacts() {
+    fn test_programs_are_distinguished_from_other_artifacts() {
         let message = |kind: &str, test: bool| {
             json!({
                 "reason": "compiler-artifact", "manifest_path": "/a/e2e/Cargo.toml", "executable": "/a/target/chaos-1",

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_inherits_the_lints_and_says_what_it_is() {
+    fn a_crate_must_inherit_the_lints_and_have_a_description() {
         let layers = BTreeMap::from([("sorcha-peer", 7)]);
         let check = |description: &str, manifest: &str| {
             let package = json!({ "name": "sorcha-peer", "description": description });

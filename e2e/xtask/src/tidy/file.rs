@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_module_opens_with_what_it_knows() {
+    fn a_file_without_an_opening_comment_is_a_violation() {
         check_at("a.rs", "fn f() {}\n", &["a.rs:1: open the file"]);
         check_at("a.rs", "//! .\nfn f() {}\n", &["open the file"]);
         check_at("a.rs", &with_body("fn f() {}"), &[]);

@@ -15,7 +15,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 
-use crate::shell::{Workspace, output, say};
+use crate::shell::{Workspace, output, print_line};
 use file::LINES_LONG;
 use source::Source;
 
@@ -34,7 +34,7 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
         if Path::new(path).extension() == Some("rs".as_ref()) {
             let lines = text.lines().count();
             if lines > LINES_LONG {
-                say(&format!(
+                print_line(&format!(
                     "note: {path} has {lines} lines; {LINES_LONG} is where a file begins to be long"
                 ));
             }
@@ -46,11 +46,11 @@ pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     }
     violations.extend(imports::check(&sources));
     for violation in &violations {
-        say(violation);
+        print_line(violation);
     }
     if !violations.is_empty() {
         bail!("tidy found {} violations; each line above says what to do", violations.len());
     }
-    say(&format!("tidy: {} source files, no violations", sources.len()));
+    print_line(&format!("tidy: {} source files, no violations", sources.len()));
     Ok(())
 }

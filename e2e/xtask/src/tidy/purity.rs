@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_map_says_that_it_is_never_iterated() {
+    fn a_hash_map_needs_a_comment_that_it_is_never_iterated() {
         check_at("peer/core/src/a.rs", "use std::collections::HashMap;\nx: HashMap<u8, u8>,\n", &[2]);
         check_at("peer/core/src/a.rs", "// tidy: never iterated\nx: HashMap<u8, u8>,\n", &[]);
         check_at("peer/core/src/a.rs", "x: HashSet<u8>, // tidy: never iterated\n", &[]);

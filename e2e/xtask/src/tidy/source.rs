@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn code_comments_and_text_are_told_apart() {
+    fn code_comments_and_text_are_separated() {
         check("a(); // b\n", &["a();"], &["// b"]);
         check("a(\"// no \\\" c\"); b", &["a( ); b"], &[""]);
         check("r#\"x \" // y\"# + c", &["+ c"], &[""]);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_whole() {
+    fn only_whole_words_match() {
         assert!(has_word("let a = Instant::now()", "Instant"));
         assert!(!has_word("let a = Instantly", "Instant"));
         assert!(!has_word("my_std::env", "std::env"));

@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use super::http;
 use super::network::{Network, Peer};
 use crate::processes;
-use crate::shell::{complain, say};
+use crate::shell::{print_error, print_line};
 
 /// At its second start a network must be fully linked within this time (limit of this version).
 const LINKED_AGAIN_MAX: Duration = Duration::from_secs(3);
@@ -25,13 +25,13 @@ pub(super) fn run(programs: &Path, manifest: &Path, state: Option<&Path>) -> Res
     let state = state.map_or_else(|| scratch.path().join("state"), Path::to_path_buf);
     let outcome = check(programs, manifest, &state, &scratch.path().join("operator.err"));
     if outcome.is_err() {
-        complain(&format!("State and logs of the failed check are kept in {}.", scratch.keep().display()));
+        print_error(&format!("State and logs of the failed check are kept in {}.", scratch.keep().display()));
     }
     outcome
 }
 
 fn check(programs: &Path, manifest: &Path, state: &Path, errors: &Path) -> Result<()> {
-    say("Checking: start, submit, kill a peer, see it return, start again (about ten seconds).");
+    print_line("Checking: start, submit, kill a peer, see it return, start again (about ten seconds).");
     let network = Network::start(programs, manifest, state, errors)?;
     let linked = network.wait_until_linked()?;
     let peers = network.peers()?;
@@ -47,7 +47,7 @@ fn check(programs: &Path, manifest: &Path, state: &Path, errors: &Path) -> Resul
     wait_until_held(&network, &network.peers()?, &first).context("after the second start")?;
     network.stop().context("stopping the network after the second start")?;
 
-    say(&format!(
+    print_line(&format!(
         "ok: {} peers linked in {linked:.2?}, at the second start in {linked_again:.2?}; a transaction at all of them in \
          {:.1?} (median of {TIMED}, longest {:.1?}); a killed peer back in {back:.2?} with identity, data and the \
          transaction missed meanwhile; no process left",

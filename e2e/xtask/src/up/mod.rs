@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::shell::{Usage, Workspace, run as run_command, say};
+use crate::shell::{Usage, Workspace, print_line, run as run_command};
 
 /// The manifest that is run where none is named.
 const QUICKSTART: &str = "crds/examples/quickstart.yaml";
@@ -69,7 +69,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     }
     let state = args.state_dir.clone().unwrap_or_else(|| workspace.root().join("target/sorcha"));
     let (file, directory) = (manifest.display(), state.display());
-    say(&format!("Starting the network of {file}; its state is kept in {directory}."));
+    print_line(&format!("Starting the network of {file}; its state is kept in {directory}."));
     // This process becomes the operator: Ctrl-C reaches it, and its exit code is ours.
     let error = operator_command(&programs, &manifest, &state).exec();
     Err(error).with_context(|| format!("{OPERATOR} does not start"))
@@ -92,7 +92,9 @@ fn build(workspace: &Workspace, args: &Args) -> Result<PathBuf> {
     };
     let programs = workspace.target_directory()?.join(directory);
     let shown = programs.display();
-    say(&format!("Building {PEER} and {OPERATOR} into {shown}: minutes the first time, seconds later."));
+    print_line(&format!(
+        "Building {PEER} and {OPERATOR} into {shown}: minutes the first time, seconds later."
+    ));
     let mut build =
         workspace.cargo(["build", "--profile", profile, "--package", PEER, "--package", OPERATOR]);
     if profile == "light" {

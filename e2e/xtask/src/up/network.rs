@@ -69,7 +69,7 @@ impl Network {
     }
 
     /// Polls `look` until it returns a value, for at most `WAIT_MAX`. Fails at once if the operator has ended or a peer cannot be started.
-    pub(super) fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
+    pub(super) fn wait_for<T>(&self, description: &str, mut look: impl FnMut() -> Option<T>) -> Result<T> {
         let began = Instant::now();
         loop {
             if let Some(seen) = look() {
@@ -78,7 +78,7 @@ impl Network {
             let errors = std::fs::read_to_string(&self.errors).unwrap_or_default();
             let has_ended = self.operator.borrow_mut().try_wait()?.is_some();
             if has_ended || errors.contains("keeps ending") || began.elapsed() > WAIT_MAX {
-                bail!("not within {:.0?}: {what}. The operator wrote:\n{errors}", began.elapsed());
+                bail!("not within {:.0?}: {description}. The operator wrote:\n{errors}", began.elapsed());
             }
             std::thread::sleep(LOOK_EVERY);
         }
