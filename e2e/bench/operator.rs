@@ -68,13 +68,13 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn tell(line: &str) {
+fn print_progress(line: &str) {
     drop(writeln!(std::io::stderr(), "{line}"));
 }
 
 fn measure(assets: &Path, scale: &Scale) -> anyhow::Result<Value> {
     let bench = Bench::start(assets, scale)?;
-    tell(&format!("{} networks are there; the operator starts", scale.networks));
+    print_progress(&format!("{} networks are there; the operator starts", scale.networks));
     let began = Timestamp::now();
     let operator = bench.operator()?;
     let converged = bench.await_quiet(began, scale.networks)?;
@@ -87,20 +87,27 @@ fn measure(assets: &Path, scale: &Scale) -> anyhow::Result<Value> {
         *kinds.entry(format!("{} {}{trial}", request.verb, request.resource)).or_default() += 1;
     }
     let (rss_converged, _) = operator.resident_bytes().context("it runs")?;
-    tell(&format!("converged in {converged:.1} s by {} writes", writes.len()));
+    print_progress(&format!("converged in {converged:.1} s by {} writes", writes.len()));
 
     let rest = bench.writes_at_rest(scale.rest_seconds);
     let (rss_rest, rss_peak) = operator.resident_bytes().context("it runs")?;
-    tell(&format!("at rest: {rest} writes, {:.1} MiB, at most {:.1} MiB", mib(rss_rest), mib(rss_peak)));
+    print_progress(&format!(
+        "at rest: {rest} writes, {:.1} MiB, at most {:.1} MiB",
+        mib(rss_rest),
+        mib(rss_peak)
+    ));
 
     let changes = bench.changes(scale.changes, "debug")?;
     let (rss_changes, _) = operator.resident_bytes().context("it runs")?;
-    tell(&format!("{} changes: p50 {:.0} ms, p99 {:.0} ms", scale.changes, changes.p50, changes.p99));
+    print_progress(&format!(
+        "{} changes: p50 {:.0} ms, p99 {:.0} ms",
+        scale.changes, changes.p50, changes.p99
+    ));
     operator.stop()?;
 
     let objects = bench.objects()?;
     let bare = bare_loop(assets, scale, &objects)?;
-    tell(&format!(
+    print_progress(&format!(
         "{} objects by a bare loop: {:.1} s, one at a time {:.1} s",
         objects.len(),
         bare.0,
@@ -108,7 +115,7 @@ fn measure(assets: &Path, scale: &Scale) -> anyhow::Result<Value> {
     ));
 
     bench.add_foreign(scale.foreign)?;
-    tell(&format!("{} foreign Secrets are there; the operator starts again", scale.foreign));
+    print_progress(&format!("{} foreign Secrets are there; the operator starts again", scale.foreign));
     let began = Timestamp::now();
     let operator = bench.operator()?;
     std::thread::sleep(Duration::from_secs(15));
@@ -116,7 +123,7 @@ fn measure(assets: &Path, scale: &Scale) -> anyhow::Result<Value> {
     let foreign_changes = bench.changes(scale.changes / 4, "warn")?;
     let (rss_foreign, rss_foreign_peak) = operator.resident_bytes().context("it runs")?;
     let restart_writes = bench.audit.writes(&bench.user, began).len();
-    tell(&format!("with them: {:.1} MiB, p99 {:.0} ms", mib(rss_foreign), foreign_changes.p99));
+    print_progress(&format!("with them: {:.1} MiB, p99 {:.0} ms", mib(rss_foreign), foreign_changes.p99));
     operator.stop()?;
 
     Ok(json!({
@@ -254,9 +261,10 @@ impl Bench {
         let last = wait::until("an operator that rests", LIMIT, || {
             std::thread::sleep(Duration::from_millis(500));
             let writes = self.audit.writes(&self.user, began);
-            let told = writes.iter().filter(|write| write.resource == "sorchapeernetworks/status").count();
+            let status_writes =
+                writes.iter().filter(|write| write.resource == "sorchapeernetworks/status").count();
             let last = writes.iter().map(|write| write.answered).max()?;
-            (told >= networks && Timestamp::now().duration_since(last) > QUIET).then_some(last)
+            (status_writes >= networks && Timestamp::now().duration_since(last) > QUIET).then_some(last)
         })?;
         Ok(last.duration_since(began).as_secs_f64())
     }
@@ -266,7 +274,7 @@ impl Bench {
         std::thread::sleep(Duration::from_secs(seconds));
         let writes = self.audit.writes(&self.user, since);
         for write in writes.iter().take(10) {
-            tell(&format!("at rest: {}", write.line()));
+            print_progress(&format!("at rest: {}", write.line()));
         }
         writes.len()
     }

@@ -30,7 +30,7 @@ mod tests {
         let script = script(Shell::Bash, Command::new("two-words").subcommand(verb), "two-words");
         let typed = "COMP_WORDS=(two-words join-token --w); COMP_CWORD=2; _two__words two-words --w join-token; echo \"$COMPREPLY\"";
         let bash = std::process::Command::new("bash").arg("-c").arg(format!("{script}\n{typed}")).output();
-        let said = bash.expect("bash runs");
-        assert_eq!(String::from_utf8_lossy(&said.stdout), "--wait\n", "{said:?}");
+        let output = bash.expect("bash runs");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "--wait\n", "{output:?}");
     }
 }

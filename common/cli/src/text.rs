@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_has_whole_seconds() {
+    fn a_time_in_a_message_has_whole_seconds() {
         assert_eq!(second(1_795_400_716_029), "2026-11-23T02:25:16Z");
         assert_eq!(second(u64::MAX), format!("{} ms", u64::MAX));
     }

@@ -115,7 +115,7 @@ impl Archive {
         let Self { name, files, tar, .. } = self;
         let failed = |error| failed(&name, &error);
         let target = tar.into_inner().and_then(GzEncoder::finish).map_err(failed)?;
-        let told = match target {
+        let summary_out = match target {
             Target::File(_, file) => {
                 file.sync_all().map_err(failed)?;
                 &mut console.out
@@ -126,7 +126,7 @@ impl Archive {
             }
         };
         Ok(writeln!(
-            told,
+            summary_out,
             "{name} holds {files} files: status, configuration, figures, events; no keys, tokens or bodies. It names peers and addresses"
         )?)
     }

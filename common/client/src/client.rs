@@ -86,8 +86,8 @@ impl Client {
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
-        let what = format!("waiting for {}", self.place);
-        progress::shown(&what, self.answer_within(self.timeout, call)).await.map(Response::into_inner)
+        let message = format!("waiting for {}", self.place);
+        progress::shown(&message, self.answer_within(self.timeout, call)).await.map(Response::into_inner)
     }
 
     /// Waits for a response up to `within`, without a progress line.

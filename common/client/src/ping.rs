@@ -48,9 +48,9 @@ pub async fn ping(ask: &impl Ask, args: &PingArgs, console: &mut Console<'_>) ->
             console.out.flush()?;
         }
         if pong.rtt_us == 0 {
-            let sentence = format!("{}: {}", name(&pong), escape::text(&pong.reason));
+            let message = format!("{}: {}", name(&pong), escape::text(&pong.reason));
             let failure = if pong.linked { Failure::TimedOut } else { Failure::Unreachable };
-            return Err(failure(sentence));
+            return Err(failure(message));
         }
         answered.push(pong.rtt_us);
     }

@@ -166,14 +166,14 @@ fn reach(console: &Console<'_>, status: &Status) -> String {
         "unreachable" => {
             let error = reach.addresses.iter().map(|it| it.last_error.as_str()).find(|it| !it.is_empty());
             let error = error.unwrap_or("no peer can dial this one");
-            let sentence = format!(
+            let message = format!(
                 "only by the links that it dials: {error}{nat}. To let others in, forward the peer port and name it in `advertise`, or set nat.portMapping"
             );
-            toned(console, Tone::Warning, &sentence)
+            toned(console, Tone::Warning, &message)
         }
         "unknown" if status.peers_linked == 0 && !status.bootstrap.is_empty() => {
-            let sentence = "no other peer was found: a network needs at least one peer that others can dial";
-            toned(console, Tone::Warning, sentence)
+            let message = "no other peer was found: a network needs at least one peer that others can dial";
+            toned(console, Tone::Warning, message)
         }
         "unknown" => format!("not tested yet{}", escape::text(&nat)),
         _ => String::new(),

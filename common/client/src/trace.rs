@@ -109,42 +109,43 @@ pub async fn everywhere<A: Ask>(
 ) -> Result<(), Failure> {
     let id = TypedId::parse(&args.id)?;
     let asking = async {
-        let mut told = Vec::with_capacity(peers.len());
+        let mut answers = Vec::with_capacity(peers.len());
         for (peer, ask) in peers {
-            let answer = async {
+            let reading = async {
                 let client = ask.connect().await?;
                 // Without a wait, because the command asks every peer itself.
                 read_trace(&client, id.bytes(&client).await?, Duration::ZERO).await
             };
-            told.push(match answer.await {
+            answers.push(match reading.await {
                 Ok(trace) => PeerTrace { peer, trace: Some(trace), error: String::new() },
                 Err(failure) => PeerTrace { peer, trace: None, error: failure.to_string() },
             });
         }
-        told
+        answers
     };
-    let mut told = progress::shown("asking all peers", asking).await;
-    told.sort_by_key(|told| told.trace.as_ref().map_or(u64::MAX, |trace| header(trace).received_unix_ms));
-    show(&told, format, console)?;
-    if told.iter().all(|told| told.trace.is_none()) {
-        let message = format!("none of {} peers holds {}", told.len(), escape::text(&args.id));
+    let mut answers = progress::shown("asking all peers", asking).await;
+    answers
+        .sort_by_key(|answer| answer.trace.as_ref().map_or(u64::MAX, |trace| header(trace).received_unix_ms));
+    show(&answers, format, console)?;
+    if answers.iter().all(|answer| answer.trace.is_none()) {
+        let message = format!("none of {} peers holds {}", answers.len(), escape::text(&args.id));
         return Err(Failure::Refused(message));
     }
     Ok(())
 }
 
-fn show(told: &[PeerTrace], format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
+fn show(answers: &[PeerTrace], format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
     if format != Format::Table {
-        return console.value(format, &told);
+        return console.value(format, &answers);
     }
-    if let Some(trace) = told.iter().find_map(|told| told.trace.as_ref()) {
+    if let Some(trace) = answers.iter().find_map(|answer| answer.trace.as_ref()) {
         let transaction = header(trace);
         writeln!(console.out, "{}", hex::encode(&transaction.id))?;
         let published = text::time(transaction.published_unix_ms);
         let origin = escape::text(name_of(&transaction.origin));
         writeln!(console.out, "published by {origin} at {published}\n")?;
     }
-    let row = |told: &PeerTrace| match &told.trace {
+    let row = |answer: &PeerTrace| match &answer.trace {
         Some(trace) => {
             let transaction = header(trace);
             let after = transaction.received_unix_ms.checked_sub(transaction.published_unix_ms);
@@ -156,11 +157,16 @@ fn show(told: &[PeerTrace], format: Format, console: &mut Console<'_>) -> Result
                 "repaired" => format!("{}, asked for", name_of(&trace.from)),
                 _ => "not remembered".to_owned(),
             };
-            vec![Cell::new(&told.peer), Cell::toned("yes", Tone::Good), Cell::new(after), Cell::new(came)]
+            vec![Cell::new(&answer.peer), Cell::toned("yes", Tone::Good), Cell::new(after), Cell::new(came)]
         }
         None => {
-            vec![Cell::new(&told.peer), Cell::toned("no", Tone::Bad), Cell::new("-"), Cell::new(&told.error)]
+            vec![
+                Cell::new(&answer.peer),
+                Cell::toned("no", Tone::Bad),
+                Cell::new("-"),
+                Cell::new(&answer.error),
+            ]
         }
     };
-    console.table(&["PEER", "HOLDS IT", "AFTER", "CAME FROM"], told.iter().map(row))
+    console.table(&["PEER", "HOLDS IT", "AFTER", "CAME FROM"], answers.iter().map(row))
 }

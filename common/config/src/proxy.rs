@@ -323,8 +323,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_exception_is_refused() {
-        for (text, said) in [
+    fn an_invalid_proxy_exception_is_refused() {
+        for (text, expected) in [
             ("", "is not a host"),
             ("a b", "is not a host"),
             ("bob:0", "port"),
@@ -335,7 +335,7 @@ mod tests {
             ("..", "is not a host"),
         ] {
             let refused = Except::parse(text).expect_err(text);
-            assert!(refused.contains(said) && refused.starts_with(&format!("'{text}'")), "{refused}");
+            assert!(refused.contains(expected) && refused.starts_with(&format!("'{text}'")), "{refused}");
         }
     }
 
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn a_wrong_url_is_refused_without_its_password() {
-        for (text, said) in [
+        for (text, expected) in [
             ("https://a:secret@p:1", "speaks http://"),
             ("socks5://p:1", "speaks http://"),
             ("ftp://p:1", "write http://host:port"),
@@ -370,7 +370,7 @@ mod tests {
             ("http://:secret@p:1", "cannot be read"),
         ] {
             let refused = parse_url(text).expect_err(text);
-            assert!(refused.contains(said) && !refused.contains("secret"), "{text}: {refused}");
+            assert!(refused.contains(expected) && !refused.contains("secret"), "{text}: {refused}");
         }
         let refused = ProxyChoice::parse("http://a:secret@p:1").err().expect("it holds a password");
         assert!(refused.contains("proxy.credentialsDirectory") && !refused.contains("secret"), "{refused}");

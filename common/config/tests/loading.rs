@@ -109,7 +109,7 @@ fn everything() -> ConfigFile {
 }
 
 #[test]
-fn a_file_built_in_memory_says_what_it_was_built_of() {
+fn a_file_built_in_memory_loads_with_the_given_values() {
     let config = everything().check().unwrap();
     assert_eq!(config.site, "rack 7: \"left\"");
     assert_eq!(config.listen_api, ApiAddress::Unix("/run/api.sock".into()));
@@ -212,7 +212,7 @@ fn a_proxy_that_cannot_be_is_refused_with_where_it_stands() {
 }
 
 #[test]
-fn what_cannot_be_read_of_no_proxy_is_a_warning() {
+fn an_invalid_entry_of_no_proxy_gives_a_warning() {
     let list = "localhost,192.168.*,\t[::1] <local>;/var/run/docker.sock,10.0.0.0/99,b c.test:x, d.test";
     let environment = surroundings(&[("HTTPS_PROXY", "\"http://p:1\""), ("NO_PROXY", list)]);
     for mode in [Mode::Run, Mode::Check] {
@@ -337,7 +337,7 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
 }
 
 #[test]
-fn a_wrong_name_is_refused_with_what_a_name_is() {
+fn an_invalid_name_is_refused_with_the_rule_for_names() {
     #[track_caller]
     fn check(yaml: &str, wanted: &str) {
         let error = refused(yaml, Mode::Run);
@@ -470,7 +470,7 @@ fn the_host_name_stands_in_for_a_name() {
 }
 
 #[test]
-fn what_is_no_yaml_is_refused_with_its_line() {
+fn invalid_yaml_is_refused_with_its_line() {
     #[track_caller]
     fn check(yaml: &str, wanted: &str) {
         let error = refused(yaml, Mode::Run);

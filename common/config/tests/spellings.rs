@@ -120,7 +120,7 @@ fn a_variable_means_the_same_in_every_ordinary_form() {
 }
 
 #[test]
-fn a_remark_that_may_be_a_part_of_a_path_is_told() {
+fn a_comment_that_may_be_part_of_a_path_gives_a_warning() {
     let loaded = loaded(LEAST, &[("SORCHA_STATE_DIRECTORY", "/srv/disk #1")]);
     assert_eq!(loaded.config.state_directory, Path::new("/srv/disk"));
     let warning = loaded.warnings[0].to_string();
@@ -131,7 +131,7 @@ fn a_remark_that_may_be_a_part_of_a_path_is_told() {
 }
 
 #[test]
-fn a_variable_with_a_similar_name_is_told() {
+fn a_misspelt_variable_gives_a_warning_with_a_suggestion() {
     for (name, value, meant) in [
         ("SORCHA_STATE_DIR", "/srv", Some("SORCHA_STATE_DIRECTORY")),
         ("sorcha_name", "bob", Some("SORCHA_NAME")),
@@ -144,20 +144,20 @@ fn a_variable_with_a_similar_name_is_told() {
         ("SORCHA_PEER", "127.0.0.1:7451", None),
     ] {
         let warnings = loaded(LEAST, &[(name, value)]).warnings;
-        let told = warnings.first().map(ToString::to_string);
+        let warning = warnings.first().map(ToString::to_string);
         let is_right = match meant {
             Some(meant) => {
-                told.as_ref().is_some_and(|told| told.ends_with(&format!("did you mean {meant}?")))
+                warning.as_ref().is_some_and(|warning| warning.ends_with(&format!("did you mean {meant}?")))
             }
-            None => told.is_none(),
+            None => warning.is_none(),
         };
-        assert!(is_right, "{name}: {told:?}");
+        assert!(is_right, "{name}: {warning:?}");
     }
 }
 
 #[test]
 fn a_doubtful_value_keeps_its_meaning_and_gets_a_warning() {
-    for (more, says) in [
+    for (more, expected) in [
         ("retention: {age: 90}", "retention.age: '90' has no unit, so it means 90 seconds"),
         ("retention: {idempotencyKeys: '72'}", "'72' has no unit"),
         ("discovery: {refreshInterval: 15.0}", "'15' has no unit"),
@@ -169,7 +169,7 @@ fn a_doubtful_value_keeps_its_meaning_and_gets_a_warning() {
         ),
     ] {
         let warnings = loaded(&format!("{LEAST}{more}\n"), &[]).warnings;
-        assert!(warnings.len() == 1 && warnings[0].to_string().contains(says), "{more}: {warnings:?}");
+        assert!(warnings.len() == 1 && warnings[0].to_string().contains(expected), "{more}: {warnings:?}");
     }
     assert_eq!(file("retention: {age: 90}"), file("retention: {age: 90s}"));
     assert_eq!(loaded(LEAST, &[("SORCHA_RETENTION_AGE", "90")]).warnings.len(), 1);
@@ -180,8 +180,8 @@ fn a_doubtful_value_keeps_its_meaning_and_gets_a_warning() {
 }
 
 #[test]
-fn what_could_mean_two_things_is_refused_with_its_line() {
-    for (more, says) in [
+fn an_ambiguous_value_is_refused_with_its_line() {
+    for (more, expected) in [
         ("discovery: {refreshInterval: '1,800s'}", "write 1800s or 1.8s (line 4)"),
         ("limits: {linksMax: '1,024'}", "'1,024' is not a whole number; write 1 to 65536 (line 4)"),
         ("state: {cacheBytesMax: 64m}", "'64m' is out of range; write 1Mi to 64Gi (line 4)"),
@@ -190,6 +190,6 @@ fn what_could_mean_two_things_is_refused_with_its_line() {
     ] {
         let error = load(&format!("{LEAST}{more}\n"), &Surroundings::default(), Mode::Run);
         let error = error.expect_err(more).to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }

@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_certificate_that_cannot_be_read_is_not_passed_over() {
         let (one, other) = (section("AAEC"), section("BgcI"));
-        for (text, says) in [
+        for (text, expected) in [
             (format!("{one}\n{}", &other[1..]), "2 certificates begin in it and 1 can be read"),
             (
                 format!("{one}\n{}", other.replace("CERTIFICATE-----\n", "CERTIFICATE----\n")),
@@ -203,7 +203,7 @@ mod tests {
             ("nothing".to_owned(), "it holds no certificate"),
         ] {
             let error = certificates_from_pem(text.as_bytes()).expect_err(&text).to_string();
-            assert!(error.contains(says), "{text}\n{error}");
+            assert!(error.contains(expected), "{text}\n{error}");
         }
     }
 }

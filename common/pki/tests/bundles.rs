@@ -25,7 +25,7 @@ fn domains(bundle: &[u8]) -> Result<Vec<String>, String> {
 }
 
 #[test]
-fn both_roots_are_trusted_in_whatever_form_they_were_saved() {
+fn both_roots_are_trusted_in_every_form_of_bundle() {
     let utf16 = |text: &str| -> Vec<u8> {
         format!("\u{feff}{text}").replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect()
     };
@@ -48,7 +48,7 @@ fn both_roots_are_trusted_in_whatever_form_they_were_saved() {
 #[test]
 fn an_unreadable_certificate_format_is_named_with_a_fix() {
     let (roots, pkcs7) = (der(ROOTS), der(PKCS7));
-    for (bundle, says) in [
+    for (bundle, expected) in [
         ([&roots, ROOTS.as_bytes()].concat(), "begins as DER and goes on as something else"),
         // The version of a PKCS #12 file, and the beginning of its content.
         (vec![0x30, 0x82, 0, 4, 2, 1, 3, 0x30], "openssl pkcs12 -nokeys"),
@@ -57,7 +57,7 @@ fn an_unreadable_certificate_format_is_named_with_a_fix() {
         ([&[0x30, 0x80], &pkcs7[4..]].concat(), "openssl pkcs7 -print_certs"),
         (roots[..200].to_vec(), "certificate 1 of the trust bundle"),
     ] {
-        let error = domains(&bundle).expect_err(says);
-        assert!(error.contains(says), "{error}");
+        let error = domains(&bundle).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
     }
 }

@@ -29,14 +29,14 @@ fn a_leaf_has_the_requested_fields() {
     request.ip_addresses = vec![IpAddr::V4(Ipv4Addr::LOCALHOST), "::1".parse().unwrap()];
     let issued = authority().issue(&request).unwrap();
     let der = certificates_from_pem(issued.cert_pem.as_bytes()).unwrap();
-    let says = describe(&der[0]).unwrap();
-    assert_eq!(says.uris, ["spiffe://example.org/net/alice"]);
-    assert_eq!(says.dns_names, request.dns_names);
-    assert_eq!(says.ip_addresses, request.ip_addresses);
-    assert_eq!((says.not_before, says.not_after), (now() - BACKDATED, now() + LEAF_VALIDITY));
-    assert_eq!(says.subject, "CN=alice");
-    assert!(says.issuer.starts_with("CN=Sorcha CA example.org "), "{}", says.issuer);
-    assert!(!says.is_ca);
+    let description = describe(&der[0]).unwrap();
+    assert_eq!(description.uris, ["spiffe://example.org/net/alice"]);
+    assert_eq!(description.dns_names, request.dns_names);
+    assert_eq!(description.ip_addresses, request.ip_addresses);
+    assert_eq!((description.not_before, description.not_after), (now() - BACKDATED, now() + LEAF_VALIDITY));
+    assert_eq!(description.subject, "CN=alice");
+    assert!(description.issuer.starts_with("CN=Sorcha CA example.org "), "{}", description.issuer);
+    assert!(!description.is_ca);
     assert_eq!(certificate_to_pem(&der[0]), issued.cert_pem.replace("\r\n", "\n"));
 }
 
@@ -133,9 +133,9 @@ fn a_signing_request_gives_its_key_and_nothing_else() {
     let asked = PublicKey::of_request(&csr).unwrap();
     let pem = authority().issue_for_request(&IssueRequest::new(peer("frank"), now()), &asked).unwrap();
     let leaf = certificates_from_pem(pem.as_bytes()).unwrap();
-    let says = describe(&leaf[0]).unwrap();
+    let description = describe(&leaf[0]).unwrap();
     assert_eq!(
-        (says.uris.as_slice(), says.dns_names.len()),
+        (description.uris.as_slice(), description.dns_names.len()),
         (&["spiffe://example.org/net/frank".to_owned()][..], 0)
     );
     assert!(SigningKey::from_pem(key.serialize_pem().as_bytes()).unwrap().is_of(&leaf[0]).unwrap());
@@ -191,10 +191,10 @@ fn a_certificate_does_not_begin_before_its_root() {
     let root = root.unwrap();
     let issued = root.issue(&IssueRequest::new(peer("quentin"), now())).unwrap();
     let leaf = certificates_from_pem(issued.cert_pem.as_bytes()).unwrap().remove(0);
-    let says = describe(&leaf).unwrap();
-    assert_eq!(says.not_before, now() - SignedDuration::from_mins(1));
+    let description = describe(&leaf).unwrap();
+    assert_eq!(description.not_before, now() - SignedDuration::from_mins(1));
     let bundle = TrustBundle::from_pem(root.certificate_pem().as_bytes()).unwrap();
-    bundle.check_leaf(&leaf, &[] as &[Vec<u8>], says.not_before).unwrap();
+    bundle.check_leaf(&leaf, &[] as &[Vec<u8>], description.not_before).unwrap();
 }
 
 #[test]

@@ -79,16 +79,16 @@ fn authority(kept: &Value) -> (Value, Authority) {
 }
 
 /// This peer's signature over the message. Reuses the stored signature if it is still valid.
-fn signature(kept: &Value, who: &Value, message: &[u8]) -> String {
+fn signature(kept: &Value, signer: &Value, message: &[u8]) -> String {
     if let Some(kept) = kept.as_str()
-        && PublicKey::of_certificate(&bytes(&who["certificate"]))
+        && PublicKey::of_certificate(&bytes(&signer["certificate"]))
             .expect("a key")
             .verify(message, &bytes(&json!(kept)))
             .is_ok()
     {
         return kept.to_owned();
     }
-    let key = SigningKey::from_pem(who["key_pem"].as_str().expect("a key").as_bytes()).expect("a key");
+    let key = SigningKey::from_pem(signer["key_pem"].as_str().expect("a key").as_bytes()).expect("a key");
     hex::encode(key.sign(message).expect("it signs"))
 }
 
@@ -107,7 +107,7 @@ fn root_and_proof(leaves: &[[u8; 32]], index: usize) -> ([u8; 32], Vec<[u8; 32]>
 }
 
 /// One signature over the vectors' transaction and four others, which are given only by their ids.
-fn several(kept: &Value, who: &Value) -> Value {
+fn several(kept: &Value, signer: &Value) -> Value {
     let ids: Vec<[u8; 32]> = [bytes(&of("transaction", "/id")).try_into().expect("32 bytes")]
         .into_iter()
         .chain(["b", "c", "d", "e"].map(|name| Sha256::digest(name).into()))
@@ -117,7 +117,7 @@ fn several(kept: &Value, who: &Value) -> Value {
     let count = u16::try_from(ids.len()).expect("a few").to_be_bytes();
     let root = root_and_proof(&leaves, 0).0;
     let message = [BATCH_DOMAIN, &count, &root].concat();
-    let der = signature(&kept["der"], who, &message);
+    let der = signature(&kept["der"], signer, &message);
     let field = |index: u16| {
         let proof = root_and_proof(&leaves, usize::from(index)).1.concat();
         hex::encode([&[1], &count[..], &index.to_be_bytes(), &proof, &bytes(&json!(der))].concat())
@@ -132,14 +132,14 @@ fn several(kept: &Value, who: &Value) -> Value {
 }
 
 /// The transaction as republished by its origin ten days later.
-fn again(kept: &Value, who: &Value) -> Value {
+fn again(kept: &Value, signer: &Value) -> Value {
     let at = published() + 10 * DAY_MS;
     let message = [AGAIN_DOMAIN, &at.to_be_bytes(), &bytes(&of("transaction", "/header"))].concat();
     json!({
         "again_unix_ms": at,
         "message": hex::encode(&message),
         "digest": hex::encode(Sha256::digest(&message)),
-        "signature": signature(&kept["signature"], who, &message),
+        "signature": signature(&kept["signature"], signer, &message),
     })
 }
 
@@ -183,11 +183,11 @@ fn made() -> Value {
             now,
         ),
     ];
-    let checks = cases.iter().enumerate().map(|(at, (what, verdict, who, signed, shown, published))| {
-        let signature = signature(&kept["checks"][at]["signature"], who, signed);
+    let checks = cases.iter().enumerate().map(|(at, (what, verdict, signer, signed, shown, published))| {
+        let signature = signature(&kept["checks"][at]["signature"], signer, signed);
         json!({
             "what": what,
-            "certificate": who["certificate"],
+            "certificate": signer["certificate"],
             "header": hex::encode(&shown[TX_DOMAIN.len()..]),
             "signature": signature,
             "published_unix_ms": published,
@@ -223,7 +223,7 @@ fn certificates_and_signatures_of_the_vectors_hold() {
 
 /// Runs the check that docs/reference/protocol.md describes, using only public data.
 #[test]
-fn each_check_of_the_vectors_ends_as_it_says() {
+fn each_check_of_the_vectors_gives_its_listed_verdict() {
     let root = bytes(&of("signatures", "/authority/certificate"));
     let trusted = TrustBundle::from_der(&[root]).expect("a root");
     let (origin, network) = (of("transaction", "/origin"), of("transaction", "/network"));

@@ -174,7 +174,7 @@ impl Declarations {
         let is_resignation = own.end_of(term).is_some() && ending.all(|it| it.term() == term);
         one.basis == Basis::Own
             && (self.merged().is_of_owner(own) || is_resignation)
-            && self.resolution.of_owners.as_ref().is_some_and(|all| says_all_of(all, own))
+            && self.resolution.of_owners.as_ref().is_some_and(|all| includes_all_of(all, own))
     }
 
     /// Offers a verified declaration of this register.
@@ -313,10 +313,10 @@ fn replaces(later: &KeptDeclaration, earlier: &KeptDeclaration) -> bool {
 /// Whether `later` is of the same term of one owner, and says everything that `earlier` says.
 fn contains(later: &SignedDeclaration, earlier: &SignedDeclaration) -> bool {
     let (later, earlier) = (&*later.declaration, &*earlier.declaration);
-    later.rank() > earlier.rank() && later.term() == earlier.term() && says_all_of(later, earlier)
+    later.rank() > earlier.rank() && later.term() == earlier.term() && includes_all_of(later, earlier)
 }
 
-fn says_all_of(one: &Declaration, other: &Declaration) -> bool {
+fn includes_all_of(one: &Declaration, other: &Declaration) -> bool {
     one.merged(other) == *one && other.entries().all(|entry| one.knew_of(entry, other))
 }
 

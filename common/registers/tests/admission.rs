@@ -102,7 +102,7 @@ fn a_grant_that_raced_with_the_removal_of_its_signer_is_void() {
 }
 
 #[test]
-fn a_removed_member_is_told_of_its_removal_and_nothing_later() {
+fn a_removed_member_is_sent_its_removal_and_nothing_later() {
     let removal = changed(&founded(), "alice", &[("will", None)]);
     let later = changed(&removal, "alice", &[("rita", Some(READER))]);
     let member = member(&[&founded(), &removal, &later]);
@@ -161,8 +161,8 @@ fn history(steps: &[Step]) -> Vec<Declaration> {
     let first = changed(&founded(), "alice", &[("carol", Some(OWNER))]);
     let mut owners = [(); 3].map(|()| member(&[&first]));
     let mut all = vec![first];
-    for &(owner, heard, peer, roles, number) in steps {
-        for declaration in heard.map(|other| owners[other].current()).unwrap_or_default() {
+    for &(owner, merges_from, peer, roles, number) in steps {
+        for declaration in merges_from.map(|other| owners[other].current()).unwrap_or_default() {
             owners[owner].admit(declaration.signed, Provenance::Peer);
         }
         let (view, peer) = (owners[owner].merged(), format!("peer-{peer}"));

@@ -16,7 +16,7 @@ fn demoted(of: &Declaration, signer: &str, last: u64) -> Declaration {
 }
 
 #[test]
-fn the_history_says_who_could_read_at_any_time() {
+fn the_history_gives_the_readers_at_any_time() {
     let removed = changed(&founded(), "alice", &[("will", None)]);
     let back = changed(&removed, "bob", &[("will", Some(READER))]);
     let could_read = [999, 1000, 1999, 2000, 2999, 3000].map(|at| back.was_member_at(&uri("will"), at));
@@ -63,7 +63,7 @@ fn of_two_concurrent_retentions_the_longer_counts() {
 }
 
 #[test]
-fn what_has_expired_stays_expired_when_the_retention_grows() {
+fn expired_transactions_stay_expired_when_the_retention_grows() {
     let set = |of: &Declaration, retention_age_ms, now| {
         of.edited(&Edit { retention_age_ms, ..Edit::of(of) }, &uri("alice"), now).unwrap()
     };

@@ -15,7 +15,7 @@ fn every_spelling_of_a_name_means_one_register() {
 }
 
 #[test]
-fn what_is_no_name_is_refused_in_one_line() {
+fn an_invalid_register_name_is_refused_in_one_line() {
     for given in
         ["", "/orders", "orders/", "a/b/c", "..", "-x", "my orders", "bücher", "a*", "a\nb", "spiffe://a/b"]
     {
@@ -79,7 +79,7 @@ fn a_wildcard_stays_within_its_trust_domain_and_network() {
 }
 
 #[test]
-fn what_names_no_peer_is_refused_with_advice() {
+fn an_invalid_peer_pattern_is_refused_with_advice() {
     for (given, advice) in [
         ("", "write a name"),
         ("berlin-?", "write a name"),

@@ -241,7 +241,7 @@ fn dispute(first: &Declaration) -> Declarations {
 }
 
 #[test]
-fn owners_that_remove_each_other_leave_what_both_knew() {
+fn owners_that_remove_each_other_leave_only_the_members_that_both_knew() {
     let member = dispute(&founded());
     let merged = member.merged();
     assert_eq!((names(merged, Role::Member), merged.retention.age_ms), (vec!["will"], None));

@@ -38,8 +38,8 @@ fn a_binary_file_is_refused_with_its_format() {
     ] {
         assert_eq!(decode_text(&bytes), Err(error));
     }
-    let says = TextError::OtherEncoding { line: 2, byte: 0xfc }.to_string();
-    assert!(says.contains("Windows-1252") && says.ends_with("save it as UTF-8"), "{says}");
+    let message = TextError::OtherEncoding { line: 2, byte: 0xfc }.to_string();
+    assert!(message.contains("Windows-1252") && message.ends_with("save it as UTF-8"), "{message}");
     assert_eq!(decode_text_leniently(b"\xef\xbb\xbfban p0 # M\xfcller\r\n"), "ban p0 # M\u{fffd}ller\n");
 }
 

@@ -115,7 +115,7 @@ fn times_are_read_with_any_offset() {
 }
 
 #[test]
-fn sizes_are_quantities_of_kubernetes_and_what_people_write_instead() {
+fn sizes_accept_kubernetes_quantities_and_common_spellings() {
     for (text, bytes) in [
         ("0", 0),
         ("1024", 1024),

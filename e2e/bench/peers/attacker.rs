@@ -118,7 +118,7 @@ pub(crate) async fn run(
     let known = frames::learn(&Attacker { at: victim, tls: Arc::clone(&tls) }, &ids).await;
     let attacker = Attacker { at, tls };
     let until = Instant::now() + Duration::from_secs(seconds);
-    let (mut acts, mut at_end, mut ends, mut told) = (0, 0, 0, String::new());
+    let (mut acts, mut at_end, mut ends, mut last_error) = (0, 0, 0, String::new());
     while Instant::now() < until {
         let mut pace = Pace {
             began: Instant::now(),
@@ -132,11 +132,11 @@ pub(crate) async fn run(
         acts += pace.done;
         at_end += pace.done - pace.before_end.unwrap_or(pace.done);
         if let Ok(Err(error)) = ended {
-            (ends, told) = (ends + 1, format!("{error:#}"));
+            (ends, last_error) = (ends + 1, format!("{error:#}"));
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
-    Ok(json!({ "acts": acts, "actsAtEnd": at_end, "thrownOut": ends, "told": told }))
+    Ok(json!({ "acts": acts, "actsAtEnd": at_end, "thrownOut": ends, "told": last_error }))
 }
 
 /// The certificate and key of a peer that does not run.
@@ -219,19 +219,19 @@ impl Attacker {
                 while answer.message().await?.is_some() {}
                 anyhow::bail!("the link was closed")
             }
-            _ => self.speak(kind, known, pace).await,
+            _ => self.send_frames(kind, known, pace).await,
         }
     }
 
     /// Sends attack frames. Discards incoming frames, except for the reason why the link ends.
-    async fn speak(&self, kind: Kind, known: &Known, pace: &mut Pace) -> Result<()> {
+    async fn send_frames(&self, kind: Kind, known: &Known, pace: &mut Pace) -> Result<()> {
         let (sender, mut answer) = self.link().await?;
         let listening = async {
-            let mut told = None;
+            let mut goodbye = None;
             while let Some(frame) = answer.message().await? {
-                told = frames::farewell(frame).or(told);
+                goodbye = frames::farewell(frame).or(goodbye);
             }
-            anyhow::bail!(told.unwrap_or_else(|| "the link was closed".to_owned()))
+            anyhow::bail!(goodbye.unwrap_or_else(|| "the link was closed".to_owned()))
         };
         let speaking = async {
             loop {

@@ -88,16 +88,16 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
             let before = cpu(victim.pid())?;
             let served = serve(&client, args.seconds, (number as u64 + 1) * 2 + round).await?;
             let busy = cpu(victim.pid())?.saturating_sub(before).as_secs_f64() / args.seconds as f64;
-            let said = tokio::task::spawn_blocking(move || attacker.finish()).await??;
-            Ok((served, said, (busy * 100.0).round() / 100.0))
+            let attacker_report = tokio::task::spawn_blocking(move || attacker.finish()).await??;
+            Ok((served, attacker_report, (busy * 100.0).round() / 100.0))
         };
         let (beside, _, beside_cores) = attack(SINK, 0).await?;
-        let (under, said, cores) = attack(VICTIM, 1).await?;
+        let (under, attacker_report, cores) = attack(VICTIM, 1).await?;
         let (now, peak) = memory(victim.pid())?;
         let banned = is_banned(&mut client, &format!("peer-{}", ATTACKERS + number)).await?;
-        let ends = end_of(*kind, &said, banned);
+        let ends = end_of(*kind, &attacker_report, banned);
         rows.push(json!({
-            "attack": kind.as_str(), "perSecond": kind.per_second(), "attacker": said, "ends": ends,
+            "attack": kind.as_str(), "perSecond": kind.per_second(), "attacker": attacker_report, "ends": ends,
             "besideSink": { "perSecond": beside.per_second, "p99Ms": beside.p99_ms, "cores": beside_cores },
             "underAttack": { "perSecond": under.per_second, "p99Ms": under.p99_ms, "cores": cores },
             "share": (under.per_second / beside.per_second * 1000.0).round() / 1000.0,
@@ -118,15 +118,15 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
 }
 
 /// Classifies how an attack ended.
-fn end_of(kind: Kind, said: &Value, banned: bool) -> &'static str {
+fn end_of(kind: Kind, attacker_report: &Value, banned: bool) -> &'static str {
     let wanted = kind.per_second() * attacker::END.as_secs_f64();
-    if banned || said["told"].as_str().is_some_and(|told| told.starts_with("Banned")) {
+    if banned || attacker_report["told"].as_str().is_some_and(|error| error.starts_with("Banned")) {
         "banned"
-    } else if said["thrownOut"].as_u64() > Some(0) {
+    } else if attacker_report["thrownOut"].as_u64() > Some(0) {
         "thrown out"
     } else if kind == Kind::Silence {
         "passed by"
-    } else if said["actsAtEnd"].as_f64() < Some(wanted / 2.0) {
+    } else if attacker_report["actsAtEnd"].as_f64() < Some(wanted / 2.0) {
         "slowed down"
     } else {
         GOES_ON
@@ -163,9 +163,9 @@ struct Role(Child);
 impl Role {
     /// Waits for the process's output to end, and parses it as JSON.
     fn finish(mut self) -> Result<Value> {
-        let mut said = String::new();
-        std::io::Read::read_to_string(&mut self.0.stdout.take().context("piped")?, &mut said)?;
-        serde_json::from_str(&said).context("the attacker has ended without a word")
+        let mut output = String::new();
+        std::io::Read::read_to_string(&mut self.0.stdout.take().context("piped")?, &mut output)?;
+        serde_json::from_str(&output).context("the attacker has ended without a word")
     }
 }
 

@@ -72,7 +72,7 @@ pub(crate) async fn status(client: &mut Client) -> Result<Status> {
 pub(crate) async fn await_status(
     client: &mut Client,
     within: Duration,
-    what: &str,
+    condition: &str,
     wanted: impl Fn(&Status) -> bool,
 ) -> Result<Status> {
     let deadline = Instant::now() + within;
@@ -82,7 +82,7 @@ pub(crate) async fn await_status(
             return Ok(status);
         }
         if Instant::now() > deadline {
-            bail!("not {what} after {} s: {status:?}", within.as_secs());
+            bail!("not {condition} after {} s: {status:?}", within.as_secs());
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

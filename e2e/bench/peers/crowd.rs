@@ -225,8 +225,8 @@ pub(crate) struct Host {
 
 impl Host {
     /// Sends the command `status` or `log` and returns the answer; see `host.rs`.
-    pub(crate) fn ask(&mut self, what: &str) -> Result<Value> {
-        writeln!(self.stdin, "{what}")?;
+    pub(crate) fn ask(&mut self, request: &str) -> Result<Value> {
+        writeln!(self.stdin, "{request}")?;
         let mut line = String::new();
         self.stdout.read_line(&mut line)?;
         serde_json::from_str(&line).with_context(|| format!("a host has ended: it answers '{}'", line.trim()))

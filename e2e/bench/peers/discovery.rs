@@ -103,7 +103,12 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
 }
 
 /// Polls until `done` accepts the status of every process.
-fn await_all(hosts: &mut [Host], within: Duration, what: &str, done: impl Fn(&Value) -> bool) -> Result<()> {
+fn await_all(
+    hosts: &mut [Host],
+    within: Duration,
+    condition: &str,
+    done: impl Fn(&Value) -> bool,
+) -> Result<()> {
     let deadline = Instant::now() + within;
     loop {
         let mut last = Vec::new();
@@ -114,7 +119,7 @@ fn await_all(hosts: &mut [Host], within: Duration, what: &str, done: impl Fn(&Va
             return Ok(());
         }
         if Instant::now() > deadline {
-            bail!("not all {what} after {} s: {}", within.as_secs(), json!(last));
+            bail!("not all {condition} after {} s: {}", within.as_secs(), json!(last));
         }
         std::thread::sleep(LOOK_EVERY);
     }

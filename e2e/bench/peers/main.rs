@@ -106,8 +106,8 @@ fn main() -> Result<()> {
             Command::Host { peers } => return host::run(peers).await,
             Command::Sink { at, identity } => return sink::run(at, identity).await,
             Command::Attack { kind, at, victim, known, seconds, identity } => {
-                let said = attacker::run(*kind, *at, *victim, known, *seconds, identity).await?;
-                return Ok(writeln!(std::io::stdout(), "{said}")?);
+                let attacker_report = attacker::run(*kind, *at, *victim, known, *seconds, identity).await?;
+                return Ok(writeln!(std::io::stdout(), "{attacker_report}")?);
             }
             _ => {}
         }

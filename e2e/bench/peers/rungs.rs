@@ -8,7 +8,7 @@ use crate::crowd::{Crowd, Place};
 use crate::figures::quantile;
 use crate::outbox;
 
-const RUNGS: [&str; 3] = ["stream", "exchange", "rest"];
+const TRANSPORTS: [&str; 3] = ["stream", "exchange", "rest"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -28,11 +28,11 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let mut measured = [[const { Vec::new() }; 3], [const { Vec::new() }; 3]];
     // Interleave the transports, so that other load on the machine affects all of them equally.
     for round in 0..args.rounds {
-        for (at, rung) in RUNGS.into_iter().enumerate() {
+        for (at, transport) in TRANSPORTS.into_iter().enumerate() {
             for (kind, (name, transactions, bytes)) in kinds.into_iter().enumerate() {
-                let directory = place.directory.join(format!("{name}-{rung}-{round}"));
+                let directory = place.directory.join(format!("{name}-{transport}-{round}"));
                 let place = Place { program: place.program.clone(), directory, host: place.host };
-                let links = json!({ "links": { "rungs": [rung] } });
+                let links = json!({ "links": { "rungs": [transport] } });
                 let crowd = Crowd::prepare_with(&place, 2, |_| vec![0, 1], &links)?;
                 let (per_second, _) =
                     outbox::drain(&crowd, &outbox::Args { transactions, bytes, delay_ms: 0 }).await?;
@@ -44,8 +44,8 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let mut report = json!({ "rounds": args.rounds });
     for ((name, _, bytes), measured) in kinds.into_iter().zip(&mut measured) {
         let medians: Vec<f64> = measured.iter_mut().map(|values| quantile(values, 0.5)).collect();
-        for (at, rung) in RUNGS.into_iter().enumerate() {
-            report[name][rung] = json!({
+        for (at, transport) in TRANSPORTS.into_iter().enumerate() {
+            report[name][transport] = json!({
                 "mbPerSecond": (medians[at] * 10.0).round() / 10.0,
                 "transactionsPerSecond": (medians[at] * 1e6 / bytes as f64 * 10.0).round() / 10.0,
                 "shareOfStream": (medians[at] / medians[0] * 1000.0).round() / 1000.0,

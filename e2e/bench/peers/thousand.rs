@@ -48,7 +48,7 @@ const RESTS_FOR: Duration = Duration::from_secs(5);
 /// Timeout for the peers to become idle.
 const RESTS_WITHIN: Duration = Duration::from_secs(300);
 /// Interval between progress messages.
-const SAY_EVERY: Duration = Duration::from_secs(20);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 /// `discovery.heartbeatInterval` of all peers. With the default of 5 s, the heartbeats of 57,000 links alone use one of two cores here; a
 /// peer on its own machine has only 114 links, whose cost is negligible.
 const HEARTBEAT: &str = "20s";
@@ -185,7 +185,7 @@ fn await_rest(hosts: &[(usize, Host)]) -> Result<f64> {
 /// Waits until every peer knows all others and the number of links is stable. Returns link statistics.
 fn await_linked(hosts: &mut [(usize, Host)], args: &Args) -> Result<Value> {
     let deadline = Instant::now() + Duration::from_secs(args.linked_within);
-    let (began, mut stands, mut said) = (Instant::now(), (0, Instant::now()), Instant::now());
+    let (began, mut stands, mut last_progress) = (Instant::now(), (0, Instant::now()), Instant::now());
     loop {
         let mut states = Vec::new();
         for (_, host) in hosts.iter_mut() {
@@ -197,8 +197,8 @@ fn await_linked(hosts: &mut [(usize, Host)], args: &Args) -> Result<Value> {
         if links.abs_diff(stands.0) > links / 1000 {
             stands = (links, Instant::now());
         }
-        if said.elapsed() > SAY_EVERY {
-            said = Instant::now();
+        if last_progress.elapsed() > PROGRESS_INTERVAL {
+            last_progress = Instant::now();
             tracing::warn!(
                 "after {} s each knows at least {known} others, {links} ends of links stand",
                 began.elapsed().as_secs()

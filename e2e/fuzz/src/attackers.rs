@@ -41,7 +41,7 @@ pub(crate) mod step {
 #[derive(Debug, Clone, Copy)]
 struct Link {
     id: LinkId,
-    said: u64,
+    frames_sent: u64,
 }
 
 /// Runs a script of steps, then checks that the victim still accepts and stores a transaction.
@@ -56,29 +56,29 @@ pub(crate) fn core(input: &[u8]) {
             break;
         }
         let choice = script.byte();
-        let who = usize::from(choice >> 6) % ATTACKERS;
+        let attacker = usize::from(choice >> 6) % ATTACKERS;
         match choice & 0x07 {
             step::BREAK => {
-                if let Some(link) = links[who].take() {
+                if let Some(link) = links[attacker].take() {
                     network.input(VICTIM, Input::LinkDown { link: link.id, reason: "it broke".to_owned() });
                 }
             }
             step::WAIT => network.run_for(Duration::from_millis(script.short().into())),
             step::SUBMIT => network.submit(VICTIM, number as u64, script.part().to_vec()),
             kind => {
-                let link = links[who].get_or_insert_with(|| {
+                let link = links[attacker].get_or_insert_with(|| {
                     last += 1;
                     let id = LinkId(last);
-                    network.input(VICTIM, Input::LinkUp(link_up(id, who)));
-                    Link { id, said: 0 }
+                    network.input(VICTIM, Input::LinkUp(link_up(id, attacker)));
+                    Link { id, frames_sent: 0 }
                 });
-                link.said += 1;
+                link.frames_sent += 1;
                 let bytes = Bytes::copy_from_slice(script.part());
                 let length = bytes.len() as u32;
                 let input = match sorcha_peer_wire::decode_frame(bytes) {
                     Ok(mut frame) => {
                         if kind != step::FRAME_OUT_OF_ORDER && frame.sequence != 0 {
-                            frame.sequence = link.said;
+                            frame.sequence = link.frames_sent;
                         }
                         Input::Frame { link: link.id, frame, bytes: length }
                     }
@@ -98,13 +98,13 @@ pub(crate) fn core(input: &[u8]) {
     assert!(network.nodes[VICTIM].disk.holds(&id));
 }
 
-fn link_up(link: LinkId, who: usize) -> LinkUp {
-    let uri = format!("spiffe://acme.example/payments/peers-{who}");
+fn link_up(link: LinkId, attacker: usize) -> LinkUp {
+    let uri = format!("spiffe://acme.example/payments/peers-{attacker}");
     LinkUp {
         link,
         opened: LinkOrigin::Accepted,
         peer: LinkPeer { id: PeerId::of_uri(&uri), uri },
-        address: Address::new(format!("192.0.2.{who}:50000")),
+        address: Address::new(format!("192.0.2.{attacker}:50000")),
         transport: TransportKind::Stream,
     }
 }

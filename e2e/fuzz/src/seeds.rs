@@ -130,17 +130,18 @@ fn signatures() -> Vec<Vec<u8>> {
 /// about registers.
 fn sessions() -> Vec<Vec<u8>> {
     let frames = frames();
-    let say = |script: Writer, who: u8, frame: &[u8]| script.raw(&[who << 6 | step::FRAME]).part(frame);
-    let greeted = || say(Writer::default(), 0, &frames[0]);
+    let send =
+        |script: Writer, attacker: u8, frame: &[u8]| script.raw(&[attacker << 6 | step::FRAME]).part(frame);
+    let greeted = || send(Writer::default(), 0, &frames[0]);
     let wait = |script: Writer, ms: u16| script.raw(&[step::WAIT]).raw(&ms.to_be_bytes());
     let submitted = greeted().raw(&[step::SUBMIT]).part(b"a body");
-    let all = frames.iter().fold(submitted, |script, frame| say(script, 0, frame));
-    let two = say(say(greeted(), 1, &frames[0]), 2, &frames[0]);
+    let all = frames.iter().fold(submitted, |script, frame| send(script, 0, frame));
+    let two = send(send(greeted(), 1, &frames[0]), 2, &frames[0]);
     let end = |script| wait(script, 500).raw(&[step::BREAK]).done();
     let mut found: Vec<Vec<u8>> =
-        frames[1..].iter().map(|frame| wait(say(greeted(), 0, frame), 100).done()).collect();
+        frames[1..].iter().map(|frame| wait(send(greeted(), 0, frame), 100).done()).collect();
     let of_registers = list(&REGISTERS["frames"]).map(|of| bytes(&of["frame"]));
-    let member = of_registers.fold(Writer::default(), |script, frame| say(script, 0, &frame));
+    let member = of_registers.fold(Writer::default(), |script, frame| send(script, 0, &frame));
     found.extend([end(all), end(two), end(member)]);
     found
 }

@@ -42,9 +42,10 @@ pub(crate) fn signed(input: &[u8]) {
             let Ok(record) = wire::decode_record_bytes(bytes) else { return };
             let kept = wire::encode_record_bytes(&record);
             assert_eq!(wire::decode_record_bytes(kept).as_ref(), Ok(&record));
-            let said = v1::SignedRecord { record: wire::encode_record(&record.record), ..Default::default() };
-            let said = wire::decode_record(said).expect("what was read can be read again");
-            assert_eq!(said.record, record.record);
+            let again =
+                v1::SignedRecord { record: wire::encode_record(&record.record), ..Default::default() };
+            let again = wire::decode_record(again).expect("what was read can be read again");
+            assert_eq!(again.record, record.record);
         }
         _ => {
             let Ok(envelope) = v1::Envelope::decode(bytes) else { return };

@@ -16,17 +16,17 @@ const CHANGED_FOR: Duration = Duration::from_millis(1_500);
 
 /// One target after the other: memory is counted for the whole process.
 #[test]
-fn neither_what_was_found_once_nor_what_is_like_it_does_harm() {
+fn saved_inputs_and_their_mutations_neither_panic_nor_take_long() {
     for target in TARGETS {
         let kept = inputs(target.name);
         assert!(!kept.is_empty(), "{} has no inputs", target.name);
         let run = |input: &[u8]| {
             let began = Stopwatch::start();
             let line = STANDARD.encode(input);
-            let says =
+            let message =
                 format!("the last words above are about this line of corpora/{}.txt: {line}", target.name);
-            assert!(catch_unwind(|| target.run(input)).is_ok(), "{says}");
-            assert!(began.elapsed_without_load() < TAKES_MAX, "{:?}: {says}", began.elapsed());
+            assert!(catch_unwind(|| target.run(input)).is_ok(), "{message}");
+            assert!(began.elapsed_without_load() < TAKES_MAX, "{:?}: {message}", began.elapsed());
         };
         begin(target.name);
         for input in &kept {

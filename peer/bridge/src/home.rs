@@ -207,11 +207,12 @@ impl Home {
         let id = &submitted.transaction_id;
         if self.bridge.services.has_transaction(&self.register.id, id).await? {
             let reason = "a transaction with this id is sealed already".to_owned();
-            self.tell(message, id, Stage::Refused, reason).await?;
+            self.publish_stage(message, id, Stage::Refused, reason).await?;
             return Ok(false);
         }
         // If `Arrived` was published before, an earlier attempt may have reached the validator.
-        let mut is_uncertain = self.tell(message, id, Stage::Arrived, String::new()).await? || is_repeated;
+        let mut is_uncertain =
+            self.publish_stage(message, id, Stage::Arrived, String::new()).await? || is_repeated;
         loop {
             if is_uncertain && self.is_sealed_soon(id).await? {
                 return Ok(false);
@@ -219,13 +220,13 @@ impl Home {
             let error = match self.bridge.services.submit(message.body.clone()).await {
                 Ok(answer) => match answer.status {
                     StatusCode::OK => {
-                        self.tell(message, id, Stage::Accepted, String::new()).await?;
+                        self.publish_stage(message, id, Stage::Accepted, String::new()).await?;
                         return Ok(true);
                     }
                     status
                         if is_final(status) || (status == StatusCode::CONFLICT && has_expired(submitted)) =>
                     {
-                        self.tell(message, id, Stage::Refused, reason_of(&answer)).await?;
+                        self.publish_stage(message, id, Stage::Refused, reason_of(&answer)).await?;
                         return Ok(false);
                     }
                     status => {
@@ -259,7 +260,7 @@ impl Home {
     }
 
     /// Publishes the stage of the submission in `message` for the replica, once per stage. Returns whether this stage was published before.
-    async fn tell(
+    async fn publish_stage(
         &self,
         message: &Message,
         id: &str,

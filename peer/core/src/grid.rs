@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_share_heads_out_as_the_mean_says() {
+    fn the_heads_of_rows_average_to_the_given_mean() {
         for mean in [1.0, 1.25, 2.4, 3.0] {
             let all = (0..4000_u64).map(|number| {
                 let tx = TxId::of_header(&(number / 32).to_le_bytes());

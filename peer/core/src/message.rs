@@ -515,7 +515,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fingerprint_forgets_what_is_removed() {
+    fn a_fingerprint_forgets_a_removed_id() {
         let ids = [[0xff; 32], [1; 32], [0x80; 32]].map(TxId::from_bytes);
         let mut all = Fingerprint::default();
         for id in &ids {

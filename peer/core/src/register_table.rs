@@ -256,7 +256,7 @@ impl RegisterTable {
     }
 
     /// Whether `peer` may be sent anything about a transaction. `private`: the id of the transaction's register, if that is private.
-    pub(crate) fn may_tell(&self, private: Option<RegisterId>, peer: &PeerId) -> bool {
+    pub(crate) fn may_disclose(&self, private: Option<RegisterId>, peer: &PeerId) -> bool {
         private.is_none_or(|id| self.get(&id).is_some_and(|register| register.is_shared_with(peer)))
     }
 

@@ -39,7 +39,7 @@ fn reported(network: &Network, at: usize) -> Vec<bool> {
 }
 
 #[test]
-fn of_three_peers_the_one_with_the_wrong_clock_says_so_until_it_is_set() {
+fn of_three_peers_the_one_with_the_wrong_clock_reports_it_until_it_is_set() {
     let mut network = with_clocks(&[0, -10 * MINUTE_MS, 0]);
     network.submit(0, 1, b"an order".to_vec());
     let id = network.accepted(0, 1);
@@ -69,7 +69,7 @@ fn of_three_peers_the_one_with_the_wrong_clock_says_so_until_it_is_set() {
 }
 
 #[test]
-fn of_two_peers_both_say_that_one_is_wrong() {
+fn of_two_peers_both_report_that_one_clock_is_wrong() {
     let network = with_clocks(&[0, 2 * MINUTE_MS]);
     let end = "that of 1 peer: one of the two is wrong, set it by NTP";
     let expected = ["behind", "ahead of"].map(|side| format!("this clock is 2 minutes {side} {end}"));

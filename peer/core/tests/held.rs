@@ -144,7 +144,7 @@ fn a_fetched_transaction_leaves_the_outbox_before_the_next_round() {
 }
 
 #[test]
-fn a_peer_is_caught_up_when_it_has_what_others_had_at_its_start() {
+fn a_peer_is_caught_up_when_it_has_the_transactions_from_before_its_start() {
     let mut network = linked(3);
     network.kill(2);
     network.run_for(SECOND);
@@ -272,7 +272,7 @@ fn await_holders(network: &mut Network, at: usize, token: u64, id: TxId, wanted:
     network.input(at, Input::AwaitHolders { token, id, wanted, wait });
 }
 
-fn told(network: &Network, at: usize, token: u64) -> Option<u32> {
+fn holders_reply(network: &Network, at: usize, token: u64) -> Option<u32> {
     let answered = &network.nodes[at].holders_replies;
     answered.iter().find(|(of, _)| *of == token).map(|(_, holders)| *holders)
 }
@@ -283,11 +283,11 @@ fn a_caller_is_answered_when_enough_peers_hold_the_transaction() {
     network.submit(0, 1, b"small".to_vec());
     let id = network.accepted(0, 1);
     await_holders(&mut network, 0, 7, id, 3, 10 * SECOND);
-    assert_eq!(told(&network, 0, 7), None);
-    let took = network.run_until(SECOND, "all hold it", |network| told(network, 0, 7) == Some(3));
+    assert_eq!(holders_reply(&network, 0, 7), None);
+    let took = network.run_until(SECOND, "all hold it", |network| holders_reply(network, 0, 7) == Some(3));
     assert!(took < SECOND / 4, "pushes are acknowledged, no peer had to be asked: {took:?}");
     await_holders(&mut network, 0, 8, id, 3, Duration::ZERO);
-    assert_eq!(told(&network, 0, 8), Some(3), "a look is answered at once");
+    assert_eq!(holders_reply(&network, 0, 8), Some(3), "a look is answered at once");
 }
 
 #[test]
@@ -296,10 +296,10 @@ fn holders_of_large_bodies_and_of_others_transactions_are_asked() {
     network.submit(0, 1, vec![7; 100_000]);
     let id = network.accepted(0, 1);
     await_holders(&mut network, 0, 7, id, 2, 20 * SECOND);
-    network.run_until(10 * SECOND, "both hold it", |network| told(network, 0, 7) == Some(2));
+    network.run_until(10 * SECOND, "both hold it", |network| holders_reply(network, 0, 7) == Some(2));
     assert_eq!(network.holders(&id), 3);
     await_holders(&mut network, 2, 8, id, 2, 20 * SECOND);
-    network.run_until(2 * SECOND, "it is asked about", |network| told(network, 2, 8) == Some(2));
+    network.run_until(2 * SECOND, "it is asked about", |network| holders_reply(network, 2, 8) == Some(2));
 }
 
 #[test]
@@ -310,7 +310,8 @@ fn a_wait_for_a_holder_ends_within_a_round_trip_at_any_size() {
         let id = network.accepted(0, 1);
         await_holders(&mut network, 0, 7, id, 1, 3 * SECOND);
         // One way takes 5 ms; a large body is pushed after its header, or requested.
-        let took = network.run_until(SECOND, "one holds it", |network| told(network, 0, 7) == Some(1));
+        let took =
+            network.run_until(SECOND, "one holds it", |network| holders_reply(network, 0, 7) == Some(1));
         assert!(took <= Duration::from_millis(25), "{bytes} bytes: {took:?}");
     }
 }
@@ -329,7 +330,8 @@ fn a_caller_that_waits_alone_waits_for_one_round_trip_and_no_timer() {
             let id = network.accepted(1, token);
             await_holders(&mut network, 1, token, id, wanted, 3 * SECOND);
             // These disks take no time.
-            let took = network.run_until(SECOND, "it is told", |network| told(network, 1, token).is_some());
+            let took =
+                network.run_until(SECOND, "it is told", |network| holders_reply(network, 1, token).is_some());
             assert_eq!(took, 2 * network.delay, "{peers} peers, {bytes} bytes, {wanted} holders");
         }
     }
@@ -356,8 +358,9 @@ fn a_large_group_is_confirmed_in_one_round_trip_by_one_question_on_each_link() {
             let id = network.accepted(0, token);
             await_holders(&mut network, 0, token, id, 2, SECOND);
         }
-        let are_told = |network: &Network| (0..count).all(|token| told(network, 0, token) == Some(2));
-        assert_eq!(network.run_until(SECOND, "all are told", are_told), 2 * network.delay);
+        let are_answered =
+            |network: &Network| (0..count).all(|token| holders_reply(network, 0, token) == Some(2));
+        assert_eq!(network.run_until(SECOND, "all are told", are_answered), 2 * network.delay);
         let asked = network.trace.iter().filter_map(|(_, _, message)| match message {
             Message::HoldsRequest { ids } => Some(ids.len()),
             _ => None,
@@ -374,10 +377,10 @@ fn a_disk_that_is_still_writing_answers_as_soon_as_it_is_done() {
     let id = network.accepted(0, 1);
     await_holders(&mut network, 0, 7, id, 1, 30 * SECOND);
     network.run_for(10 * SECOND);
-    assert_eq!(told(&network, 0, 7), None);
+    assert_eq!(holders_reply(&network, 0, 7), None);
     network.nodes[1].disk.slow = false;
     network.flush(1);
-    let took = network.run_until(SECOND, "it is told", |network| told(network, 0, 7) == Some(1));
+    let took = network.run_until(SECOND, "it is told", |network| holders_reply(network, 0, 7) == Some(1));
     assert!(took <= Duration::from_millis(6), "{took:?}");
 }
 
@@ -401,13 +404,13 @@ fn a_wait_ends_in_time_and_a_slow_disk_does_not_count() {
     let id = network.accepted(0, 1);
     await_holders(&mut network, 0, 7, id, 2, 3 * SECOND);
     network.run_for(29 * SECOND / 10);
-    assert_eq!(told(&network, 0, 7), None);
+    assert_eq!(holders_reply(&network, 0, 7), None);
     network.run_for(SECOND / 5);
-    assert_eq!(told(&network, 0, 7), Some(1));
+    assert_eq!(holders_reply(&network, 0, 7), Some(1));
     network.nodes[1].disk.slow = false;
     network.flush(1);
     await_holders(&mut network, 0, 8, id, 2, 30 * SECOND);
-    network.run_until(5 * SECOND, "the disk is done", |network| told(network, 0, 8) == Some(2));
+    network.run_until(5 * SECOND, "the disk is done", |network| holders_reply(network, 0, 8) == Some(2));
 }
 
 #[test]
@@ -419,9 +422,9 @@ fn a_wait_goes_on_over_a_time_without_links() {
     let id = network.accepted(0, 1);
     await_holders(&mut network, 0, 7, id, 1, 120 * SECOND);
     network.run_for(10 * SECOND);
-    assert_eq!(told(&network, 0, 7), None);
+    assert_eq!(holders_reply(&network, 0, 7), None);
     network.start(1);
-    network.run_until(60 * SECOND, "the other is back", |network| told(network, 0, 7) == Some(1));
+    network.run_until(60 * SECOND, "the other is back", |network| holders_reply(network, 0, 7) == Some(1));
 }
 
 #[test]
@@ -468,8 +471,8 @@ fn a_peer_that_keeps_nothing_is_no_holder() {
     network.submit(0, 1, b"small".to_vec());
     let id = network.accepted(0, 1);
     await_holders(&mut network, 0, 7, id, 2, 30 * SECOND);
-    network.run_until(31 * SECOND, "the wait is over", |network| told(network, 0, 7).is_some());
-    assert_eq!(told(&network, 0, 7), Some(1));
+    network.run_until(31 * SECOND, "the wait is over", |network| holders_reply(network, 0, 7).is_some());
+    assert_eq!(holders_reply(&network, 0, 7), Some(1));
     assert_eq!(network.holders(&id), 3, "all have it");
 }
 

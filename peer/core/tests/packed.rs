@@ -95,11 +95,11 @@ fn packed_bytes_that_do_not_unpack_are_a_bad_body_and_come_from_another() {
         );
     }
     let origin = network.nodes[0].id();
-    let told = |event: &Event| {
+    let is_bomb_evidence = |event: &Event| {
         matches!(event, Event::Evidence { peer, kind: EvidenceKind::BadBody, detail }
             if *peer == origin && detail.ends_with("it is a bomb"))
     };
-    assert!(network.nodes[2].count(told) >= 2);
-    assert!(network.nodes[1].count(told) == 0);
+    assert!(network.nodes[2].count(is_bomb_evidence) >= 2);
+    assert!(network.nodes[1].count(is_bomb_evidence) == 0);
     assert_eq!(network.linked(), [1, 2, 1], "who sends many is banned; what it publishes comes by another");
 }

@@ -189,8 +189,8 @@ fn a_peer_of_an_earlier_version_gets_a_heartbeat_on_every_link_and_no_notice() {
         for other in [0, 1, 3, 4, 5] {
             let peers = network.nodes[other].peer().view().peers(network.now());
             let view = peers.iter().find(|peer| peer.id == network.nodes[2].id()).expect("it is known");
-            let heard = view.last_seen.expect("it is linked");
-            assert!(network.now().wall.as_unix_ms() - heard.as_unix_ms() < 6_000);
+            let last_seen = view.last_seen.expect("it is linked");
+            assert!(network.now().wall.as_unix_ms() - last_seen.as_unix_ms() < 6_000);
         }
     }
     let is_notice = |message: &Message| matches!(message, Message::Ping { notice: Some(_), .. });

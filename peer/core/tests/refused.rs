@@ -122,11 +122,11 @@ fn a_frame_that_is_not_understood_is_not_acknowledged() {
             number = Some(frame.sequence);
         } else if let (1, Some(number)) = (from, number) {
             let behind = frame.ack.checked_sub(number);
-            let is_told = behind == Some(0)
+            let is_acknowledged = behind == Some(0)
                 || behind.is_some_and(|behind| {
                     (1..=64).contains(&behind) && frame.ack_bits >> (behind - 1) & 1 == 1
                 });
-            seen.set(seen.get() || is_told);
+            seen.set(seen.get() || is_acknowledged);
         }
         true
     }));

@@ -68,7 +68,7 @@ impl Script {
         }
     }
 
-    fn say(&mut self, link: u64, message: Message) {
+    fn receive(&mut self, link: u64, message: Message) {
         self.sequence += 1;
         let frame = Frame { sequence: self.sequence, ack: 0, ack_bits: 0, message };
         self.input(Input::Frame { link: LinkId(link), frame, bytes: 100 });
@@ -96,7 +96,7 @@ impl Script {
         let signed = Bytes::from(format!("{record:?}"));
         let (signature, certificate) = (Bytes::from_static(b"s"), Bytes::from_static(b"c"));
         let record = SignedRecord { peer: record.peer(), record, signed, signature, certificate };
-        self.say(
+        self.receive(
             link,
             Message::Hello(Hello {
                 version: 1,
@@ -127,7 +127,7 @@ impl Script {
             )
             .collect();
         for nonce in pings {
-            self.say(link, Message::Pong { nonce, members: 0, clock: None, transactions: 0 });
+            self.receive(link, Message::Pong { nonce, members: 0, clock: None, transactions: 0 });
         }
     }
 
@@ -159,7 +159,7 @@ impl Script {
             let (lower, upper) = (SyncBound::MIN, SyncBound::MAX);
             let ranges = vec![SyncRange { lower, upper, content: content(turn) }];
             let (opening, floor, want) = (turn == 0, WallTime::default(), Vec::new());
-            self.say(
+            self.receive(
                 1,
                 Message::Sync(Sync {
                     round,
@@ -173,8 +173,8 @@ impl Script {
                 }),
             );
         }
-        let speaks = |message: &Message| matches!(message, Message::Sync(sync) if sync.round == round && !sync.ranges.is_empty());
-        self.sent.iter().filter(|(_, message)| speaks(message)).count()
+        let has_ranges = |message: &Message| matches!(message, Message::Sync(sync) if sync.round == round && !sync.ranges.is_empty());
+        self.sent.iter().filter(|(_, message)| has_ranges(message)).count()
     }
 }
 
@@ -192,7 +192,7 @@ fn a_round_ends_though_the_other_side_answers_without_end() {
     assert_eq!(script.answers(10, |_| SyncContent::Ids(Vec::new())), 1, "the next round is answered as ever");
 }
 
-fn tells_of_two_processes(script: &Script) -> bool {
+fn reports_duplicate_identity(script: &Script) -> bool {
     script.events.iter().any(|event| matches!(event, Event::DuplicateIdentity { .. }))
 }
 
@@ -209,14 +209,14 @@ fn earlier_hello(earlier_answers: bool, later_answers: bool) -> Script {
         }
     }
     // A frame that was already in flight does not prove that its sender still runs.
-    script.say(1, Message::Announce { salt: 1, short_ids: Vec::new() });
+    script.receive(1, Message::Announce { salt: 1, short_ids: Vec::new() });
     script.input(Input::LinkDown { link: LinkId(2), reason: "the other side closed".into() });
     script
 }
 
 #[test]
 fn a_hello_that_outlived_its_process_is_no_second_process() {
-    assert!(!tells_of_two_processes(&earlier_hello(false, true)), "the earlier one has ended");
-    assert!(!tells_of_two_processes(&earlier_hello(true, false)), "the later one has ended");
-    assert!(tells_of_two_processes(&earlier_hello(true, true)), "both run");
+    assert!(!reports_duplicate_identity(&earlier_hello(false, true)), "the earlier one has ended");
+    assert!(!reports_duplicate_identity(&earlier_hello(true, false)), "the later one has ended");
+    assert!(reports_duplicate_identity(&earlier_hello(true, true)), "both run");
 }

@@ -55,19 +55,19 @@ fn peers_started_in_any_order_find_each_other() {
 fn a_degraded_peer_is_online_soon_after_its_missing_link_is_up() {
     let mut network = linked(5);
     network.kill(4);
-    let told = |network: &Network, at: usize| {
+    let last_state = |network: &Network, at: usize| {
         network.nodes[at].events.iter().rev().find_map(|event| match event {
             Event::StateChanged { to, .. } => Some(*to),
             _ => None,
         })
     };
     network.run_until(30 * SECOND, "its end is noticed", |network| {
-        (0..4).all(|at| told(network, at) == Some(State::Degraded))
+        (0..4).all(|at| last_state(network, at) == Some(State::Degraded))
     });
     network.start(4);
     network.run_until(60 * SECOND, "all are linked", |network| all_linked(network, 5));
     network.run_for(2 * SECOND);
-    assert!((0..5).all(|at| told(&network, at) == Some(State::Online)));
+    assert!((0..5).all(|at| last_state(&network, at) == Some(State::Online)));
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn a_transaction_whose_origin_names_no_heads_is_announced_in_full() {
 }
 
 #[test]
-fn a_peer_that_alone_misses_a_push_hears_of_it_from_its_row() {
+fn a_peer_that_alone_misses_a_push_gets_an_announcement_from_its_row() {
     for hops in [1, 2] {
         let mut network = calm();
         let dropped = drop_one_push(&mut network, false, hops);

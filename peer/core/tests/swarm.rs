@@ -63,9 +63,9 @@ fn seeds_offer_promised_chunks_before_they_arrive_but_not_to_the_origin() {
     let offers = network.trace.iter().filter(|(from, _, message)| {
         *from == 2 && matches!(message, Message::ChunkOffer { chunks, .. } if *chunks != ChunkSet::default())
     });
-    let mut told: Vec<usize> = offers.map(|(_, to, _)| *to).collect();
-    told.sort_unstable();
-    assert_eq!(told, [0, 3, 4, 5, 6, 7, 8, 9]);
+    let mut offered_to: Vec<usize> = offers.map(|(_, to, _)| *to).collect();
+    offered_to.sort_unstable();
+    assert_eq!(offered_to, [0, 3, 4, 5, 6, 7, 8, 9]);
 }
 
 #[test]

@@ -168,14 +168,14 @@ fn sync() -> Value {
 }
 
 #[test]
-fn this_version_computes_what_the_vectors_say() {
+fn this_version_reproduces_the_vectors() {
     support::check("grid", &grid());
     support::check("announce", &announce());
     support::check("sync", &sync());
 }
 
 #[test]
-fn the_vectors_of_reconciliation_show_what_they_are_for() {
+fn the_ranges_of_the_reconciliation_vectors_cover_all_keys() {
     let sync = sync();
     let ranges = sync["ranges"].as_array().expect("a list");
     let counts: Vec<u64> = ranges.iter().map(|range| range["count"].as_u64().expect("a count")).collect();

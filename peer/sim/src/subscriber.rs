@@ -423,7 +423,7 @@ mod tests {
     const SEEDS: u64 = 200;
 
     #[test]
-    fn a_subscriber_gets_what_it_is_promised_in_whatever_order_transactions_arrive() {
+    fn the_delivery_guarantees_hold_for_any_order_of_arrival() {
         for seed in 0..SEEDS {
             let (bench, arrivals) = play(seed, None, false);
             assert_eq!(bench.checker.violations, [], "seed {seed}");

@@ -26,7 +26,7 @@ fn help_names_every_flag_and_exits_0() {
 }
 
 #[test]
-fn json_and_yaml_carry_what_the_table_shows() {
+fn json_and_yaml_carry_the_figures_of_the_table() {
     let args = |form| ["reach", "--peers", "3", "--transactions", "1", "--warm-up", "0", "-o", form];
     let json = sim(&args("json"));
     assert_eq!(json.status.code(), Some(0));

@@ -70,7 +70,7 @@ fn one_seed_gives_one_trace_and_another_seed_another() {
 }
 
 #[test]
-fn one_seed_gives_one_trace_whatever_goes_wrong() {
+fn one_seed_gives_one_trace_under_faults() {
     let run = || {
         let mut scenario = reach(40);
         scenario.faults = Faults {

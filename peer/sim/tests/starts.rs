@@ -83,7 +83,7 @@ fn a_peer_that_others_know_from_a_later_start_is_believed_when_it_leaves() {
 }
 
 #[test]
-fn a_peer_that_others_know_from_a_later_start_can_tell_them_its_new_address() {
+fn a_peer_that_is_known_from_a_later_start_can_spread_its_new_address() {
     let mut world = network();
     start_again_at(&mut world, -600, false);
     let address = sorcha_peer_core::types::Address::new("10.0.0.99:7450");

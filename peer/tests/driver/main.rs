@@ -206,13 +206,13 @@ impl TestPeer {
         timeout(TEST_TIMEOUT, submitted).await.expect("an answer").expect("accepted").id
     }
 
-    async fn until(&self, what: &str, holds: impl Fn(&sorcha_peer_core::view::StatusView) -> bool) {
+    async fn until(&self, condition: &str, holds: impl Fn(&sorcha_peer_core::view::StatusView) -> bool) {
         let waited = timeout(TEST_TIMEOUT, async {
             while !holds(&self.node.status().await.expect("it runs")) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        waited.await.unwrap_or_else(|_| panic!("{what} was awaited"));
+        waited.await.unwrap_or_else(|_| panic!("{condition} was awaited"));
     }
 
     /// Stops the peer.
@@ -480,9 +480,10 @@ async fn only_the_operator_may_call_operate_and_it_is_not_listed_as_a_peer() {
     assert_eq!(taken.reload_fault, "");
 
     // A caller with the operator's certificate gets no link, and no peer lists it.
-    let (mute, mut heard) = world.mute("operator").await;
+    let (mute, mut inputs) = world.mute("operator").await;
     mute.dial(OpId(1), Address::new(alice.at.to_string()), None);
-    let dialled = timeout(TEST_TIMEOUT, heard.recv()).await.expect("an answer").expect("the transport lives");
+    let dialled =
+        timeout(TEST_TIMEOUT, inputs.recv()).await.expect("an answer").expect("the transport lives");
     assert!(matches!(&dialled, Input::DialFailed { .. } | Input::LinkUp(_)), "{dialled:?}");
     let known = alice.node.peers().await.expect("it runs");
     assert_eq!(
@@ -509,9 +510,9 @@ async fn a_drained_peer_hands_over_all_transactions_and_can_resume() {
         leave,
         force: false,
     };
-    let nobody_stays = [&leaving[..], &["spiffe://example.org/net/alice".to_owned()]].concat();
+    let all_leaving = [&leaving[..], &["spiffe://example.org/net/alice".to_owned()]].concat();
     for wait_ms in [0, 300] {
-        let short = v1::DrainRequest { wait_ms, ..request(&nobody_stays, false) };
+        let short = v1::DrainRequest { wait_ms, ..request(&all_leaving, false) };
         let answer = operator.drain(short).await.expect("an answer").into_inner();
         assert_eq!((answer.drained, answer.reason.as_str()), (false, "no staying peer is linked"));
     }

@@ -51,7 +51,7 @@ async fn wait_for_orders(peer: &TestPeer, holds: impl Fn(&RegisterView) -> bool)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_writer_keeps_what_the_owner_holds_and_publishes_no_more() {
+async fn a_removed_writer_keeps_the_transactions_that_the_owner_holds_and_publishes_no_more() {
     let world = World::new();
     let alice = world.peer("alice", &[], TEST_TIMEOUT).await;
     let bob = world.peer("bob", &[alice.at], TEST_TIMEOUT).await;

@@ -57,7 +57,7 @@ mod tests {
         ] {
             assert_eq!(check(good), Ok(()), "{good}");
         }
-        for (wrong, says) in [
+        for (wrong, expected) in [
             ("10.0.0.1", "the port is missing"),
             ("example.org", "the port is missing"),
             ("", "the port is missing"),
@@ -74,7 +74,10 @@ mod tests {
             ("line\nbreak:7450", "the host is a DNS name"),
         ] {
             let error = check(wrong).expect_err(wrong).to_string();
-            assert!(error.starts_with("record.addresses is '") && error.contains(says), "{wrong}: {error}");
+            assert!(
+                error.starts_with("record.addresses is '") && error.contains(expected),
+                "{wrong}: {error}"
+            );
         }
     }
 }

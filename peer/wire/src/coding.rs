@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_more_or_less_than_it_stands_for_is_refused() {
+    fn a_block_that_unpacks_to_another_length_is_refused() {
         // One literal and a match of 255 * 255 and some bytes: 270 bytes that make 65,000.
         let mut bomb = vec![0x1f, b'a', 1, 0];
         bomb.extend(vec![0xff; 255]);
@@ -119,8 +119,8 @@ mod tests {
         assert!(makes > 65_000, "{makes}");
         assert!(unpack("x", Coding::Lz4Block, bomb.clone().into(), makes).is_ok());
         for plain_bytes in [0, 1, 4096, 16 * 1024, makes - 1] {
-            let said = refused(&bomb, plain_bytes);
-            assert!(said.starts_with("x: 266 packed bytes do not make the "), "{said}");
+            let message = refused(&bomb, plain_bytes);
+            assert!(message.starts_with("x: 266 packed bytes do not make the "), "{message}");
         }
         assert!(refused(&bomb, makes + 1).ends_with(&format!("they make {makes}")));
         for nonsense in [&[][..], &[0xff; 64], &[0x0f, 0, 0, 0], &[0x0f, 9, 9, 0]] {

@@ -138,34 +138,34 @@ pub fn decode_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameErro
 }
 
 fn check_addresses(record: &SignedRecord) -> Result<(), FrameError> {
-    record.record.addresses.iter().try_for_each(|told| address::check(told.as_str()))
+    record.record.addresses.iter().try_for_each(|advertised| address::check(advertised.as_str()))
 }
 
 fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
     at_most("record.signature", record.signature.len(), RECORD_SIGNATURE_BYTES_MAX)?;
     at_most("record.certificate", record.certificate.len(), CERTIFICATE_BYTES_MAX)?;
     at_most("record", record.record.len(), RECORD_BYTES_MAX)?;
-    let said =
+    let proto =
         v1::PeerRecord::decode(record.record.clone()).map_err(|error| malformed("PeerRecord", &error))?;
-    at_most("record.uri", said.uri.len(), URI_BYTES_MAX)?;
-    at_most("record.site", said.site.len(), LABEL_BYTES_MAX)?;
-    at_most("record.software", said.software.len(), LABEL_BYTES_MAX)?;
-    for address in &said.addresses {
+    at_most("record.uri", proto.uri.len(), URI_BYTES_MAX)?;
+    at_most("record.site", proto.site.len(), LABEL_BYTES_MAX)?;
+    at_most("record.software", proto.software.len(), LABEL_BYTES_MAX)?;
+    for address in &proto.addresses {
         at_most("record.addresses", address.len(), ADDRESS_BYTES_MAX)?;
     }
-    let addresses = said.addresses.into_iter().take(RECORD_ADDRESSES_MAX).map(Address::new).collect();
+    let addresses = proto.addresses.into_iter().take(RECORD_ADDRESSES_MAX).map(Address::new).collect();
     let [signed, signature, certificate] = together([record.record, record.signature, record.certificate]);
     Ok(SignedRecord {
-        peer: PeerId::of_uri(&said.uri),
+        peer: PeerId::of_uri(&proto.uri),
         record: Record {
-            uri: said.uri,
-            incarnation: said.incarnation,
-            sequence: said.sequence,
+            uri: proto.uri,
+            incarnation: proto.incarnation,
+            sequence: proto.sequence,
             addresses,
-            site: said.site,
-            leaving: said.leaving,
-            software: said.software,
-            is_partial: said.is_partial,
+            site: proto.site,
+            leaving: proto.leaving,
+            software: proto.software,
+            is_partial: proto.is_partial,
         },
         signed,
         signature,
@@ -290,7 +290,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         Body::Sync(sync) => Message::Sync(self::sync(sync)?),
         Body::RegisterDigest(digest) => registers::read_digest(digest)?,
         Body::RegisterList(list) => registers::read_list(&list)?,
-        Body::RegisterDeclarations(said) => registers::read_declarations(&said)?,
+        Body::RegisterDeclarations(proto) => registers::read_declarations(&proto)?,
         Body::WitnessedDeclarations(witnessed) => {
             Message::WitnessedDeclarations { declarations: registers::read_signed(&witnessed.declarations)? }
         }

@@ -65,14 +65,14 @@ pub(crate) fn entry_bytes(entries: &[(RegisterId, u64)]) -> Bytes {
     entries.iter().flat_map(|(id, digest)| id.0.into_iter().chain(digest.to_be_bytes())).collect()
 }
 
-pub(crate) fn read_list(said: &v1::RegisterList) -> Result<Message, FrameError> {
-    let first = RegisterId(exactly("register_list.first", &said.first)?);
-    let last = RegisterId(exactly("register_list.last", &said.last)?);
+pub(crate) fn read_list(proto: &v1::RegisterList) -> Result<Message, FrameError> {
+    let first = RegisterId(exactly("register_list.first", &proto.first)?);
+    let last = RegisterId(exactly("register_list.last", &proto.last)?);
     let entry = |bytes: [u8; 24]| {
         let (id, digest) = (bytes.first_chunk().expect("24 bytes"), bytes.last_chunk().expect("24 bytes"));
         (RegisterId(*id), u64::from_be_bytes(*digest))
     };
-    let entries = list("register_list.entries", &said.entries, REGISTERS_PER_FRAME_MAX)?;
+    let entries = list("register_list.entries", &proto.entries, REGISTERS_PER_FRAME_MAX)?;
     Ok(Message::RegisterList { ids: first..=last, entries: entries.into_iter().map(entry).collect() })
 }
 
@@ -85,10 +85,10 @@ pub(crate) fn read_signed(
         .collect()
 }
 
-pub(crate) fn read_declarations(said: &v1::RegisterDeclarations) -> Result<Message, FrameError> {
+pub(crate) fn read_declarations(proto: &v1::RegisterDeclarations) -> Result<Message, FrameError> {
     Ok(Message::RegisterDeclarations {
-        declarations: read_signed(&said.declarations)?,
-        wanted: read_ids("register_declarations.wanted", &said.wanted)?,
-        refused: read_ids("register_declarations.refused", &said.refused)?,
+        declarations: read_signed(&proto.declarations)?,
+        wanted: read_ids("register_declarations.wanted", &proto.wanted)?,
+        refused: read_ids("register_declarations.refused", &proto.refused)?,
     })
 }

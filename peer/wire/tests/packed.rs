@@ -123,18 +123,18 @@ fn a_bomb_is_evidence_and_takes_no_memory() {
 
     let bomb = self::bomb(1_000_000);
     assert!(matches!(read_push(&bomb, 4096), Ok(Message::Garbled { chunk: None, .. })));
-    let said = "header.body_bytes of a packed body is 1000000, more than 4096".to_owned();
-    assert_eq!(read_push(&bomb, 1_000_000), Err(said));
+    let refusal = "header.body_bytes of a packed body is 1000000, more than 4096".to_owned();
+    assert_eq!(read_push(&bomb, 1_000_000), Err(refusal));
 }
 
 #[test]
 fn a_coding_that_was_not_named_is_refused() {
-    let said = read(chunk(Bytes::from_static(b"x").into()), |body| {
+    let refusal = read(chunk(Bytes::from_static(b"x").into()), |body| {
         let Body::Chunk(chunk) = body else { unreachable!() };
         chunk.coding = 7;
     });
     let rule = "it is not among the codings that this peer names in its Hello";
-    assert_eq!(said, Err(format!("chunk.coding is '7': {rule}")));
+    assert_eq!(refusal, Err(format!("chunk.coding is '7': {rule}")));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn codings_of_later_versions_are_passed_over_and_an_older_peer_names_none() {
 }
 
 #[test]
-fn what_could_not_be_read_is_not_passed_on() {
+fn a_garbled_message_is_encoded_as_an_unknown_one() {
     let garbled = Message::Garbled { id: ID, chunk: None, detail: String::new() };
     let read = decode_frame(encode_frame(&frame(garbled))).expect("a frame");
     assert_eq!(read.message, Message::Unknown);
@@ -195,7 +195,7 @@ proptest! {
 
     /// A block with a few wrong bytes, as from a faulty line or a malicious peer.
     #[test]
-    fn a_spoilt_block_makes_as_many_bytes_or_is_told(
+    fn a_damaged_block_unpacks_to_its_length_or_is_reported(
         pattern in proptest::collection::vec(any::<u8>(), 1..200),
         length in 1_000_usize..=16 * 1024,
         spoilt in proptest::collection::vec((any::<usize>(), any::<u8>()), 1..4),

@@ -121,9 +121,12 @@ fn an_older_version_does_not_count_a_partial_peer_as_a_holder() {
 #[test]
 fn a_hello_that_lacks_a_frame_about_registers_is_of_an_older_version() {
     for lacking in [35, 36, 37] {
-        let mut said = hello_on_the_wire(Some(OpenRegisters::chosen([RegisterId::MAX])));
-        said.extensions.retain(|number| *number != lacking);
-        assert_eq!(read(Body::Hello(said)), Ok(Message::Hello(Hello { keeps_nothing: true, ..hello(None) })));
+        let mut proto = hello_on_the_wire(Some(OpenRegisters::chosen([RegisterId::MAX])));
+        proto.extensions.retain(|number| *number != lacking);
+        assert_eq!(
+            read(Body::Hello(proto)),
+            Ok(Message::Hello(Hello { keeps_nothing: true, ..hello(None) }))
+        );
     }
 }
 
@@ -144,7 +147,7 @@ fn frames_about_registers_fit_at_their_bounds() {
 }
 
 #[test]
-fn what_breaks_a_bound_of_registers_is_named() {
+fn a_register_field_beyond_its_bound_is_refused_by_name() {
     let digest = |sums| Body::RegisterDigest(v1::RegisterDigest { sums: vec![0; sums] });
     let list = |first, last, entries| {
         Body::RegisterList(v1::RegisterList {
@@ -221,21 +224,21 @@ fn unsigned(declaration: impl Into<Bytes>) -> v1::SignedDeclaration {
 #[test]
 fn a_malformed_declaration_is_refused() {
     let spoilt = |spoil: fn(&mut v1::Declaration)| {
-        let mut said = small_declaration();
-        spoil(&mut said);
-        unsigned(said.encode_to_vec())
+        let mut proto = small_declaration();
+        spoil(&mut proto);
+        unsigned(proto.encode_to_vec())
     };
     for (signed, expected) in [
         (unsigned(vec![0xff; 9]), "not a valid protobuf message"),
         (unsigned(zeros(DECLARATION_BYTES_MAX + 1)), "more than 55296"),
         (v1::SignedDeclaration { signature: zeros(129), ..spoilt(|_| {}) }, "signature has 129 bytes"),
         (v1::SignedDeclaration { certificate: zeros(8193), ..spoilt(|_| {}) }, "certificate has 8193 bytes"),
-        (spoilt(|said| said.signer = 1), "refers to URI 1, and lists 1"),
-        (spoilt(|said| said.history[0].by = u32::MAX), "refers to URI 4294967295"),
-        (spoilt(|said| said.history[0].role = -1), "unknown role -1"),
-        (spoilt(|said| said.history[0].role = 3), "unknown role 3"),
-        (spoilt(|said| said.nonce = zeros(15)), "nonce does not have 16 bytes"),
-        (spoilt(|said| said.history.reverse()), "not sorted"),
+        (spoilt(|proto| proto.signer = 1), "refers to URI 1, and lists 1"),
+        (spoilt(|proto| proto.history[0].by = u32::MAX), "refers to URI 4294967295"),
+        (spoilt(|proto| proto.history[0].role = -1), "unknown role -1"),
+        (spoilt(|proto| proto.history[0].role = 3), "unknown role 3"),
+        (spoilt(|proto| proto.nonce = zeros(15)), "nonce does not have 16 bytes"),
+        (spoilt(|proto| proto.history.reverse()), "not sorted"),
     ] {
         let refusal = declare(signed).expect_err(expected);
         assert!(refusal.contains(expected), "{refusal}");
@@ -254,11 +257,11 @@ fn fields_of_a_later_version_stay_in_a_declaration() {
 
 #[test]
 fn many_changes_of_one_long_uri_are_refused_quickly() {
-    let mut said = small_declaration();
-    said.uris[0].push_str(&"a".repeat(27_000));
-    said.history = vec![v1::RoleChange::default(); 13_000];
+    let mut proto = small_declaration();
+    proto.uris[0].push_str(&"a".repeat(27_000));
+    proto.history = vec![v1::RoleChange::default(); 13_000];
     let began = Stopwatch::start();
-    assert!(declare(unsigned(said.encode_to_vec())).unwrap_err().contains("SPIFFE URI"));
+    assert!(declare(unsigned(proto.encode_to_vec())).unwrap_err().contains("SPIFFE URI"));
     assert!(began.elapsed_without_load() < Duration::from_secs(2), "{:?}", began.elapsed());
 }
 

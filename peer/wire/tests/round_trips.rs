@@ -318,7 +318,7 @@ fn check(spoil: impl FnOnce(&mut sorcha_proto::v1::frame::Body), message: Messag
 }
 
 #[test]
-fn what_breaks_a_bound_is_named() {
+fn a_field_beyond_its_bound_is_refused_by_name() {
     use sorcha_proto::v1::frame::Body;
     let announce = || Message::Announce { salt: 1, short_ids: Vec::new() };
     check(
@@ -370,7 +370,7 @@ fn what_breaks_a_bound_is_named() {
         }
     };
     let rule = "at most 16 bits, of which the number has no more";
-    let part = |said: &str| format!("records_request.known.part is '{said}': {rule}");
+    let part = |value: &str| format!("records_request.known.part is '{value}': {rule}");
     check(marks(|known| known.part = 8), asked.clone(), &part("8 in 3 bits"));
     check(marks(|known| known.part_bits = 17), asked.clone(), &part("7 in 17 bits"));
     check(
@@ -421,7 +421,7 @@ fn record_at(address: &str) -> SignedRecord {
 }
 
 #[test]
-fn a_record_whose_address_nobody_can_dial_is_refused_from_its_peer_and_left_out_from_others() {
+fn a_record_with_an_undialable_address_is_refused_from_its_peer_and_skipped_from_others() {
     let good = Arc::new(record_at("[2001:db8::1]:7450"));
     for wrong in
         ["10.0.0.1", "peer.example.org", "10.0.0.1:0", "10.0.0.1:99999", "2001:db8::1:7450", "a b:7450"]

@@ -176,8 +176,8 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
     let body = || Some(Payload::from(Bytes::from_static(BODY)));
     let shorts = vec![short_id(5, &id)];
     let notice = |name, word, notice| {
-        let says = json!({"nonce": 99, "members": 7, "notice": word});
-        (name, says, Message::Ping { nonce: 99, members: 7, notice: Some(notice) })
+        let fields = json!({"nonce": 99, "members": 7, "notice": word});
+        (name, fields, Message::Ping { nonce: 99, members: 7, notice: Some(notice) })
     };
     let messages = [
         (
@@ -336,10 +336,10 @@ fn frames() -> Vec<(&'static str, Value, Frame)> {
             Message::Records { records: vec![Arc::new(record())], news: true, routed: true },
         ),
     ];
-    let number = |(at, (name, says, message))| {
+    let number = |(at, (name, fields, message))| {
         let sequence =
             if matches!(message, Message::Ack | Message::ChunkOffer { .. }) { 0 } else { at as u64 + 1 };
-        (name, says, Frame { sequence, ack: 12, ack_bits: 0b101, message })
+        (name, fields, Frame { sequence, ack: 12, ack_bits: 0b101, message })
     };
     messages.into_iter().enumerate().map(number).collect()
 }
@@ -376,11 +376,11 @@ fn record_value() -> Value {
 }
 
 fn frames_value() -> Value {
-    let frames = frames().into_iter().map(|(name, says, frame)| {
+    let frames = frames().into_iter().map(|(name, fields, frame)| {
         json!({
             "name": name,
             "sequence": frame.sequence,
-            "says": says,
+            "says": fields,
             "frame": hex::encode(encode_frame(&frame)),
         })
     });
@@ -469,9 +469,9 @@ fn packed_value() -> Value {
 
 /// Frames that are invalid or of a later version, and what a reader must do with each.
 fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
-    use v1::frame::Body as Said;
+    use v1::frame::Body as FrameBody;
     let frame = |message| frame_to_proto(&Frame { sequence: 1, ack: 0, ack_bits: 0, message });
-    let spoilt = |message, spoil: fn(&mut Said)| {
+    let spoilt = |message, spoil: fn(&mut FrameBody)| {
         let mut frame = frame(message);
         spoil(frame.body.as_mut().expect("a known body"));
         frame.encode_to_vec()
@@ -496,7 +496,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     };
     let packed_push = |plain_bytes: usize, packed: Vec<u8>| {
         let mut frame = frame(push(&repeated(b"a", plain_bytes)));
-        if let Some(Said::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
+        if let Some(FrameBody::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
             (envelope.body, envelope.body_coding) = (Some(packed.into()), lz4);
         }
         frame.encode_to_vec()
@@ -517,7 +517,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     });
     let proven_by = |certificate: Bytes, certificate_sha256: Bytes| {
         let mut frame = frame(push(&Bytes::new()));
-        if let Some(Said::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
+        if let Some(FrameBody::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
             (envelope.certificate, envelope.certificate_sha256) = (certificate, certificate_sha256);
         }
         frame.encode_to_vec()
@@ -551,7 +551,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
             "protocol",
             "short ids of 9 bytes",
             spoilt(Message::Announce { salt: 1, short_ids: vec![[0; 8]] }, |body| {
-                if let Said::Announce(announce) = body {
+                if let FrameBody::Announce(announce) = body {
                     announce.short_ids = Bytes::from_static(&[0; 9]);
                 }
             }),
@@ -560,7 +560,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
             "protocol",
             "65 chunks asked for at once",
             spoilt(Message::ChunkRequest { id, first: 0, count: 1 }, |body| {
-                if let Said::ChunkRequest(request) = body {
+                if let FrameBody::ChunkRequest(request) = body {
                     request.count = 65;
                 }
             }),
@@ -569,7 +569,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
             "protocol",
             "three rows",
             spoilt(push(&Bytes::new()), |body| {
-                if let Said::Push(push) = body {
+                if let FrameBody::Push(push) = body {
                     push.rows = 3;
                 }
             }),
@@ -657,7 +657,7 @@ fn packed_vectors_make_their_plain_bytes() {
 }
 
 #[test]
-fn odd_vectors_are_taken_as_they_say() {
+fn each_odd_vector_decodes_with_its_listed_result() {
     let file = support::read("odd").expect("the vectors are there");
     for odd in file["frames"].as_array().expect("a list") {
         let read = decode_frame(bytes(&odd["frame"])).map(|frame| frame.message);

@@ -29,7 +29,7 @@ fn register_comes_back(network: &Network) -> Result<(), String> {
 /// recovery if each refuses the other's, or if one that was removed applies its own because of a witness that the other does not hear,
 /// or those of an owner that the other has never heard of.
 fn views_agree(network: &Network) -> Result<(), String> {
-    let says = |machine| {
+    let roles_at = |machine| {
         let view = network.view(machine).unwrap();
         (0..MACHINES)
             .map(|peer| (Role::ALL.map(|role| view.has(&uri(peer), role)), view.last_valid(&uri(peer))))
@@ -44,7 +44,7 @@ fn views_agree(network: &Network) -> Result<(), String> {
         let is_split = refused(network, one, other).count() > 0 && refused(network, other, one).count() > 0;
         network.shares(one, other)
             && network.shares(other, one)
-            && says(one) != says(other)
+            && roles_at(one) != roles_at(other)
             && !(is_split || has_returned(one, other) || has_returned(other, one))
     };
     pairs().find(differ).map_or(Ok(()), |(one, other)| Err(format!("m{one} and m{other} differ")))

@@ -54,7 +54,7 @@ impl Game {
     fn step(&mut self) {
         let (one, other) = (self.rng.random_range(0..MACHINES), self.rng.random_range(0..MACHINES));
         let machines = &mut self.network.machines;
-        let told = match self.rng.random_range(0..100) {
+        let description = match self.rng.random_range(0..100) {
             0..35 => return self.change(other, false),
             35..39 => return self.change(other, true),
             39..64 if one != other && !machines[one].is_away && !machines[other].is_away => {
@@ -102,7 +102,7 @@ impl Game {
             }
             _ => return,
         };
-        self.story.push(told);
+        self.story.push(description);
     }
 
     /// A machine that takes itself for an owner changes a peer. A thief also removes the other owners, and voids all that it can.

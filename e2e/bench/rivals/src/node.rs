@@ -77,7 +77,7 @@ pub async fn run<R: Rival>(plan: &Path, first: usize, count: usize) -> Result<()
         nodes = start(&plan, first, count, &log) => nodes?.into(),
         _ = lines.recv() => bail!("told something before it is ready"),
     };
-    say("ready")?;
+    print_line("ready")?;
     while let Some(line) = lines.recv().await {
         match line.trim() {
             "links" => {
@@ -85,11 +85,11 @@ pub async fn run<R: Rival>(plan: &Path, first: usize, count: usize) -> Result<()
                 for node in nodes.iter() {
                     links += node.links().await;
                 }
-                say(&links.to_string())?;
+                print_line(&links.to_string())?;
             }
             "log" => {
                 let happened = serde_json::to_string(&*log.0.lock().expect("no holder panics"))?;
-                say(&happened)?;
+                print_line(&happened)?;
             }
             line => {
                 let start = line.strip_prefix("go ").and_then(|at| at.parse().ok());
@@ -141,7 +141,7 @@ async fn send<R: Rival>(plan: Plan, first: usize, nodes: Arc<[R]>, log: Log, sta
     }
 }
 
-fn say(line: &str) -> Result<()> {
+fn print_line(line: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}")?;
     Ok(out.flush()?)

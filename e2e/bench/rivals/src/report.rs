@@ -325,7 +325,7 @@ mod tests {
     use crate::plan::Wishes;
 
     #[test]
-    fn what_does_not_arrive_makes_no_figure_better() {
+    fn a_lost_message_improves_no_figure() {
         let wishes = Wishes {
             nodes: 3,
             dials: 1,

@@ -65,8 +65,8 @@ impl Access {
     }
 
     /// The error for something that needs the token of `listen.tokenFile`.
-    pub(crate) fn refuse_administration(&self, what: &str) -> ApiError {
-        self.refuse(&format!("use {what}, which is administrative: send the token of listen.tokenFile"))
+    pub(crate) fn refuse_administration(&self, operation: &str) -> ApiError {
+        self.refuse(&format!("use {operation}, which is administrative: send the token of listen.tokenFile"))
     }
 
     /// The error for a caller that may not do this.

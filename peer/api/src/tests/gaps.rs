@@ -121,8 +121,8 @@ async fn a_gap_is_sent_only_to_subscribers_whose_filter_matches_it() {
     assert_eq!(Reader::open(&peer, after("events", 1)).await.some(2).await, ["gone 2-4", END]);
     let everything = SubscribeOpen { registers: Vec::new(), ..after("", 1) };
     assert_eq!(Reader::open(&peer, everything).await.some(3).await, ["gone 2-4", "1", END]);
-    let of_nobody = SubscribeOpen { origins: vec!["stranger".to_owned()], ..after("logs", 1) };
-    assert_eq!(Reader::open(&peer, of_nobody).await.next().await, END);
+    let of_unknown_origin = SubscribeOpen { origins: vec!["stranger".to_owned()], ..after("logs", 1) };
+    assert_eq!(Reader::open(&peer, of_unknown_origin).await.next().await, END);
 
     arrive_in(&peer, OLD, &["orders", "logs"]).await;
     peer.expire(BETWEEN).await;

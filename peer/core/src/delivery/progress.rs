@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acknowledgement_covers_what_was_delivered_before_it() {
+    fn an_acknowledgement_covers_all_earlier_deliveries() {
         let mut progress = Progress::new(CursorState::default(), AckMode::Cumulative);
         for position in [1, 3, 4] {
             progress.add_delivered(position).expect("few");

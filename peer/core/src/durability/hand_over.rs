@@ -82,7 +82,8 @@ pub(super) fn plan(drain: &mut Drain, links: &Links, ctx: &mut Context) -> Vec<H
         asked.push(HandOver { link: *link, peer: peer.id, is_private: false, wants_round, questions });
     }
     for (private, id) in drain.private.iter().flat_map(|it| it.registers.iter().map(move |id| (it, *id))) {
-        let is_asked = asked.iter().any(|one| one.is_private && ctx.registers.may_tell(Some(id), &one.peer));
+        let is_asked =
+            asked.iter().any(|one| one.is_private && ctx.registers.may_disclose(Some(id), &one.peer));
         if !is_asked
             && asked.len() <= MEMBERS_ASKED_MAX
             && let Some(session) = choose_link(|session, ctx| takes_over(session, id, drain, ctx), links, ctx)

@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_of_reconciliation_counts_for_what_was_held_when_it_began() {
+    fn a_round_of_reconciliation_confirms_only_transactions_held_when_it_began() {
         let mut holders = Holders::default();
         for number in 0..3 {
             holders.accepted(id(number), None, at(number * 100));

@@ -171,13 +171,13 @@ impl Durability {
         }
         for id in ids {
             // A peer that was removed from the private register may still hold the transaction, but does not count.
-            if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_tell(Some(id), peer))
+            if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_disclose(Some(id), peer))
             {
                 continue;
             }
             answer_holders(self.holders.confirmed(peer, id, ctx.now.time), ctx);
             let floor_of = |private| {
-                floor_now(private, ctx.store.floor, ctx).filter(|_| ctx.registers.may_tell(private, peer))
+                floor_now(private, ctx.store.floor, ctx).filter(|_| ctx.registers.may_disclose(private, peer))
             };
             self.outbox.confirmed(id, floor_of);
             if let Some(drain) = &mut self.drain {

@@ -342,7 +342,7 @@ impl Outbox {
     /// Whether there is a transaction that `peer` may take.
     pub(crate) fn has_any_for(&self, peer: &PeerId, ctx: &Context) -> bool {
         let mut shared =
-            self.by_register.iter().filter(|(private, _)| ctx.registers.may_tell(**private, peer));
+            self.by_register.iter().filter(|(private, _)| ctx.registers.may_disclose(**private, peer));
         self.beyond > 0 || shared.any(|(_, ids)| ids.iter().any(|(_, id)| !self.is_returned(id)))
     }
 

@@ -115,7 +115,7 @@ impl Heartbeats {
             links.iter_mut().filter(|session| session.alarm_at(interval).is_some_and(|at| at <= now))
         {
             if let Some(quiet) = &mut session.liveness.quiet {
-                quiet.note_reported(session.liveness.heard.time);
+                quiet.note_reported(session.liveness.last_received.time);
                 is_missing = true;
             }
         }

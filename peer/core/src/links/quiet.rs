@@ -64,9 +64,9 @@ enum Turn {
 }
 
 impl QuietLink {
-    /// The silence after which the link is pinged. `heard`: the last sign of life.
-    pub(super) fn pause(&self, heard: Time, interval: Duration) -> Duration {
-        let is_quiet = heard >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
+    /// The silence after which the link is pinged. `last_received`: the last sign of life.
+    pub(super) fn pause(&self, last_received: Time, interval: Duration) -> Duration {
+        let is_quiet = last_received >= self.quiet_from && !self.is_watch_link() && self.probed.is_none();
         let pause =
             if is_quiet { (interval * QUIET_INTERVALS).min(QUIET_MAX).max(interval) } else { interval };
         // The side whose turn it is pings a sixteenth earlier. That lead is longer than most one-way delays: 0.3 s or more by default.
@@ -108,9 +108,9 @@ impl QuietLink {
         }
     }
 
-    /// Records a sign of life; `heard` is the one before it.
-    pub(super) fn note_heard(&mut self, heard: Time, now: Time) {
-        self.proved = self.proved.max(self.idle(heard, now));
+    /// Records a sign of life; `last_received` is the one before it.
+    pub(super) fn note_received(&mut self, last_received: Time, now: Time) {
+        self.proved = self.proved.max(self.idle(last_received, now));
         self.probed = None;
     }
 
@@ -124,20 +124,25 @@ impl QuietLink {
         self.probed
     }
 
-    /// The part of the silence since `heard` in which the remote peer was not pinged.
-    pub(super) fn idle(&self, heard: Time, now: Time) -> Duration {
-        self.probed.unwrap_or(now).since(heard)
+    /// The part of the silence since `last_received` in which the remote peer was not pinged.
+    pub(super) fn idle(&self, last_received: Time, now: Time) -> Duration {
+        self.probed.unwrap_or(now).since(last_received)
     }
 
     /// When the unanswered ping raises an alarm, unless it has already. `timeout`: how long a pong may take.
-    pub(super) fn alarm_at(&self, heard: Time, timeout: Duration, interval: Duration) -> Option<Time> {
-        let probed = self.probed.filter(|_| self.reported != Some(heard))?;
-        Some((probed + timeout.max(interval / 5)).max(heard + interval))
+    pub(super) fn alarm_at(
+        &self,
+        last_received: Time,
+        timeout: Duration,
+        interval: Duration,
+    ) -> Option<Time> {
+        let probed = self.probed.filter(|_| self.reported != Some(last_received))?;
+        Some((probed + timeout.max(interval / 5)).max(last_received + interval))
     }
 
-    /// Records that the silence since `heard` has raised an alarm.
-    pub(super) fn note_reported(&mut self, heard: Time) {
-        self.reported = Some(heard);
+    /// Records that the silence since `last_received` has raised an alarm.
+    pub(super) fn note_reported(&mut self, last_received: Time) {
+        self.reported = Some(last_received);
     }
 }
 

@@ -153,7 +153,7 @@ impl Session {
             since: self.since.wall,
             clock_fault: self.clock_offset_ms.and_then(peer_fault),
             silence: now
-                .since(self.liveness.heard.time)
+                .since(self.liveness.last_received.time)
                 .saturating_sub(self.liveness.idle(now).saturating_sub(interval)),
             lacks: self.capabilities.lacks(),
         }
@@ -170,7 +170,7 @@ impl Session {
     /// Whether the remote peer may learn that a transaction exists. `private`: the id of the transaction's register, if that is private.
     pub(crate) fn may_know(&self, private: Option<RegisterId>, ctx: &Context) -> bool {
         private.is_none()
-            || self.capabilities.knows_registers && ctx.registers.may_tell(private, &self.peer.id)
+            || self.capabilities.knows_registers && ctx.registers.may_disclose(private, &self.peer.id)
     }
 
     /// The private registers to compare with the remote peer, by id.
@@ -300,7 +300,7 @@ impl Session {
     /// When a missing pong raises an alarm.
     pub(super) fn alarm_at(&self, interval: Duration) -> Option<Time> {
         let quiet = self.liveness.quiet.as_ref().filter(|_| self.phase == LinkPhase::Ready)?;
-        quiet.alarm_at(self.liveness.heard.time, self.rtt.timeout(), interval)
+        quiet.alarm_at(self.liveness.last_received.time, self.rtt.timeout(), interval)
     }
 
     /// Whether the remote peer relays the periodic renewal of a peer record to its row. Support for quiet links implies that.

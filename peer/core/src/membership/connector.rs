@@ -253,16 +253,26 @@ impl Connector {
             dial_scheduler.contacts.unfinished(&peer, reason.to_owned(), now, &mut ctx.rng);
             dial_scheduler.bootstrap.failed(&session.address, reason.to_owned(), now, &mut ctx.rng);
         } else if session.closure.superseded {
-            let (times, until) =
-                dial_scheduler.contacts.superseded(peer, session.liveness.heard.wall, now, &mut ctx.rng);
+            let (times, until) = dial_scheduler.contacts.superseded(
+                peer,
+                session.liveness.last_received.wall,
+                now,
+                &mut ctx.rng,
+            );
             dial_scheduler.bootstrap.lost(&peer, until);
             times_superseded = Some(times);
         } else if session.closure.unused {
             // If all its links were visits, this peer now dials those that its grid needs, possibly the same peers.
-            dial_scheduler.contacts.note_closed(peer, session.liveness.heard.wall, next);
+            dial_scheduler.contacts.note_closed(peer, session.liveness.last_received.wall, next);
         } else if session.was_active {
             let can_be_dialled = directory.is_reachable(&peer);
-            dial_scheduler.contacts.lost(peer, session.liveness.heard.wall, now, next, can_be_dialled);
+            dial_scheduler.contacts.lost(
+                peer,
+                session.liveness.last_received.wall,
+                now,
+                next,
+                can_be_dialled,
+            );
             dial_scheduler.bootstrap.lost(&peer, next);
         }
         self.dial_scheduler.lost(&peer, directory, links, ctx);
@@ -318,7 +328,7 @@ impl Connector {
                 is_partial: record.is_partial,
                 link: session.map(|session| session.view(now, ctx.config.heartbeat_interval)),
                 last_seen: session
-                    .map(|session| session.liveness.heard.wall)
+                    .map(|session| session.liveness.last_received.wall)
                     .or(contact.and_then(|contact| contact.last_seen)),
                 last_error: contact
                     .and_then(|contact| contact.last_error.clone())

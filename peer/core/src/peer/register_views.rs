@@ -40,7 +40,7 @@ impl<'a> RegisterViews<'a> {
                     .registers
                     .refused
                     .keys()
-                    .filter(move |id| table.may_tell(Some(**id), &session.peer.id))
+                    .filter(move |id| table.may_disclose(Some(**id), &session.peer.id))
             })
             .collect();
         let mut counts = RegisterCounts { not_shared: not_shared.len(), ..RegisterCounts::default() };

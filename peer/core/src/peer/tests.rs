@@ -408,7 +408,7 @@ fn an_undialable_peer_refutes_a_missing_report_with_a_newer_record() {
     };
     assert_eq!(signed(&mut peer), [WALL_MS]);
     peer.handle(now, Input::LinkUp(accepted(1)));
-    let say = |peer: &mut Peer, message| {
+    let receive = |peer: &mut Peer, message| {
         let frame = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
         peer.handle(now, Input::Frame { link: LinkId(1), frame, bytes: 1 });
     };
@@ -419,35 +419,35 @@ fn an_undialable_peer_refutes_a_missing_report_with_a_newer_record() {
     peer.handle(now, Input::Frame { link: LinkId(1), frame, bytes: 1 });
     signed(&mut peer);
 
-    say(&mut peer, missed(1, WALL_MS));
-    say(&mut peer, missed(1, WALL_MS));
+    receive(&mut peer, missed(1, WALL_MS));
+    receive(&mut peer, missed(1, WALL_MS));
     assert_eq!(signed(&mut peer), [WALL_MS + 1], "several tell it at the same time");
-    say(&mut peer, missed(1, WALL_MS));
+    receive(&mut peer, missed(1, WALL_MS));
     assert_eq!(signed(&mut peer), [], "it has answered");
-    say(&mut peer, missed(1, WALL_MS + 60_000));
+    receive(&mut peer, missed(1, WALL_MS + 60_000));
     assert_eq!(signed(&mut peer), [WALL_MS + 60_001], "whatever number an honest peer may have seen");
-    say(&mut peer, missed(1, u64::MAX));
-    say(&mut peer, missed(2, WALL_MS + 90_000));
+    receive(&mut peer, missed(1, u64::MAX));
+    receive(&mut peer, missed(2, WALL_MS + 90_000));
     assert_eq!(signed(&mut peer), [], "numbers far ahead of the clock and other incarnations are ignored");
 }
 
 #[test]
 fn a_peer_reported_missing_before_its_record_arrives_is_suspected_at_once() {
     let now = Now { time: Time::ZERO, wall: WallTime::from_unix_ms(WALL_MS) };
-    let is_suspected = |heard_of: &[u8]| {
+    let is_suspected = |reported_missing: &[u8]| {
         let identity = Identity { uri: link_peer(0).uri };
         let config = ProtocolConfig { network: "test".into(), ..ProtocolConfig::default() };
         let mut peer = Peer::new(config, identity, Start { incarnation: 1, ..Start::default() }, now);
         settle(&mut peer, now, true);
         peer.handle(now, Input::LinkUp(accepted(1)));
-        let say = |peer: &mut Peer, sequence, message| {
+        let receive = |peer: &mut Peer, sequence, message| {
             let frame = Frame { sequence, ack: 0, ack_bits: 0, message };
             peer.handle(now, Input::Frame { link: LinkId(1), frame, bytes: 1 });
         };
-        say(&mut peer, 1, hello());
+        receive(&mut peer, 1, hello());
         let missing = |number: &u8| Missing { peer: link_peer(*number).id, incarnation: 1, sequence: 1 };
-        say(&mut peer, 2, Message::Missed { peers: heard_of.iter().map(missing).collect() });
-        say(
+        receive(&mut peer, 2, Message::Missed { peers: reported_missing.iter().map(missing).collect() });
+        receive(
             &mut peer,
             3,
             Message::Records { records: vec![testing::record("n2", 1, 1)], news: false, routed: false },

@@ -104,14 +104,14 @@ fn a_name_conflict_ends_when_the_other_register_is_no_longer_offered() {
 }
 
 #[test]
-fn a_member_that_the_network_has_removed_since_its_grant_is_told_nothing_until_it_is_granted_again() {
+fn a_member_that_the_network_has_removed_is_sent_nothing_until_it_is_granted_again() {
     let (mut table, first) = (RegisterTable::default(), next(&founded("orders", ALICE), &[ME, BOB]));
     let (id, bob) = (first.declaration.id(), PeerId::of_uri(BOB));
     table.admit(first.clone(), Provenance::Peer, ME).unwrap();
     assert_eq!(table.set_removals([(BOB.to_owned(), 1500)].into(), ME), [id]);
-    assert!(!table.may_tell(Some(id), &bob) && !table.shares_any_with(&bob));
-    assert!(table.may_tell(Some(id), &PeerId::of_uri(ALICE)));
+    assert!(!table.may_disclose(Some(id), &bob) && !table.shares_any_with(&bob));
+    assert!(table.may_disclose(Some(id), &PeerId::of_uri(ALICE)));
     let without = next(&first.declaration, &[ME]);
     table.admit(next(&without.declaration, &[ME, BOB]), Provenance::Peer, ME).unwrap();
-    assert!(table.may_tell(Some(id), &bob));
+    assert!(table.may_disclose(Some(id), &bob));
 }

@@ -113,7 +113,7 @@ pub(crate) fn answer_requests(
 ) {
     let Some(session) = links.get_mut(link) else { return };
     let peer = session.peer.id;
-    for id in refused.iter().filter(|id| ctx.registers.may_tell(Some(**id), &peer)) {
+    for id in refused.iter().filter(|id| ctx.registers.may_disclose(Some(**id), &peer)) {
         session.registers.note_refusal(*id, ctx.now.time);
     }
     Outgoing::of(wanted.iter().copied(), session, ctx).send(link, links, ctx);

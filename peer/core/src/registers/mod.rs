@@ -321,7 +321,7 @@ fn refuse(
         DeclarationSource::Link { link, peer: from, .. } => {
             // The answer is the same for an unknown register and for one that is not shared with the sender, so it does not reveal which
             // registers exist.
-            if !ctx.registers.may_tell(Some(id), &from) {
+            if !ctx.registers.may_disclose(Some(id), &from) {
                 Outgoing { refused: vec![id], ..Outgoing::default() }.send(link, links, ctx);
                 exchange::notify_if_removed(link, [id], links, ctx);
                 exchange::correct_membership(link, &signed.declaration, links, ctx);

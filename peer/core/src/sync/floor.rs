@@ -35,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_cut_at_the_floor_and_what_is_cut_counts_as_different() {
+    fn ranges_are_cut_at_the_floor_and_a_cut_range_counts_as_different() {
         let print = Fingerprint { count: 3, sum: [1; 32] };
         let range = |lower, upper| SyncRange {
             lower: bound(at(lower)),

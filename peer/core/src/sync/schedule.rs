@@ -577,7 +577,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_round_times_out_and_frees_what_it_wanted() {
+    fn a_silent_round_times_out_and_frees_its_wanted_ids() {
         let mut schedule = Schedule::default();
         let (peer, id) = (PeerId::of_uri("a"), TxId::from_bytes([1; 32]));
         schedule.start(LinkId(1), Side::Answer, peer, 9, Time::ZERO);

@@ -35,7 +35,7 @@ pub(super) fn floor(scope: Scope, ctx: &Context) -> WallTime {
 /// Whether the remote peer is still a member of all private registers of a round.
 pub(super) fn is_allowed(round: &Round, ctx: &Context) -> bool {
     round.scope != Scope::Private
-        || round.registers.iter().all(|id| ctx.registers.may_tell(Some(*id), &round.peer))
+        || round.registers.iter().all(|id| ctx.registers.may_disclose(Some(*id), &round.peer))
 }
 
 /// The registers that a round's store queries cover, each with its floor; `None` for all open registers. `floor`: the higher of the two

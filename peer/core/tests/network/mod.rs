@@ -315,12 +315,12 @@ impl Network {
     pub(crate) fn run_until(
         &mut self,
         deadline: Duration,
-        what: &str,
+        condition: &str,
         holds: impl Fn(&Self) -> bool,
     ) -> Duration {
         let (start, end) = (self.time, self.time + deadline);
         self.run(end, &holds);
-        assert!(holds(self), "not within {deadline:?}: {what}");
+        assert!(holds(self), "not within {deadline:?}: {condition}");
         self.time.since(start)
     }
 
@@ -341,16 +341,16 @@ impl Network {
             };
             self.time = next;
             if arrival == Some(next) {
-                let (_, (at, what)) = self.arrivals.pop_first().expect("it is the next");
-                self.arrive(at, what);
+                let (_, (at, arrival)) = self.arrivals.pop_first().expect("it is the next");
+                self.arrive(at, arrival);
             } else if let Some((_, at)) = tick {
                 self.input(at, Input::Tick);
             }
         }
     }
 
-    fn arrive(&mut self, at: usize, what: Arrival) {
-        match what {
+    fn arrive(&mut self, at: usize, arrival: Arrival) {
+        match arrival {
             Arrival::Frame(link, frame) if self.links.contains_key(&(at, link)) => {
                 self.input(at, Input::Frame { link, frame, bytes: 100 });
             }
@@ -389,9 +389,9 @@ impl Network {
         }
     }
 
-    fn later(&mut self, at: usize, what: Arrival) {
+    fn later(&mut self, at: usize, arrival: Arrival) {
         self.counter += 1;
-        self.arrivals.insert((self.time + self.delay, self.counter), (at, what));
+        self.arrivals.insert((self.time + self.delay, self.counter), (at, arrival));
     }
 
     fn break_link(&mut self, at: usize, link: LinkId, reason: &str) {
@@ -611,8 +611,9 @@ impl Network {
         let (near, far) = (LinkId(self.last_link), LinkId(self.last_link + 1));
         self.links.insert((from, near), (to, far));
         self.links.insert((to, far), (from, near));
-        let who = |at: usize, nodes: &[Node]| LinkPeer { id: nodes[at].id(), uri: nodes[at].uri.clone() };
-        let (theirs, ours) = (who(to, &self.nodes), who(from, &self.nodes));
+        let link_peer =
+            |at: usize, nodes: &[Node]| LinkPeer { id: nodes[at].id(), uri: nodes[at].uri.clone() };
+        let (theirs, ours) = (link_peer(to, &self.nodes), link_peer(from, &self.nodes));
         let transport = TransportKind::Stream;
         let source = Address::new(format!("{}:50000", self.nodes[from].name));
         let up = LinkUp { link: near, opened: LinkOrigin::Dialled(op), peer: theirs, address, transport };

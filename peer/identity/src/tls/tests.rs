@@ -209,13 +209,13 @@ fn write_pool(directory: &Path, authority: &Authority, peers: &[&str], from: Tim
     }
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+async fn until(condition: &str, holds: impl Fn() -> bool) {
     let waited = tokio::time::timeout(Duration::from_secs(20), async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
-    waited.await.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+    waited.await.unwrap_or_else(|_| panic!("timed out waiting for {condition}"));
 }
 
 #[tokio::test]

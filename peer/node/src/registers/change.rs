@@ -255,11 +255,11 @@ mod tests {
 
     #[test]
     fn a_name_that_matches_nothing_is_an_error() {
-        for (peer, says) in
+        for (peer, expected) in
             [("rome-*", "matches no peer"), ("berlin-2", "is revoked"), ("a b", "names no peer")]
         {
             let error = create(&[peer], None).unwrap_err();
-            assert!(matches!(&error, RegisterError::Invalid(text) if text.contains(says)), "{error}");
+            assert!(matches!(&error, RegisterError::Invalid(text) if text.contains(expected)), "{error}");
         }
     }
 

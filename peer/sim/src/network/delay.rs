@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mean_is_what_was_asked_for_and_a_pair_keeps_its_delay() {
+    fn delays_have_the_configured_mean_and_a_pair_keeps_its_delay() {
         let delay = Delay { mean_ms: 60.0, sigma: 0.5 };
         let all: Vec<f64> = (0..20_000).map(|to| delay.base(1, 20_000, to) as f64).collect();
         let mean = all.iter().sum::<f64>() / all.len() as f64 / 1000.0;

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_keeps_the_order_of_its_frames_whatever_is_lost() {
+    fn a_link_keeps_the_order_of_its_frames_under_loss() {
         let conditions = Conditions { tcp_loss: 0.3, ..Conditions::default() };
         let mut network = Network::new(1, conditions);
         let end = network.link(0, 1);
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn shedding_keeps_to_its_rate_and_spares_what_holds_the_link() {
+    fn shedding_keeps_to_its_rate_and_spares_the_frames_that_hold_the_link() {
         let mut network = Network::new(1, Conditions { drop: 0.2, ..Conditions::default() });
         let end = network.link(0, 1);
         let kept =

@@ -44,7 +44,7 @@ fn idempotency_keys_are_found_without_applying_the_backlog() {
 }
 
 #[test]
-fn reads_by_id_leave_the_backlog_alone_and_return_what_the_database_will() {
+fn reads_by_id_leave_the_backlog_alone_and_agree_with_the_database() {
     let store = store_with_backlog(&FaultyDisk::default());
     let ids = [3, 2].map(|number| small(number).0.id());
     let read = || {

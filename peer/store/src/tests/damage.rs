@@ -174,8 +174,8 @@ fn a_transaction_that_no_peer_sends_is_reported_and_returns_under_a_new_position
     damage_row(directory.path(), 2, b"pay 2");
     let (store, _) = open(directory.path());
     let id = held[1].0.id();
-    let said = store.transaction(&id).expect_err("it is missing").to_string();
-    assert!(said.contains(&format!("transaction {id} was damaged on the disk of this peer")), "{said}");
+    let message = store.transaction(&id).expect_err("it is missing").to_string();
+    assert!(message.contains(&format!("transaction {id} was damaged on the disk of this peer")), "{message}");
     let gone: Vec<_> = store.log_after(0, 100).expect("readable");
     let gone = gone.iter().filter(|arrival| matches!(arrival, LogItem::Removed { from: 2, to: 2 })).count();
     assert_eq!((gone, store.stats().damaged_missing), (1, 1));

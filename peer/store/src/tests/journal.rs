@@ -116,12 +116,12 @@ fn a_damaged_last_frame_is_ignored_and_an_earlier_one_is_reported() {
     assert_eq!(held([database.clone(), cut]), 2);
     let mut hole = journal.clone();
     hole[frames[1] + 60] ^= 1;
-    let said = try_open([database.clone(), hole]).expect_err("refused").to_string();
-    assert!(said.contains("the journal continues with group 3, the store ends with group 1"), "{said}");
+    let message = try_open([database.clone(), hole]).expect_err("refused").to_string();
+    assert!(message.contains("the journal continues with group 3, the store ends with group 1"), "{message}");
     let mut hole = journal;
     hole[frames[0] + 60] ^= 1;
-    let said = try_open([database, hole]).expect_err("refused").to_string();
-    assert!(said.contains("the journal continues with group 2, the store ends with group 0"), "{said}");
+    let message = try_open([database, hole]).expect_err("refused").to_string();
+    assert!(message.contains("the journal continues with group 2, the store ends with group 0"), "{message}");
 }
 
 #[test]

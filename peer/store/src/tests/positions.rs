@@ -52,7 +52,7 @@ fn a_restart_is_no_gap_and_does_not_count_as_lag() {
 }
 
 #[test]
-fn a_reader_of_an_earlier_disk_is_told_of_a_gap_and_gets_everything() {
+fn a_reader_of_an_earlier_disk_gets_a_gap_and_then_everything() {
     let (old, new) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let store = start(old.path());
     let last = add(&store, 1..=5)[4];

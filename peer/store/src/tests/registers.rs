@@ -286,7 +286,7 @@ fn an_open_transaction_under_a_private_name_counts_for_neither_lag_nor_gaps() {
 }
 
 #[test]
-fn a_repair_from_tables_or_pages_keeps_declarations_and_what_is_set_aside() {
+fn a_repair_from_tables_or_pages_keeps_declarations_and_transactions_set_aside() {
     for has_tables in [true, false] {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = open(directory.path());

@@ -147,7 +147,7 @@ fn the_limit_of_bytes_removes_the_oldest_whole_milliseconds() {
 }
 
 #[test]
-fn readers_of_the_log_are_told_of_removed_transactions() {
+fn readers_of_the_log_get_a_gap_for_removed_transactions() {
     let directory = tempfile::tempdir().expect("a directory");
     let (store, _) = open(directory.path());
     // They arrive in another order than they were published.

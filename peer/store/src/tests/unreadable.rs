@@ -81,7 +81,7 @@ fn the_signed_transactions_of_a_damaged_group_are_kept() {
 }
 
 #[test]
-fn a_truncated_database_keeps_what_is_left_and_the_peer_starts() {
+fn a_truncated_database_keeps_its_remaining_transactions_and_the_peer_starts() {
     let whole = tempfile::tempdir().expect("a directory");
     let (store, _) = open(whole.path());
     let size = |number| if number % 40 == 0 { 150_000 } else { 1000 };
@@ -155,8 +155,8 @@ fn a_file_of_another_program_is_not_changed() {
     let directory = tempfile::tempdir().expect("a directory");
     let text = "not a database at all".repeat(1000).into_bytes();
     std::fs::write(directory.path().join(DATABASE_FILE), &text).expect("written");
-    let said = Store::open(&options(directory.path())).expect_err("refused").to_string();
-    assert!(said.contains("store.redb is not a Sorcha store ("), "{said}");
+    let message = Store::open(&options(directory.path())).expect_err("refused").to_string();
+    assert!(message.contains("store.redb is not a Sorcha store ("), "{message}");
     assert!(repair(directory.path()).is_err());
     assert!(std::fs::read(directory.path().join(DATABASE_FILE)).expect("readable") == text);
     assert_eq!(damaged_files(directory.path()), Vec::<PathBuf>::new());

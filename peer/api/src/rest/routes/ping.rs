@@ -11,7 +11,7 @@ use crate::rest::parameters::{Parameter, TEXT, millis};
 use crate::rest::query::Query;
 use crate::rest::route::Route;
 
-const WHO: Parameter =
+const PING_TARGET: Parameter =
     Parameter::query("who", TEXT).description("SPIFFE URI, name or id of a peer").required();
 const WAIT: Parameter = Parameter::query("wait", millis(PONG_MS_MAX, PONG_MS_DEFAULT))
     .description("Longest wait for the response; 0: the default");
@@ -23,12 +23,12 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Measure the round-trip time to a peer")
             .description("Uses the existing link. If there is no round-trip time, `reason` says why, for example with the error of the last dial.")
             .schema::<v1::PingResponse>()
-            .parameters(&[WHO, WAIT])
+            .parameters(&[PING_TARGET, WAIT])
             .errors(&[404])
             .example("curl --request POST 'http://HOST/v1/ping?who=peer-3&wait=1000'"),
     ]
 }
 
 async fn ping_peer(context: RequestContext, query: Query) -> JsonResult<v1::PingResponse> {
-    Ok(Json(ping::ping(&context.node, query.text(&WHO), query.number(&WAIT)).await?))
+    Ok(Json(ping::ping(&context.node, query.text(&PING_TARGET), query.number(&WAIT)).await?))
 }

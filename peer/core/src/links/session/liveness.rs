@@ -46,35 +46,35 @@ pub(crate) enum LivenessVerdict {
 pub(crate) struct Liveness {
     opened_at: Time,
     /// The last sign of life.
-    pub(crate) heard: Now,
+    pub(crate) last_received: Now,
     /// When the last ping was sent.
     pinged: Option<Time>,
     /// When the first ping since the last pong was sent.
     first_unanswered_ping: Option<Time>,
     /// State for pinging an idle link seldom. `None` if the remote peer expects the usual heartbeat, or no hello has arrived.
     pub(in crate::links) quiet: Option<QuietLink>,
-    /// Frames sent since the remote peer was last heard; `owes_since` is since when it owes an acknowledgement.
+    /// Frames sent since the last sign of life; `owes_since` is since when it owes an acknowledgement.
     unanswered: u32,
     owes_since: Option<Time>,
 }
 
 impl Liveness {
     pub(super) fn new(now: Now) -> Self {
-        Self { opened_at: now.time, heard: now, ..Self::default() }
+        Self { opened_at: now.time, last_received: now, ..Self::default() }
     }
 
     /// Records that something arrived from the remote peer, which counts as a sign of life.
     pub(crate) fn note_received(&mut self, now: Now) {
         if let Some(quiet) = &mut self.quiet {
-            quiet.note_heard(self.heard.time, now.time);
+            quiet.note_received(self.last_received.time, now.time);
         }
-        self.heard = now;
+        self.last_received = now;
         (self.unanswered, self.owes_since) = (0, None);
     }
 
     /// Takes the time for which this peer itself was stalled off the silence of the link.
     pub(crate) fn postpone(&mut self, late: Duration, now: Time) {
-        self.heard.time = (self.heard.time + late).min(now);
+        self.last_received.time = (self.last_received.time + late).min(now);
         if let Some(quiet) = &mut self.quiet {
             quiet.postpone(late, now);
         }
@@ -82,18 +82,18 @@ impl Liveness {
 
     /// Decides from the link's silence whether to wait, ping or close it.
     pub(crate) fn check(&self, rtt: Rtt, now: Time, interval: Duration) -> LivenessVerdict {
-        let (heard, patience) = (self.heard.time, silence_allowed(rtt, interval));
+        let (last_received, patience) = (self.last_received.time, silence_allowed(rtt, interval));
         let pinged = self.pinged.unwrap_or(self.opened_at);
-        let ping_after = |pause| (heard.max(pinged) + pause).min(pinged + pause * PING_INTERVALS_MAX);
+        let ping_after = |pause| (last_received.max(pinged) + pause).min(pinged + pause * PING_INTERVALS_MAX);
         let (ping_at, dead_at) = match &self.quiet {
-            None => (ping_after(interval), Some(heard + patience)),
+            None => (ping_after(interval), Some(last_received + patience)),
             Some(quiet) => {
                 let owed = self.owes_since.map(|since| since.max(pinged) + interval);
                 let earlier = owed.into_iter().chain(quiet.has_notice().then_some(now));
                 // An alarm comes up to half an interval later than this peer's own heartbeat would have.
                 let wait = patience.saturating_sub(interval + interval / 2);
-                let dead_at = quiet.probed().map(|probed| (probed + wait).max(heard + patience));
-                (earlier.fold(ping_after(quiet.pause(heard, interval)), Time::min), dead_at)
+                let dead_at = quiet.probed().map(|probed| (probed + wait).max(last_received + patience));
+                (earlier.fold(ping_after(quiet.pause(last_received, interval)), Time::min), dead_at)
             }
         };
         if dead_at.is_some_and(|at| now >= at) {
@@ -112,7 +112,7 @@ impl Liveness {
         let pong_wait = timeout.max(PONG_WAIT_MIN);
         let is_overdue =
             |quiet: &QuietLink| quiet.probed().is_some_and(|probed| now.since(probed) > pong_wait);
-        now.since(self.heard.time) > interval + interval / CHECKS_PER_INTERVAL + pong_wait
+        now.since(self.last_received.time) > interval + interval / CHECKS_PER_INTERVAL + pong_wait
             && self.quiet.as_ref().is_none_or(is_overdue)
             || self.unanswered >= UNANSWERED_MIN
                 && self.owes_since.is_some_and(|since| now.since(since) > answer_wait)
@@ -120,12 +120,12 @@ impl Liveness {
 
     /// See [`QuietLink::idle`]; zero on a link that cannot be quiet.
     pub(crate) fn idle(&self, now: Time) -> Duration {
-        self.quiet.as_ref().map_or(Duration::ZERO, |quiet| quiet.idle(self.heard.time, now))
+        self.quiet.as_ref().map_or(Duration::ZERO, |quiet| quiet.idle(self.last_received.time, now))
     }
 
     /// Whether no ping is unanswered that was sent less than `pause` ago.
     pub(super) fn may_ping_again(&self, pause: Duration, now: Time) -> bool {
-        let unanswered = self.pinged.filter(|pinged| *pinged > self.heard.time);
+        let unanswered = self.pinged.filter(|pinged| *pinged > self.last_received.time);
         unanswered.is_none_or(|pinged| pinged + pause <= now)
     }
 

@@ -29,7 +29,7 @@ pub(super) fn now_at(time: Time) -> Now {
 }
 
 #[test]
-fn every_marked_number_is_reported_once_whatever_the_order() {
+fn every_marked_number_is_reported_once_in_any_order() {
     let orders: [Vec<u64>; 4] = [
         (1..=200).collect(),
         (1..=200).rev().collect(),

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_error_says_what_the_proxy_refused_and_what_to_do() {
+    async fn a_refusal_by_the_proxy_is_reported_with_its_cause_and_advice() {
         let given = || Credentials::Given { user: "a".into(), password: "b".into() };
         for (credentials, answer, expected) in [
             (

@@ -29,7 +29,7 @@ async fn frames_go_both_ways_and_each_side_knows_the_other() {
 }
 
 #[tokio::test]
-async fn a_closed_link_sends_what_is_queued_and_both_sides_get_a_reason() {
+async fn a_closed_link_sends_its_queued_frames_and_both_sides_get_a_reason() {
     let authority = TestAuthority::new();
     let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
     // Once from the side that dialled, once from the other.
@@ -132,7 +132,7 @@ async fn a_peer_with_the_maximum_number_of_links_refuses_another() {
 }
 
 #[tokio::test]
-async fn the_error_for_a_port_in_use_names_it_and_says_what_to_do() {
+async fn the_error_for_a_port_in_use_names_it_and_gives_advice() {
     let authority = TestAuthority::new();
     let alice = authority.peer("alice").await;
     let start = |listen| {

@@ -234,17 +234,19 @@ impl Run<'_> {
         began: Instant,
     ) -> DiscoveryReport {
         let (scenario, liars) = (self.scenario, &self.liars);
-        let who = self.world.state.acquaintance.take().expect("acquaintances are watched");
+        let acquaintance = self.world.state.acquaintance.take().expect("acquaintances are watched");
         let world = &self.world;
         let (now, machines, ledger) = (world.state.now, &world.state.machines, &world.state.ledger);
         let honest_new: Vec<usize> = new.iter().copied().filter(|peer| !liars.contains(peer)).collect();
         let seconds = |time: Option<Micros>| time.map_or(f64::INFINITY, |time| time as f64 / 1e6);
-        let first = |peer: &usize| seconds(who.reached(*peer, 0).map(|at| at - who.started_at(*peer)));
+        let first = |peer: &usize| {
+            seconds(acquaintance.reached(*peer, 0).map(|at| at - acquaintance.started_at(*peer)))
+        };
         let first_known_s = Quantiles::of(honest_new.iter().map(first).collect());
         // Time from the last start until every newcomer had reached this threshold.
         let last_to = |mark: usize| {
             let reached: Option<Vec<Micros>> =
-                honest_new.iter().map(|peer| who.reached(*peer, mark)).collect();
+                honest_new.iter().map(|peer| acquaintance.reached(*peer, mark)).collect();
             seconds(reached.and_then(|all| all.into_iter().max()).map(|at| at.saturating_sub(last_start)))
         };
         let (most_known_s, all_known_s) = (last_to(1), last_to(2));
@@ -262,7 +264,7 @@ impl Run<'_> {
             let mut stood =
                 (0..scenario.peers).filter(|other| !liars.contains(other) && machines[*other].runs());
             missed.iter().any(|lacking| lacking.contains(&peer))
-                || !stood.all(|other| peer == other || who.knows(peer, other))
+                || !stood.all(|other| peer == other || acquaintance.knows(peer, other))
         };
         let honest_links = |peer: &usize| {
             let others =
@@ -284,7 +286,7 @@ impl Run<'_> {
         ledger.sent.values().for_each(|count| all.add(*count));
         let by_kind = |kind: &Kind| traffic(&kind.word(), ledger.sent.get(kind).copied().unwrap_or_default());
         let eclipsed = running_new.iter().filter(|peer| is_eclipsed(**peer)).count();
-        let Verdict { forgotten, remembered, mut strangers } = who.finish(now);
+        let Verdict { forgotten, remembered, mut strangers } = acquaintance.finish(now);
         strangers.retain(|mistake| mistake.about.max(mistake.peer) >= scenario.peers);
         let lasted = |list: &[Mistake]| Quantiles::of(list.iter().map(|mistake| mistake.lasted_s).collect());
         DiscoveryReport {

@@ -157,7 +157,7 @@ impl Soak {
         let mut last_events = world.last_events.into_iter();
         let report = |violation: &Violation| ViolationReport {
             property: violation.property,
-            sentence: violation.to_string(),
+            message: violation.to_string(),
             last_events: last_events.next().unwrap_or_default(),
         };
         Ok(SoakRun {

@@ -19,7 +19,8 @@ pub struct ViolationReport {
     /// The violated property.
     pub property: Property,
     /// What happened, as a message.
-    pub sentence: String,
+    #[serde(rename = "sentence")]
+    pub message: String,
     /// The last events of the peers concerned, up to the end of the run.
     pub last_events: Vec<String>,
 }
@@ -124,10 +125,10 @@ impl fmt::Display for SoakReport {
         if let Some(name) = self.injected.map(InjectedFault::name) {
             match self.caught() {
                 Some((property, seed)) => {
-                    let sentence = property.description();
+                    let description = property.description();
                     writeln!(
                         f,
-                        "the injected fault {name} was caught at seed {seed}: it violated \"{sentence}\""
+                        "the injected fault {name} was caught at seed {seed}: it violated \"{description}\""
                     )?;
                 }
                 None => writeln!(f, "the injected fault {name} was NOT caught")?,
@@ -136,7 +137,7 @@ impl fmt::Display for SoakReport {
         for run in self.runs.iter().filter(|run| !run.violations.is_empty()) {
             writeln!(f, "\nseed {} violates:", run.seed)?;
             for (number, violation) in run.violations.iter().enumerate() {
-                writeln!(f, "  {}", violation.sentence)?;
+                writeln!(f, "  {}", violation.message)?;
                 for event in violation.last_events.iter().filter(|_| number < DETAILED_VIOLATIONS_MAX) {
                     writeln!(f, "      {event}")?;
                 }
@@ -169,7 +170,8 @@ pub struct InjectedFaultReport {
     /// Number of runs made.
     pub runs: usize,
     /// The first violation, as a message.
-    pub sentence: String,
+    #[serde(rename = "sentence")]
+    pub message: String,
 }
 
 impl InjectedFaultReport {
@@ -179,8 +181,8 @@ impl InjectedFaultReport {
         let mut violations = report.runs.iter().flat_map(|run| &run.violations);
         let found =
             violations.find(|violation| property.is_none_or(|property| violation.property == property));
-        let sentence = found.map(|violation| violation.sentence.clone()).unwrap_or_default();
-        Self { injected, property, seed, runs: report.runs.len(), sentence }
+        let message = found.map(|violation| violation.message.clone()).unwrap_or_default();
+        Self { injected, property, seed, runs: report.runs.len(), message }
     }
 }
 
