@@ -98,7 +98,7 @@ impl Peer {
         self.deliver_signals();
         for evidence in std::mem::take(&mut self.context.evidence) {
             if evidence.kind == EvidenceKind::UntrustedSigner {
-                self.submissions.awareness().note_untrusted(now.time);
+                self.submissions.domain_knowledge().note_untrusted(now.time);
             }
             if let Some(ban) = trust::score_evidence(evidence, &mut self.context) {
                 BanEnforcer::of(self).ban(ban);
@@ -176,7 +176,7 @@ impl Peer {
             Input::LinkDown { link, reason } => link_events::end_link(self, link, reason),
             Input::DialFailed { op, error } => {
                 if matches!(error, DialError::Untrusted(_)) {
-                    submissions.awareness().note_untrusted(ctx.now.time);
+                    submissions.domain_knowledge().note_untrusted(ctx.now.time);
                 }
                 let Membership { connector, directory, gossip, .. } = membership;
                 connector.dial_failed(op, error, directory, gossip, links, ctx);

@@ -1,6 +1,7 @@
 //! Lists, retries and discards entries of the outbox for the REST and gRPC handlers. The outbox holds the transactions that this peer has
 //! accepted and no other peer is known to hold. An entry is *returned* if it is back in the outbox because this peer was removed as a
-//! writer of its private register.
+//! writer of its private register. It is *undeliverable* if the core names a reason why it does not spread; one that only waits for a link
+//! is not.
 
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::IDS_PER_FRAME_MAX;
@@ -37,11 +38,12 @@ pub(crate) fn parse_id(field: &'static str, id: &[u8]) -> Result<TxId, ApiError>
     TxId::from_slice(id).ok_or_else(|| ApiError::invalid(field, message()))
 }
 
-/// Sends these transactions, or up to `IDS_MAX` undeliverable ones, to linked peers. Returns the outbox.
+/// Sends these transactions to linked peers now, and returns the outbox. Without ids it sends up to `IDS_MAX` undeliverable ones, also
+/// returned ones.
 pub(crate) async fn retry(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Outbox, ApiError> {
     let ids = select(node, ids, |_| true).await?;
     node.retry_outbox(ids).await?;
-    list(node, 0).await
+    list(node, LISTED_DEFAULT).await
 }
 
 /// Removes these transactions from the outbox, and returns the outbox. Without ids it removes up to `IDS_MAX` undeliverable ones, but no
@@ -53,14 +55,15 @@ pub(crate) async fn discard(node: &NodeHandle, ids: Vec<TxId>) -> Result<v1::Out
     let (reply, listed) = oneshot::channel();
     node.store().list_outbox(0, Box::new(move |list| drop(reply.send(list))));
     listed.await.map_err(|_| ApiError::draining())??;
-    list(node, 0).await
+    list(node, LISTED_DEFAULT).await
 }
 
-/// Returns `ids`, or an error if one is not in the outbox. Without ids, returns the undeliverable entries that `is_selected` accepts.
+/// Returns `ids`, or an error if one is not in the outbox. Without ids, returns the undeliverable entries that `is_included_by_default`
+/// accepts.
 async fn select(
     node: &NodeHandle,
     ids: Vec<TxId>,
-    is_selected: fn(&OutboxView) -> bool,
+    is_included_by_default: fn(&OutboxView) -> bool,
 ) -> Result<Vec<TxId>, ApiError> {
     if ids.len() > IDS_MAX {
         let message = format!("a request has at most {IDS_MAX} ids, not {}", ids.len());
@@ -71,7 +74,7 @@ async fn select(
     if ids.is_empty() {
         let undeliverable = listed
             .iter()
-            .filter(|view| !view.undeliverable.is_empty() && is_selected(view))
+            .filter(|view| !view.undeliverable.is_empty() && is_included_by_default(view))
             .map(|view| view.id);
         return Ok(undeliverable.take(IDS_MAX).collect());
     }

@@ -1,6 +1,6 @@
-//! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells `DialScheduler` which are due. Each is
-//! dialled until a peer there is linked, and again when no known peer is at that address any more. These links do not count towards those
-//! that a peer needs for spreading transactions, because thousands of peers bootstrap from the same few addresses.
+//! The configured bootstrap addresses, at which a starting peer finds its first peers. `Bootstrap` tells `DialScheduler` which are due.
+//! Each is dialled until a peer there is linked, and again when no known peer is at that address any more. These links do not count towards
+//! those that a peer needs for spreading transactions, because thousands of peers bootstrap from the same few addresses.
 //!
 //! A known peer may claim one of these addresses in its record. The claim postpones the dial but is not trusted: colluding peers
 //! could claim every address of an honest peer and tell a newcomer only about each other (an eclipse attack: Heilman et al., USENIX

@@ -81,7 +81,7 @@ fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links) -> Vec<&'a
         session.capabilities.knows_registers && session.transport != TransportKind::Relayed
     };
     let mut relays: Vec<&Session> = links.active().filter(serves).collect();
-    let (grid, any_reachable) = (&directory.wanted, relays.iter().any(|relay| relay.reachable));
+    let (grid, any_reachable) = (&directory.wanted_grid, relays.iter().any(|relay| relay.reachable));
     relays.retain(|relay| relay.reachable || !any_reachable || directory.is_reachable(peer));
     relays.sort_by_key(|relay| {
         (grid.row(&relay.peer.id) != grid.row(peer), grid::preference(peer, &relay.peer.id))
@@ -170,7 +170,7 @@ impl CoMembers {
             }
             // The side that can dial the other goes first; if both or neither can, the lower id does.
             let goes_first = (addresses.is_empty(), ctx.me) < (ctx.config.advertise.is_empty(), *peer);
-            let is_for_grid = !addresses.is_empty() && directory.wanted.rows <= 1;
+            let is_for_grid = !addresses.is_empty() && directory.wanted_grid.rows <= 1;
             let wait = FIRST_DIAL_DELAY * (u32::from(!goes_first) + u32::from(is_for_grid));
             let is_due = *target.missing_since.get_or_insert(now) + wait <= now && target.retry.next <= now;
             let pending = self.operations.len();

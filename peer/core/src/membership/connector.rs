@@ -1,5 +1,5 @@
-//! `Connector`: keeps up the links that this peer wants. On `Timer::Dial` it starts the dials of `DialScheduler` and `CoMembers`, and closes links
-//! that are no longer needed. It turns dial results, goodbyes and lost links into backoff for the next dials.
+//! `Connector`: keeps up the links that this peer wants. On `Timer::Dial` it starts the dials of `DialScheduler` and `CoMembers`, and
+//! closes links that are no longer needed. It turns dial results, goodbyes and lost links into backoff for the next dials.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ impl Connector {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let grid = &directory.wanted;
+        let grid = &directory.wanted_grid;
         if grid.rows <= 1 || !is_caught_up || !links.has_visits() {
             return;
         }
@@ -320,7 +320,7 @@ impl Connector {
             PeerView {
                 id: *id,
                 uri: record.uri.clone(),
-                row: directory.wanted.row(id),
+                row: directory.wanted_grid.row(id),
                 incarnation: record.incarnation,
                 addresses: record.addresses.clone(),
                 site: record.site.clone(),

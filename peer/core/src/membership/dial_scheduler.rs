@@ -181,7 +181,7 @@ impl DialScheduler {
             return;
         }
         let mut linked = self.links_by_row(reached, directory, links);
-        let grid = &directory.wanted;
+        let grid = &directory.wanted_grid;
         let own = grid.row(&ctx.me);
         while self.dialling < width && links.len() + self.dialling < ctx.config.links_max {
             let Some(peer) = list.pop() else { break };
@@ -227,7 +227,7 @@ impl DialScheduler {
         let waits = higher > now && !ctx.config.advertise.is_empty();
         // While the best candidates are in backoff, the grid uses others that can be dialled now.
         let linked = self.links_by_row(reached, directory, links);
-        let mut ready = Picker::new(ctx.me, &directory.wanted, &linked);
+        let mut ready = Picker::new(ctx.me, &directory.wanted_grid, &linked);
         let mut waiting = Vec::new();
         self.for_each_dialable(reached, &linked, directory, ctx, |peer, at| {
             let at = if waits && *peer < ctx.me { at.max(higher) } else { at };
@@ -246,8 +246,8 @@ impl DialScheduler {
     }
 
     /// Calls `visit_member`, in id order and with the time of the next attempt, for each dialable member of a row that lacks links, unless
-    /// it is linked or being dialled. `linked`: see [`DialScheduler::links_by_row`]. Links, contacts and the member table are all sorted by id,
-    /// so one pass is enough.
+    /// it is linked or being dialled. `linked`: see [`DialScheduler::links_by_row`]. Links, contacts and the member table are all sorted by
+    /// id, so one pass is enough.
     fn for_each_dialable(
         &self,
         reached: &[PeerId],
@@ -256,7 +256,7 @@ impl DialScheduler {
         ctx: &Context,
         mut visit_member: impl FnMut(&PeerId, Time),
     ) {
-        let grid = &directory.wanted;
+        let grid = &directory.wanted_grid;
         let own = grid.row(&ctx.me);
         let (mut reached, mut contacts) = (reached.iter().peekable(), self.contacts.all.iter().peekable());
         for (peer, member) in directory.members.iter() {
@@ -293,7 +293,7 @@ impl DialScheduler {
 
     /// Counts by row the peers that are linked, in a handshake or being dialled, except for visits. `reached`: see [`Links::reached`].
     fn links_by_row(&self, reached: &[PeerId], directory: &Directory, links: &Links) -> Tally {
-        let (grid, members) = (&directory.wanted, &directory.members);
+        let (grid, members) = (&directory.wanted_grid, &directory.members);
         let mut linked = Tally::new(grid);
         let visited = links.visited();
         let has_hidden = members.known.hidden > 0;
@@ -352,7 +352,7 @@ impl DialScheduler {
 
 /// Whether gaining or losing a link to this peer changes the dial candidates: it is in the local peer's row, or in a row that lacks links.
 fn matters_to_grid(peer: &PeerId, directory: &Directory, links: &Links, ctx: &Context) -> bool {
-    let grid = &directory.wanted;
+    let grid = &directory.wanted_grid;
     let row = grid.row(peer);
     if grid.rows <= 1 || row == grid.row(&ctx.me) {
         return true;

@@ -35,11 +35,11 @@ pub(crate) struct Directory {
     /// This peer's record, once signed, and since when it has had its current certificate.
     own: Option<(Arc<SignedRecord>, Time)>,
     pub(super) members: MemberTable,
-    /// The grid that links are dialled for. `wanted_since` is when it began to differ from `in_use`.
-    pub(crate) wanted: Grid,
+    /// The grid that links are dialled for. `wanted_since` is when it began to differ from `routing_grid`.
+    pub(crate) wanted_grid: Grid,
     wanted_since: Time,
-    /// The grid that transactions are routed by.
-    pub(crate) in_use: Grid,
+    /// The grid that transactions are routed by. After a change of the row count it follows `wanted_grid` once the new links are up.
+    pub(crate) routing_grid: Grid,
 }
 
 impl Directory {
@@ -48,9 +48,9 @@ impl Directory {
             me,
             own: None,
             members: MemberTable::default(),
-            wanted: Grid::of(1),
+            wanted_grid: Grid::of(1),
             wanted_since: Time::ZERO,
-            in_use: Grid::of(1),
+            routing_grid: Grid::of(1),
         }
     }
 
@@ -121,16 +121,16 @@ impl Directory {
 
     /// Recomputes the wanted grid after a possible change of members. Returns whether it changed.
     pub(super) fn update_rows(&mut self, ctx: &mut Context) -> bool {
-        let from = self.wanted.rows;
+        let from = self.wanted_grid.rows;
         let to = ctx.config.rows.unwrap_or_else(|| grid::rows(self.network_size(), from));
         let grid = self.grid_of(to, ctx);
-        if grid == self.wanted {
+        if grid == self.wanted_grid {
             return false;
         }
-        if self.in_use == self.wanted {
+        if self.routing_grid == self.wanted_grid {
             self.wanted_since = ctx.now.time;
         }
-        self.wanted = grid;
+        self.wanted_grid = grid;
         if from != to {
             ctx.event(Event::RowsChanged { from, to });
         }
@@ -139,12 +139,12 @@ impl Directory {
 
     /// Switches routing to the wanted grid.
     pub(super) fn use_wanted_rows(&mut self) {
-        self.in_use = self.wanted.clone();
+        self.routing_grid = self.wanted_grid.clone();
     }
 
     /// Switches routing to the wanted grid once its links are up or `GRID_SWITCH_TIMEOUT` has passed.
     pub(super) fn settle_rows(&mut self, banned: &BTreeSet<PeerId>, links: &Links, ctx: &mut Context) {
-        if self.in_use != self.wanted {
+        if self.routing_grid != self.wanted_grid {
             let until = self.wanted_since + GRID_SWITCH_TIMEOUT;
             if until <= ctx.now.time || self.is_linked(banned, links) {
                 self.use_wanted_rows();
@@ -156,13 +156,13 @@ impl Directory {
 
     /// Whether nearly the whole own row and nearly all other rows with reachable members have a link.
     fn is_linked(&self, banned: &BTreeSet<PeerId>, links: &Links) -> bool {
-        let own = self.wanted.row(&self.me);
+        let own = self.wanted_grid.row(&self.me);
         // By row: has a member that can be dialled, has a link.
-        let mut others = vec![(false, false); self.wanted.rows as usize];
+        let mut others = vec![(false, false); self.wanted_grid.rows as usize];
         let (mut row_members, mut linked_row_members) = (0, 0);
         let is_wanted = |peer: &PeerId, member: &Member| member.is_reachable && !banned.contains(peer);
         for (peer, _) in self.members.iter().filter(|(peer, member)| is_wanted(peer, member)) {
-            let (row, linked) = (self.wanted.row(peer), links.is_linked(peer));
+            let (row, linked) = (self.wanted_grid.row(peer), links.is_linked(peer));
             if row == own {
                 row_members += 1;
                 linked_row_members += usize::from(linked);
@@ -179,6 +179,6 @@ impl Directory {
 
     /// Whether this peer has fewer than half of the links expected for the network's size.
     pub(super) fn has_few_links(&self, links: &Links) -> bool {
-        links.linked() * 2 < grid::links_expected(self.network_size(), self.wanted.rows)
+        links.linked() * 2 < grid::links_expected(self.network_size(), self.wanted_grid.rows)
     }
 }

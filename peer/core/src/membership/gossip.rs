@@ -100,7 +100,7 @@ impl Gossip {
     pub(crate) fn send_batch(&mut self, directory: &Directory, links: &mut Links, ctx: &mut Context) {
         let mut all: Vec<LinkId> = links.active_links().iter().map(|(_, link)| *link).collect();
         let (mut leaving_count, mut news) = (all.len(), all.len());
-        if directory.wanted.rows > 1 && all.len() > NEWS_FAN_OUT {
+        if directory.wanted_grid.rows > 1 && all.len() > NEWS_FAN_OUT {
             (leaving_count, news) = (leaving_count.min(LEAVING_FAN_OUT), NEWS_FAN_OUT);
             // `partial_shuffle` puts the chosen links at the end.
             all.partial_shuffle(&mut ctx.rng, leaving_count);

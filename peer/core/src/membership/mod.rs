@@ -73,7 +73,8 @@ const RELAY_PAUSE: Duration = Duration::from_secs(10);
 /// A member whose record was not renewed for this many refresh intervals is forgotten, even if this peer never dials it.
 const LEASE_REFRESHES: u32 = 4;
 
-/// What the subsystem that spreads transactions needs of the network: its members, and the links to some of them.
+/// What the subsystem that spreads transactions borrows for one input: the members and their grid, the links to some of them, and the
+/// context with the time, the configuration and the queue of outputs.
 pub(crate) struct Network<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) links: &'a mut Links,
@@ -125,7 +126,7 @@ impl Membership {
 
     /// This peer's hello for a new link.
     pub(crate) fn hello(&self, ctx: &Context) -> Hello {
-        handshake::hello(self.directory.in_use.rows, self.directory.own().cloned(), ctx)
+        handshake::hello(self.directory.routing_grid.rows, self.directory.own().cloned(), ctx)
     }
 
     /// Replaces this peer's advertised addresses.

@@ -26,7 +26,7 @@ pub(super) fn send_own(
     links: &mut Links,
     ctx: &mut Context,
 ) -> bool {
-    let (grid, now, interval) = (&directory.in_use, ctx.now.time, ctx.config.heartbeat_interval);
+    let (grid, now, interval) = (&directory.routing_grid, ctx.now.time, ctx.config.heartbeat_interval);
     let own_row = grid.row(&ctx.me);
     let mut targets = Vec::new();
     let mut heads: BTreeMap<u32, Vec<LinkId>> = BTreeMap::new();
@@ -51,7 +51,7 @@ pub(super) fn send_own(
 
 /// Relays a renewal, received directly from the peer that it describes, to this peer's row. Does nothing if both are in the same row.
 pub(super) fn relay(record: &Arc<SignedRecord>, directory: &Directory, links: &mut Links, ctx: &mut Context) {
-    let grid = &directory.in_use;
+    let grid = &directory.routing_grid;
     let own_row = grid.row(&ctx.me);
     if grid.row(&record.peer) != own_row {
         let row = links.active().filter(|session| grid.row(&session.peer.id) == own_row);

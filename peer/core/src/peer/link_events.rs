@@ -52,7 +52,7 @@ pub(super) fn receive_hello(local: &mut Peer, link: LinkId, peer: PeerId, hello:
     }
     links.begin_bulk(link, ctx.now.time);
     membership.link_ready(link, hello, links, ctx);
-    local.submissions.awareness().note_link(ctx.now.time);
+    local.submissions.domain_knowledge().note_link(ctx.now.time);
     registers::link_ready(link, &peer, links, ctx);
     sync.link_ready(peer, ctx);
     durability.wake_for_outbox(ctx);

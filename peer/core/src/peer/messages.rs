@@ -124,12 +124,12 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
         Message::RegisterDigest { sums } => registers::answer_digest(link, &sums, links, ctx),
         Message::RegisterList { ids, entries } => registers::answer_list(link, &ids, entries, links, ctx),
         Message::RegisterDeclarations { declarations, wanted, refused } => {
-            local.submissions.awareness().note_offers(&declarations, ctx);
+            local.submissions.domain_knowledge().note_offers(&declarations, ctx);
             registers.receive(link, declarations, false, links, ctx);
             registers::answer_requests(link, &wanted, &refused, links, ctx);
         }
         Message::WitnessedDeclarations { declarations } => {
-            local.submissions.awareness().note_offers(&declarations, ctx);
+            local.submissions.domain_knowledge().note_offers(&declarations, ctx);
             registers.receive(link, declarations, true, links, ctx);
         }
         Message::Ack | Message::Unknown => {}

@@ -27,7 +27,7 @@ impl Views<'_> {
         let Peer {
             context: ctx, links, membership, dissemination, sync, durability, submissions, trust, ..
         } = self.peer;
-        let (directory, grid) = (&membership.directory, &membership.directory.wanted);
+        let (directory, grid) = (&membership.directory, &membership.directory.wanted_grid);
         let peers_known = directory.network_size() - 1;
         StatusView {
             state: membership.connector.dial_scheduler.state(None, directory, links, ctx),

@@ -11,7 +11,7 @@ use crate::types::OpId;
 /// Accepts a submission, unless it would wait for other peers that are overloaded.
 pub(super) fn submit(local: &mut Peer, submit: Submit, privacy: Privacy) {
     let Peer { context: ctx, links, membership, durability, submissions, .. } = local;
-    submissions.awareness().is_alone =
+    submissions.domain_knowledge().is_alone =
         membership.connector.dial_scheduler.is_alone(&membership.directory, ctx);
     let queue = SubmissionQueue {
         wanting_holders: submissions.wanting_holders,

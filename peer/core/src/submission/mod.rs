@@ -8,7 +8,7 @@
 //! A submission takes the lowest free sequence number when it is signed. If the submission fails, the number is freed for the next one. A
 //! gap remains if no further submission follows before the peer restarts, or if the store cannot tell whether anything was written.
 
-mod awareness;
+mod domain_knowledge;
 mod flow_control;
 mod numbers;
 mod permission;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::awareness::Awareness;
+use self::domain_knowledge::DomainKnowledge;
 use self::flow_control::FlowControl;
 use self::numbers::{Numbering, Numbers};
 use self::permission::Permissions;
@@ -64,7 +64,7 @@ pub(crate) struct Submissions {
 impl Submissions {
     /// Starts, delays or refuses a submission. `backlog`: the sent transactions that most linked peers have yet to acknowledge.
     pub(crate) fn submit(&mut self, submit: Submit, privacy: Privacy, backlog: usize, ctx: &mut Context) {
-        if !self.undecided.is_empty() && self.awareness().wait_until(ctx).is_none() {
+        if !self.undecided.is_empty() && self.domain_knowledge().wait_until(ctx).is_none() {
             // The timer of the undecided submissions may fire later than this input, which must not overtake them.
             self.start_undecided(backlog, ctx);
         }
@@ -78,7 +78,7 @@ impl Submissions {
 
     /// Starts an admitted submission, or lets it wait until its register is known to be open or the links have room.
     fn schedule(&mut self, submission: Box<Submission>, backlog: usize, ctx: &mut Context) {
-        let wait_until = self.awareness().wait_until(ctx).filter(|_| {
+        let wait_until = self.domain_knowledge().wait_until(ctx).filter(|_| {
             let checked = self.permissions.check(&submission.submit, submission.privacy, ctx);
             // Later submissions wait too, so that those of each caller keep their order.
             !self.undecided.is_empty() || matches!(checked, Err(SubmitRefused::MayBePrivate { .. }))
@@ -104,15 +104,16 @@ impl Submissions {
         }
     }
 
-    /// What this peer knows of the network's trust domains, and so whether a name may be that of a private register.
-    pub(crate) fn awareness(&mut self) -> &mut Awareness {
-        &mut self.permissions.awareness
+    /// What this peer knows of the network's trust domains, which decides whether a label such as `partner.example/orders` may name a
+    /// private register. Mutable, because `Peer` records new links, untrusted certificates and offered declarations in it.
+    pub(crate) fn domain_knowledge(&mut self) -> &mut DomainKnowledge {
+        &mut self.permissions.domain_knowledge
     }
 
     /// Replaces [`ProtocolConfig::trust_domains`](crate::ProtocolConfig::trust_domains).
     pub(crate) fn set_trust_domains(&mut self, domains: Vec<String>, ctx: &mut Context) {
         if domains.iter().any(|domain| !ctx.config.trust_domains.contains(domain)) {
-            self.awareness().note_new_trust_domains(ctx.now.time);
+            self.domain_knowledge().note_new_trust_domains(ctx.now.time);
         }
         ctx.config.trust_domains = domains;
     }
@@ -164,7 +165,7 @@ impl Submissions {
         }
         match self.permissions.check(&submit, privacy, ctx) {
             Ok(_) => {}
-            Err(SubmitRefused::MayBePrivate { .. }) if self.awareness().wait_until(ctx).is_some() => {}
+            Err(SubmitRefused::MayBePrivate { .. }) if self.domain_knowledge().wait_until(ctx).is_some() => {}
             Err(refused) => return Err(refused),
         }
         let pending = self.waiting.len();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use sorcha_registers::trust_domain_of;
 
-use super::awareness::Awareness;
+use super::domain_knowledge::DomainKnowledge;
 use crate::context::Context;
 use crate::event::{Privacy, Submit, SubmitRefused};
 use crate::label::{self, Spelling};
@@ -17,7 +17,7 @@ const DISTINCT_MAX: usize = 1024;
 /// Checks submissions.
 #[derive(Debug, Default)]
 pub(crate) struct Permissions {
-    pub(crate) awareness: Awareness,
+    pub(crate) domain_knowledge: DomainKnowledge,
     /// Labels that resemble no private name, so that not every submission is compared with every name.
     distinct: BTreeSet<String>,
     /// The version of the register table for which `distinct` holds.
@@ -60,7 +60,7 @@ impl Permissions {
         if config.allows_only_listed {
             return Err(SubmitRefused::NotListed { register: register() });
         }
-        if config.kept_labels.contains(label) && !self.awareness.was_label_offered(label) {
+        if config.kept_labels.contains(label) && !self.domain_knowledge.was_label_offered(label) {
             return Ok(());
         }
         if label::domain_of(label).is_some_and(|domain| self.is_of_network(&domain, label, ctx)) {
@@ -70,7 +70,7 @@ impl Permissions {
             return Err(SubmitRefused::NearPrivate { register: register(), private });
         }
         let is_doubtful = label::has_private_form(label) && !config.used_labels.contains(label);
-        if is_doubtful && !self.awareness.is_informed(ctx.now.time) {
+        if is_doubtful && !self.domain_knowledge.is_informed(ctx.now.time) {
             return Err(SubmitRefused::MayBePrivate { register: register() });
         }
         Ok(())
@@ -80,7 +80,7 @@ impl Permissions {
     fn is_of_network(&self, domain: &str, label: &str, ctx: &Context) -> bool {
         domain == trust_domain_of(&ctx.uri)
             || ctx.config.trust_domains.iter().any(|trusted| trusted == domain)
-            || self.awareness.was_domain_offered(domain)
+            || self.domain_knowledge.was_domain_offered(domain)
             || ctx.registers.named(&label.trim().to_ascii_lowercase()).is_some()
     }
 

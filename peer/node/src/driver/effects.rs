@@ -256,7 +256,8 @@ fn load_envelopes(
     let loaded = |found: Option<StoredTransaction>| {
         let StoredTransaction { envelope, body, .. } = found?;
         let body = body.map(|body| to_payload(body, compresses));
-        // This peer signed it under an earlier certificate, which other peers would refuse.
+        // This peer signed it under an earlier certificate, which other peers would refuse. `Untrusted` makes the core publish it again
+        // with a new signature, if it is still in the outbox.
         if needs_new_signature(credentials, &envelope) {
             return Some(Loaded::Untrusted { envelope, body });
         }
@@ -265,7 +266,7 @@ fn load_envelopes(
     match (store.transactions(ids, PUSH_BODY_BYTES_MAX as u64), ids) {
         (Ok(found), _) => found.into_iter().map(loaded).collect(),
         (Err(error), [id]) => vec![log_unreadable(*id, &error)],
-        // One of them is damaged: each is read by itself.
+        // One damaged transaction fails the whole read, so each is read by itself and only that one is missing.
         (Err(_), _) => ids
             .iter()
             .flat_map(|id| load_envelopes(store, std::slice::from_ref(id), compresses, credentials))

@@ -31,8 +31,8 @@ use crate::telemetry::log_event;
 
 /// Inputs that one turn takes from the network, so that a flood does not delay local commands (guess; each takes microseconds).
 const NETWORK_INPUTS_PER_TURN: usize = 256;
-/// The loop yields to tokio after this many inputs. That is at most 42 transactions of three inputs each, and a subscription sends up to 64
-/// after each yield, so a subscriber catches up with a busy peer.
+/// The loop yields to tokio after this many inputs, so that subscribers keep up with a busy peer. A transaction takes three inputs (it
+/// arrives, is signed or verified, is stored), so at most 42 are added between two yields, while a subscription sends up to 64.
 pub const INPUTS_PER_YIELD: usize = 128;
 /// Longest sleep before the next deadline is read again, so that a clock error cannot stall the peer (guess).
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -185,10 +185,11 @@ impl Driver {
         {
             self.handle(input);
         }
-        // All commands that wait: under overload they would otherwise queue here, where the core can neither see nor refuse them.
-        let waiting = 1 + inputs.commands.len();
+        // Handles every command that is queued now: the core can refuse submissions under overload only if it sees them. The limit, with
+        // one for the command that `select!` may have taken, leaves commands that arrive meanwhile to the next turn.
+        let commands_max = 1 + inputs.commands.len();
         let commands = command.into_iter().chain(std::iter::from_fn(|| inputs.commands.try_recv().ok()));
-        let stop = commands.take(waiting).find_map(|command| self.handle_command(command));
+        let stop = commands.take(commands_max).find_map(|command| self.handle_command(command));
         // Tick now, because the timer fires up to a millisecond late: frames that these inputs made due are then sent with their other
         // frames.
         if self.deadline().is_some_and(|deadline| deadline <= Instant::now()) {

@@ -59,13 +59,14 @@ impl EventHistory {
         let mut inner = self.inner.lock();
         match &event.event {
             Event::Accepted { id, .. } => inner.add_arrival(*id, ArrivalPath::Submitted),
+            // The core reports 0 hops for a transaction that was not pushed, but fetched or reconciled.
             Event::Received { id, from, hops: 0, .. } => {
                 inner.add_arrival(*id, ArrivalPath::Repaired(*from));
             }
             Event::Received { id, from, hops, .. } => {
                 inner.add_arrival(*id, ArrivalPath::Pushed(*from, *hops));
             }
-            // Frequent events that change nothing.
+            // Not kept: these frequent events change nothing, and would evict the others.
             Event::Duplicate { .. }
             | Event::Unresolved { .. }
             | Event::SyncEnded { received: 0, sent: 0, .. } => {}

@@ -15,7 +15,7 @@ use rand::Rng;
 use self::queue::{
     AGE_MS_MAX, Announcements, BATCH_DELAY, BATCH_DELAY_DIRECT, BATCH_DELAY_SUCCESSORS, WAVES, WAVES_LOSSY,
 };
-pub(super) use self::sparse::is_sparse;
+pub(super) use self::sparse::uses_sparse_mode;
 use super::neighbours::{is_neighbour, member_links};
 use super::salts::{self, SaltCache, ShortId};
 use super::tables::intake::Incoming;
@@ -66,11 +66,11 @@ impl Announcer {
             return self.set_timer(net.ctx);
         }
         sparse::announce_in_row(incoming, short, &mut self.queue, misses, net);
-        if sparse::arrived_by_grid(incoming, net) && is_sparse(envelope.header(), misses, net) {
+        if sparse::arrived_by_grid(incoming, net) && uses_sparse_mode(envelope.header(), misses, net) {
             if incoming.push.head {
                 sparse::announce_to_next_rows(incoming, short, &mut self.queue, net);
             }
-        } else if net.directory.in_use.rows <= 1 && !misses.is_lossy() {
+        } else if net.directory.routing_grid.rows <= 1 && !misses.is_lossy() {
             self.announce_without_grid(incoming, short, net);
         } else {
             self.announce_in_waves(incoming, short, misses, net);
@@ -105,7 +105,7 @@ impl Announcer {
     ) {
         let Network { directory, links, ctx } = net;
         let (envelope, holders) = (&incoming.push.envelope, &incoming.holders);
-        let (id, header, grid) = (envelope.id(), envelope.header(), &directory.in_use);
+        let (id, header, grid) = (envelope.id(), envelope.header(), &directory.routing_grid);
         let (now, interval, standing) = (ctx.now, ctx.config.heartbeat_interval, links.active_links());
         let is_lossy = misses.is_lossy();
         let own = grid.row(&ctx.me);

@@ -22,7 +22,7 @@ const NEXT_ROWS: usize = 2;
 /// Whether a transaction may be announced sparsely. Not a large one, whose announcers are spare sources of its chunks. Not with partial
 /// peers (which hold only some registers) either: they leave gaps in the grid that only announcements bridge.
 fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
-    net.directory.in_use.len() > 1
+    net.directory.routing_grid.len() > 1
         && header.private.is_none()
         && header.body_bytes <= PUSH_BODY_BYTES_MAX as u64
         && !net.directory.has_partial_peers()
@@ -32,12 +32,12 @@ fn may_be_sparse(header: &Header, net: &Network<'_>) -> bool {
 /// Whether a transaction came by the two hops of the grid. A retry from the outbox, or an origin that ignores the grid, reaches only
 /// some peers, and depends on their announcements.
 pub(super) fn arrived_by_grid(incoming: &Incoming, net: &Network<'_>) -> bool {
-    let (push, grid) = (&incoming.push, &net.directory.in_use);
+    let (push, grid) = (&incoming.push, &net.directory.routing_grid);
     incoming.pushed && push.rows > 1 && (push.head || grid.row(&incoming.from) == grid.row(&net.ctx.me))
 }
 
 /// Whether this peer announces a transaction sparsely, and relays it without asking for acknowledgements.
-pub(crate) fn is_sparse(header: &Header, misses: &LossEstimate, net: &Network<'_>) -> bool {
+pub(crate) fn uses_sparse_mode(header: &Header, misses: &LossEstimate, net: &Network<'_>) -> bool {
     misses.is_calm(net.ctx.now.time) && may_be_sparse(header, net)
 }
 
@@ -48,7 +48,7 @@ pub(super) fn announce_to_next_rows(
     queue: &mut Announcements,
     net: &Network<'_>,
 ) {
-    let (envelope, grid) = (&incoming.push.envelope, &net.directory.in_use);
+    let (envelope, grid) = (&incoming.push.envelope, &net.directory.routing_grid);
     let (id, header, own) = (envelope.id(), envelope.header(), grid.row(&net.ctx.me));
     // An origin that can be dialled serves its row without a head.
     let served = net
@@ -79,7 +79,7 @@ pub(super) fn announce_in_row(
     misses: &LossEstimate,
     net: &Network<'_>,
 ) {
-    let (header, ctx, grid) = (incoming.push.envelope.header(), &*net.ctx, &net.directory.in_use);
+    let (header, ctx, grid) = (incoming.push.envelope.header(), &*net.ctx, &net.directory.routing_grid);
     if !may_be_sparse(header, net) {
         return;
     }

@@ -5,7 +5,13 @@
 //! private register goes from its origin to every linked member instead. This file chooses the form of each push: with the body or followed
 //! by chunks, and with the certificate in full or by its digest (a reference).
 //!
-//! "Without a grid" means a grid of one row. `tables.misses` estimates the loss from the pushes that this peer has missed.
+//! "Without a grid" means a grid of one row. The functions here borrow two groups of state for one input:
+//!
+//! - `tables: Tables`: the transactions that this peer has seen or is receiving, and `misses`, the loss that it estimates from the pushes
+//!   that it has missed.
+//! - `net: Network`: the known peers and their grid (`directory`), the open `links`, and `ctx` with the time, configuration and outputs.
+//!
+//! Pushes follow `directory.routing_grid`. It differs from `wanted_grid` only while the links for a new row count are being dialled.
 
 mod seeder;
 mod seeding;
@@ -18,7 +24,7 @@ use self::seeder::Seeder;
 pub(super) use self::server::FetchRequest;
 use self::server::Server;
 use self::targets::Target;
-use super::announcer::is_sparse;
+use super::announcer::uses_sparse_mode;
 use super::neighbours::{member_links, neighbours};
 use super::tables::Tables;
 use super::tables::intake::VerifiedPart;
@@ -61,14 +67,14 @@ impl Sender {
         let origin = targets::Origin {
             me: &net.ctx.me,
             reachable: !net.ctx.config.advertise.is_empty(),
-            grid: &net.directory.in_use,
+            grid: &net.directory.routing_grid,
             heads: tables.misses.heads(),
         };
         let mut targets = match header.private {
             Some(_) => member_targets(header, net),
             None => targets::from_origin(&origin, &id, &neighbours(header, net.links, net.ctx)),
         };
-        let goes_to_all = header.private.is_none() && net.directory.in_use.rows <= 1;
+        let goes_to_all = header.private.is_none() && net.directory.routing_grid.rows <= 1;
         self.seeder.start(&push.envelope, &mut targets, net);
         self.push_to(&targets, push, tables, net);
         self.seeder.hand_out_first(id, &mut self.server, tables, net);
@@ -99,7 +105,7 @@ impl Sender {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
-        let (grid, rows) = (&net.directory.in_use, push.rows);
+        let (grid, rows) = (&net.directory.routing_grid, push.rows);
         let near = neighbours(push.envelope.header(), net.links, net.ctx);
         let named = if rows == grid.rows { grid.clone() } else { net.directory.grid_of(rows, net.ctx) };
         let targets = targets::from_head(&net.ctx.me, grid, &named, &push.envelope.id(), &near, holders);
@@ -117,9 +123,10 @@ impl Sender {
         // The chunks of a body that a swarm spreads may follow without a request.
         let is_offered = self.seeder.is_seeding(&id) || tables.bodies.has_swarm(&id);
         let push = Push { body, chunks_follow: pushes_chunks || is_offered, ..push };
-        // While no loss is seen, a small transaction is relayed without asking for acknowledgements.
-        let skips_acks =
-            push.hops > 1 && push.body.is_some() && is_sparse(push.envelope.header(), tables.misses, net);
+        // In sparse mode, while no loss is seen, a small transaction is relayed without asking for acknowledgements.
+        let skips_acks = push.hops > 1
+            && push.body.is_some()
+            && uses_sparse_mode(push.envelope.header(), tables.misses, net);
         for Target { link, head, rows } in targets.iter().copied() {
             if skips_acks {
                 relay_unnumbered(link, Push { rows, head, ..push.clone() }, reference.as_ref(), net);
@@ -197,18 +204,20 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
     if push.chunk_delivery() == ChunkDelivery::Offered {
         push.chunks_follow = net.links.get(link).is_some_and(|session| session.capabilities.reads_offers);
     }
-    let may_retry = net.directory.in_use.rows <= 1 || header.private.is_some();
+    let may_retry = net.directory.routing_grid.rows <= 1 || header.private.is_some();
     let retry = may_retry.then(|| (Box::new(push.clone()), sends));
-    let last_own = (header.origin == net.ctx.me).then(|| push.envelope.id());
+    let own_id = (header.origin == net.ctx.me).then(|| push.envelope.id());
     // Only the acknowledgement of a push with a body shows that the remote peer stores the transaction.
-    let own = last_own.filter(|_| push.body.is_some());
+    let confirmed_by_ack = own_id.filter(|_| push.body.is_some());
     let envelope = carried_on(link, &push.envelope, reference, net.links, net.ctx);
     net.links.send(link, SendPriority::Push, Message::Push(push.with(envelope)), net.ctx);
     let Some(session) = net.links.get_mut(link) else { return };
     session.expect_answer(net.ctx.now.time, AckTiming::Soon);
-    session.transactions.last_pushed_own = last_own.or(session.transactions.last_pushed_own);
-    if may_retry || own.is_some() {
-        net.ctx.wake_at(Timer::Resend, session.watch(net.ctx.now.time, 0, retry, own));
+    session.transactions.last_pushed_own = own_id.or(session.transactions.last_pushed_own);
+    if may_retry || confirmed_by_ack.is_some() {
+        // A push takes nothing of the link's window for bulk data.
+        let bulk_bytes = 0;
+        net.ctx.wake_at(Timer::Resend, session.watch(net.ctx.now.time, bulk_bytes, retry, confirmed_by_ack));
     }
 }
 
@@ -220,7 +229,7 @@ fn relay_unnumbered(link: LinkId, push: Push, reference: Option<&Referring>, net
 
 /// Sends a transaction of the outbox directly to a few linked peers, which are not asked to relay it.
 pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
-    let rows = net.directory.wanted.rows;
+    let rows = net.directory.wanted_grid.rows;
     let push = Push { envelope, body, rows, head: false, hops: 1, chunks_follow: false };
     let sessions = net.links.active().filter(|session| session.takes(push.envelope.header(), net.ctx));
     let links = sessions.map(|session| session.link);

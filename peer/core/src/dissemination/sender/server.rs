@@ -213,7 +213,7 @@ fn send_item(
             let is_bulk = matches!(item, Item::Envelope(_));
             let class = if is_bulk { SendPriority::Bulk } else { SendPriority::Push };
             // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
-            let rows = net.directory.in_use.rows;
+            let rows = net.directory.routing_grid.rows;
             let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow: offers_follow };
             (class, Message::Push(push), bytes)
         }

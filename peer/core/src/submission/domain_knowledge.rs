@@ -23,7 +23,7 @@ const DOMAINS_MAX: usize = 1024;
 
 /// What this peer has learnt of the network's trust domains since its start.
 #[derive(Debug, Default)]
-pub(crate) struct Awareness {
+pub(crate) struct DomainKnowledge {
     /// No other peer is configured or known.
     pub(crate) is_alone: bool,
     /// When the first link came up, or the trusted domains changed after that.
@@ -36,7 +36,7 @@ pub(crate) struct Awareness {
     offered_labels: BTreeSet<String>,
 }
 
-impl Awareness {
+impl DomainKnowledge {
     pub(crate) fn note_link(&mut self, now: Time) {
         self.listening_since.get_or_insert(now);
     }
