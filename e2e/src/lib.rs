@@ -18,6 +18,7 @@ pub mod lab;
 pub mod load;
 pub mod network;
 pub mod node;
+mod object_cache;
 pub mod office;
 pub mod operator;
 pub mod peer;

@@ -5,13 +5,13 @@
 //! image name containing `missing` cannot be pulled, one containing `broken` does not start, and a volume of class `never` is never bound.
 //! A pod annotated with [`ALWAYS_READY`] is ready whatever its peer reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kube::core::WatchEvent;
@@ -19,6 +19,7 @@ use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use crate::object_cache::ObjectCache;
 use crate::pod_files::{self, text};
 use crate::programs;
 use crate::rest::{Rest, path, runtime};
@@ -42,6 +43,7 @@ const EVENTS_MAX: usize = 4096;
 /// The simulated node. Dropping it kills its peers and leaves the Pod objects unchanged.
 pub struct Node {
     stop: Arc<AtomicBool>,
+    abandoned: Namespaces,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
@@ -58,10 +60,16 @@ impl Node {
         let stop = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = sync_channel(EVENTS_MAX);
         runtime().spawn(follow(rest.clone(), sender, stop.clone()));
-        let mut work = Work { rest, directory, pods: BTreeMap::new() };
+        let (cache, abandoned) = (ObjectCache::start(rest.clone(), &stop), Namespaces::default());
+        let mut work = Work { rest, cache, directory, pods: BTreeMap::new(), abandoned: abandoned.clone() };
         let ended = stop.clone();
         let thread = std::thread::spawn(move || work.run(&receiver, &ended));
-        Ok(Self { stop, thread: Some(thread) })
+        Ok(Self { stop, abandoned, thread: Some(thread) })
+    }
+
+    /// Kills the peers of a namespace whose test has ended, and ignores its pods from now on.
+    pub fn abandon(&self, namespace: &str) {
+        self.abandoned.lock().expect("the mutex is never poisoned").insert(namespace.to_owned());
     }
 }
 
@@ -73,6 +81,8 @@ impl Drop for Node {
         }
     }
 }
+
+type Namespaces = Arc<Mutex<BTreeSet<String>>>;
 
 /// Namespace and name.
 type Key = (String, String);
@@ -105,8 +115,10 @@ fn key(pod: &Value) -> Key {
 
 struct Work {
     rest: Rest,
+    cache: ObjectCache,
     directory: PathBuf,
     pods: BTreeMap<Key, Pod>,
+    abandoned: Namespaces,
 }
 
 /// A pod and the state of its process.
@@ -169,6 +181,8 @@ impl Work {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
+            let abandoned = self.abandoned.lock().expect("the mutex is never poisoned").clone();
+            self.pods.retain(|(namespace, _), _| !abandoned.contains(namespace));
             self.step_pods();
         }
     }
@@ -260,14 +274,18 @@ impl Work {
     /// Binds a claim if its storage class allows it. Returns whether it is bound.
     fn bind_volume(&self, namespace: &str, claim: &str) -> anyhow::Result<bool> {
         let at = path("persistentvolumeclaims", namespace, claim);
-        let Some(held) = self.rest.get(&at)? else { return Ok(false) };
+        let Some(held) = self.cache.get("persistentvolumeclaims", namespace, claim)? else {
+            return Ok(false);
+        };
         let wanted = &held["spec"]["resources"]["requests"]["storage"];
         if held["spec"]["storageClassName"] == "never" {
             return Ok(false);
         }
         if held["status"]["phase"] != "Bound" {
+            // With the UID, the request fails if the cache still has an earlier claim of this name.
+            let uid = text(&held["metadata"]["uid"]);
             let volume =
-                json!({ "spec": { "volumeName": format!("volume-{}", text(&held["metadata"]["uid"])) } });
+                json!({ "metadata": { "uid": uid }, "spec": { "volumeName": format!("volume-{uid}") } });
             self.rest.merge(&at, &volume)?.ok()?;
         }
         if held["status"]["phase"] != "Bound" || held["status"]["capacity"]["storage"] != *wanted {
@@ -386,7 +404,8 @@ impl Work {
         let at = self.directory.join(namespace).join(name);
         if let Some(process) = &mut pod.process {
             let Some(status) = process.try_wait()? else {
-                pod_files::write(&self.rest, &at, &pod.object)?;
+                let get_cached = |resource, name: &str| self.cache.get(resource, namespace, name);
+                pod_files::write(&self.rest, get_cached, &at, &pod.object)?;
                 return Ok(if is_ready(address) { Runs::Ready } else { Runs::NotReady });
             };
             pod.process = None;
@@ -403,7 +422,8 @@ impl Work {
         if pod.ended.as_ref().is_some_and(|(_, again)| *again > Instant::now()) {
             return Ok(Runs::Not);
         }
-        pod_files::write(&self.rest, &at, &pod.object)?;
+        let get_current = |resource, name: &str| self.rest.get(&path(resource, namespace, name));
+        pod_files::write(&self.rest, get_current, &at, &pod.object)?;
         let config = std::fs::read_to_string(at.join("config/peer.yaml"))?;
         let log = std::fs::File::options().create(true).append(true).open(at.join("peer.log"))?;
         let mut command = programs::command("sorcha-peer");

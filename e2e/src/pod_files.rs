@@ -8,8 +8,14 @@ use serde_json::{Value, json};
 
 use crate::rest::{Rest, path};
 
-/// Writes or updates the files of a pod's ConfigMaps, Secrets and service account token in `at`.
-pub(crate) fn write(rest: &Rest, at: &Path, pod: &Value) -> anyhow::Result<()> {
+/// Writes or updates the files of a pod's ConfigMaps, Secrets and service account token in `at`. `get` reads an object by its resource and
+/// name.
+pub(crate) fn write(
+    rest: &Rest,
+    get: impl Fn(&'static str, &str) -> anyhow::Result<Option<Value>>,
+    at: &Path,
+    pod: &Value,
+) -> anyhow::Result<()> {
     let namespace = pod["metadata"]["namespace"].as_str().context("a pod has a namespace")?;
     for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
         let folder = at.join(text(&volume["name"]));
@@ -35,7 +41,7 @@ pub(crate) fn write(rest: &Rest, at: &Path, pod: &Value) -> anyhow::Result<()> {
                 [_, Value::String(name)] => ("secrets", name),
                 _ => continue,
             };
-            let held = rest.get(&path(resource, namespace, object))?;
+            let held = get(resource, object)?;
             let held = held.with_context(|| format!("{resource} {object} is not there yet"))?;
             let items = part["configMap"]["items"].as_array();
             for (key, content) in held["data"].as_object().into_iter().flatten() {

@@ -5,6 +5,9 @@ use std::time::{Duration, Instant};
 /// Bounds of the pause between two probes. It grows with the wait, because long waits of many tests would keep the API servers busy.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+/// A slow probe, such as one that starts a program, is followed by twice its duration up to this, and up to a tenth of the wait so far.
+/// Otherwise it takes the processor from what it waits for.
+const SLOW_PROBE_PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Polls `probe` until it returns a value or `limit` passes. The timeout error starts with `description`.
 pub fn until<T>(
@@ -14,10 +17,12 @@ pub fn until<T>(
 ) -> anyhow::Result<T> {
     let start = Instant::now();
     loop {
+        let probed_at = Instant::now();
         if let Some(found) = probe() {
             return Ok(found);
         }
         anyhow::ensure!(start.elapsed() < limit, "{description}: not within {} s", limit.as_secs_f32());
-        std::thread::sleep((start.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX));
+        let after_slow_probe = (2 * probed_at.elapsed()).min(start.elapsed() / 10).min(SLOW_PROBE_PAUSE_MAX);
+        std::thread::sleep((start.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX).max(after_slow_probe));
     }
 }

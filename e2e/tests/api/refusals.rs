@@ -1,5 +1,8 @@
 //! The API server alone refuses invalid manifests, with a message that names the field and the rule.
 
+use http::Method;
+use sorcha_e2e::rest::{Rest, path};
+
 use crate::{Space, manifest, on_every_server};
 
 /// Lines below `spec:`, and the phrases that the server's error must contain.
@@ -185,13 +188,14 @@ const WRONG: &[(&str, &[&str])] = &[
     ("limits: 3", &["spec.limits", "object"]),
 ];
 
-fn check(space: &Space, text: &str, expected: &[&str]) -> anyhow::Result<()> {
-    // `create` leaves all validation to the server, and the dry run stores nothing.
-    let args = ["create", "--validate=strict", "--dry-run=server", "--namespace", &space.name];
-    let output = space.server.kubectl_with(&args, text)?;
-    anyhow::ensure!(output.code != Some(0), "taken, but wrong:\n{text}");
+/// Sends the request of `kubectl create --validate=strict --dry-run=server` without starting that program for each case.
+fn check(rest: &Rest, space: &Space, text: &str, expected: &[&str]) -> anyhow::Result<()> {
+    let at = format!("{}?dryRun=All&fieldValidation=Strict", path("sorchapeernetworks", &space.name, ""));
+    let answer = rest.send(&Method::POST, &at, "application/json", Some(&serde_saphyr::from_str(text)?))?;
+    anyhow::ensure!([400, 422].contains(&answer.code), "{answer:?}\nfor\n{text}");
+    let message = answer.body["message"].as_str().unwrap_or_default();
     for part in expected {
-        anyhow::ensure!(output.err.contains(part), "no '{part}' in: {}\nfor\n{text}", output.err);
+        anyhow::ensure!(message.contains(part), "no '{part}' in: {message}\nfor\n{text}");
     }
     let unfit = [
         "no such key",
@@ -201,29 +205,32 @@ fn check(space: &Space, text: &str, expected: &[&str]) -> anyhow::Result<()> {
         "google.protobuf",
         "quantities must match",
     ];
-    let failed = unfit.iter().find(|part| output.err.contains(*part));
-    anyhow::ensure!(failed.is_none(), "a rule failed instead of judging: {}\nfor\n{text}", output.err);
+    let failed = unfit.iter().find(|part| message.contains(*part));
+    anyhow::ensure!(failed.is_none(), "a rule failed instead of judging: {message}\nfor\n{text}");
     Ok(())
 }
 
 #[test]
 fn wrong_manifests_are_refused_with_field_and_rule() -> anyhow::Result<()> {
     on_every_server("wrong_manifests_are_refused_with_field_and_rule", |space: &Space| {
+        let rest = &space.server.rest()?;
         let mut failures = Vec::new();
         for (spec, expected) in WRONG {
             failures.extend(
-                check(space, &manifest("wrong", spec), expected).err().map(|error| error.to_string()),
+                check(rest, space, &manifest("wrong", spec), expected).err().map(|error| error.to_string()),
             );
         }
         let many: Vec<String> = (1..=65).map(|port| format!("'a:{port}'")).collect();
         let many = format!("bootstrap: {{addresses: [{}]}}", many.join(", "));
         let expected = ["spec.bootstrap.addresses", "64 items"];
-        failures
-            .extend(check(space, &manifest("wrong", &many), &expected).err().map(|error| error.to_string()));
+        failures.extend(
+            check(rest, space, &manifest("wrong", &many), &expected).err().map(|error| error.to_string()),
+        );
         let long = format!("networkId: {}", "a".repeat(64));
         let expected = ["spec.networkId", "63"];
-        failures
-            .extend(check(space, &manifest("wrong", &long), &expected).err().map(|error| error.to_string()));
+        failures.extend(
+            check(rest, space, &manifest("wrong", &long), &expected).err().map(|error| error.to_string()),
+        );
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("\n\n"));
         Ok(())
     })
@@ -232,12 +239,14 @@ fn wrong_manifests_are_refused_with_field_and_rule() -> anyhow::Result<()> {
 #[test]
 fn names_that_cannot_name_pods_are_refused() -> anyhow::Result<()> {
     on_every_server("names_that_cannot_name_pods_are_refused", |space: &Space| {
+        let rest = &space.server.rest()?;
         let rule = "metadata.name must be 1 to 40 lower-case letters, digits and hyphens";
         for name in ["1test", "a.b", &"a".repeat(41)] {
-            check(space, &manifest(name, "replicas: 3"), &[rule])?;
+            check(rest, space, &manifest(name, "replicas: 3"), &[rule])?;
         }
-        check(space, &manifest("Test", "replicas: 3"), &["metadata.name", "RFC 1123"])?;
+        check(rest, space, &manifest("Test", "replicas: 3"), &["metadata.name", "RFC 1123"])?;
         check(
+            rest,
             space,
             &manifest("a", "replicas: 3").replace("spec:\n  replicas: 3\n", ""),
             &["spec", "Required"],

@@ -30,7 +30,7 @@ pub(crate) struct World {
     pub(crate) server: ApiServer,
     pub(crate) rest: Rest,
     pub(crate) audit: Audit,
-    _node: Node,
+    node: Node,
 }
 
 impl World {
@@ -51,7 +51,7 @@ impl World {
         });
         rest.create(&path("storageclasses", "", ""), &class)?.ok()?;
         let (audit, node) = (server.audit(), Node::start(rest.clone(), server.directory().join("node"))?);
-        Ok(Self { server, rest, audit, _node: node })
+        Ok(Self { server, rest, audit, node })
     }
 }
 
@@ -119,8 +119,11 @@ fn on(
     let check = &check;
     std::thread::scope(|scope| {
         let run = |world: &'static World| {
-            let outcome = Space::create(world, &test.replace('_', "-"))
-                .and_then(|space| check(&space).and_then(|()| space.was_allowed()));
+            let outcome = Space::create(world, &test.replace('_', "-")).and_then(|space| {
+                let outcome = check(&space).and_then(|()| space.was_allowed());
+                world.node.abandon(&space.name);
+                outcome
+            });
             outcome.with_context(|| format!("on Kubernetes {}", world.server.version()))
         };
         let threads: Vec<_> = worlds.iter().map(|world| scope.spawn(move || run(world))).collect();
