@@ -56,9 +56,11 @@ spec:
         cidr: {{ . }}
     {{- end }}
     {{- end }}
-  # The peers of its networks.
+  # The peers of its networks. Their metrics say whether a volume has room for an upgrade.
   - ports:
     - port: 7450
+      protocol: TCP
+    - port: 7452
       protocol: TCP
     - port: 15008
       protocol: TCP

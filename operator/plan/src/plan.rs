@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use crate::decisions::{certificates, handover, prune, refresh, rollout, rotation, scale, volumes};
+use crate::decisions::{
+    certificates, handover, import_room, prune, refresh, rollout, rotation, scale, volumes,
+};
 use crate::kubernetes::{Objects, Sizes};
 use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
@@ -79,7 +81,8 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let (rotation_step, rotation_finding) = rotation::decide(network, observed, &members);
     let (replicas, scale) = scale::decide(network, observed, &members);
     let (stopped, handover) = handover::decide(network, observed, &members, &replicas);
-    let rollout = rollout::decide(&members, observed.now_unix_ms, network.drain_deadline_ms);
+    let (held_back, room_finding) = import_room::decide(network, observed, &members);
+    let rollout = rollout::decide(&members, &held_back, observed.now_unix_ms, network.drain_deadline_ms);
     let volumes = volumes::decide(network, observed, &members);
     plan.authority.rotation = rotation_step;
     plan.objects = Objects::build(network, observed, &Sizes { replicas, stopped });
@@ -92,7 +95,9 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         [handover.steps, rollout.steps, resume, scale.steps, prune, reload_steps, unused, volumes.steps]
             .concat();
     plan.findings.extend(rotation_finding);
-    plan.findings.extend([rollout.findings, scale.findings, handover.findings, volumes.findings].concat());
+    plan.findings.extend(rollout.findings);
+    plan.findings.extend(room_finding);
+    plan.findings.extend([scale.findings, handover.findings, volumes.findings].concat());
     let requeue = [plan.requeue_after, rollout.requeue_after, scale.requeue_after];
     plan.requeue_after = requeue.into_iter().flatten().min();
     Ok(plan)

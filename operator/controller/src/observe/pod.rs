@@ -112,6 +112,7 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
             trouble: pod_failure(&status),
             peer: None,
             drain: None,
+            disk_space: None,
         },
     })
 }

@@ -27,7 +27,7 @@ use crate::queue::Next;
 use crate::report::{Reporter, WrittenStatus};
 
 pub(crate) use error::ReconcileError;
-use peers::Drains;
+use peers::{DiskSpaces, Drains};
 use run::Reconcile;
 
 /// Errors that may pass by themselves appear in the status once every reconcile has failed for this long (a guess: the restart of an API
@@ -48,6 +48,7 @@ struct NetworkState {
     /// The last written status, until the watch shows it.
     written_status: Option<WrittenStatus>,
     drains: Drains,
+    disk_spaces: DiskSpaces,
     /// uids of the pods that were deleted, until the watch shows it.
     deleted_pods: HashSet<String>,
 }

@@ -16,7 +16,7 @@ use sorcha_pki::enrolment::NetworkRef;
 use tracing::{info, warn};
 
 use super::execute::Execution;
-use super::peers::collect_reports;
+use super::peers::{collect_disk_space, collect_reports};
 use super::registers::declare_registers;
 use super::{Context, NetworkMetrics, NetworkState, ReconcileError};
 use crate::apply::Executor;
@@ -154,6 +154,7 @@ impl<'a> Reconcile<'a> {
         }
         context.diagnostics.complete(&mut observed, validated, &network.classes()).await;
         collect_reports(&context.peers, &mut self.state.drains, scope, &mut observed).await;
+        collect_disk_space(&context.peers, &mut self.state.disk_spaces, &mut observed).await;
         Ok(observed)
     }
 

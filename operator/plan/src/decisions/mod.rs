@@ -3,6 +3,7 @@
 
 pub(crate) mod certificates;
 pub(crate) mod handover;
+pub(crate) mod import_room;
 pub(crate) mod prune;
 pub(crate) mod refresh;
 pub(crate) mod rollout;

@@ -4,6 +4,7 @@
 //! A peer that holds the only copy of a transaction (its `outbox` is not empty) is drained first: it accepts no new transactions and passes
 //! those it has to other peers. The only peer of a network is not drained.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decisions::Decision;
@@ -21,12 +22,18 @@ const STARTING_MS: i64 = 2 * 60 * 1000;
 /// Time to the next reconcile while peers are replaced: each wait takes seconds.
 const REQUEUE_AFTER: Duration = Duration::from_secs(2);
 
-pub(crate) fn decide(members: &Members<'_>, now_unix_ms: i64, drain_deadline_ms: u64) -> Decision {
-    let outdated: Vec<&Member<'_>> =
-        members.all.iter().filter(|it| it.is_outdated && !is_being_deleted(it)).collect();
+/// `held_back` names outdated peers that must keep running. They are skipped, and the caller reports why.
+pub(crate) fn decide(
+    members: &Members<'_>,
+    held_back: &BTreeSet<String>,
+    now_unix_ms: i64,
+    drain_deadline_ms: u64,
+) -> Decision {
+    let outdated = members.all.iter().filter(|it| it.is_outdated && !is_being_deleted(it));
+    let outdated: Vec<&Member<'_>> = outdated.filter(|it| !held_back.contains(&it.name)).collect();
     let total = members.wanted().count();
     let remaining = members.wanted().filter(|it| it.is_outdated).count();
-    if outdated.is_empty() && remaining == 0 {
+    if outdated.is_empty() && remaining == held_back.len() {
         return Decision::default();
     }
     let mut rollout = Decision { requeue_after: Some(REQUEUE_AFTER), ..Decision::default() };

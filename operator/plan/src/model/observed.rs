@@ -119,6 +119,16 @@ pub struct ObservedPool {
     pub pods: BTreeMap<u32, ObservedPod>,
 }
 
+impl ObservedPool {
+    /// The pods whose [`ObservedPod::disk_space`] the plan needs: those that a rollout will replace, and whose store may then be imported.
+    pub fn pods_to_measure(&self) -> impl Iterator<Item = &ObservedPod> {
+        self.pods.values().filter(|pod| {
+            let report = pod.peer.as_ref().and_then(|answer| answer.as_ref().ok());
+            pod.revision != self.update_revision && report.is_some_and(ObservedPeer::has_earlier_store)
+        })
+    }
+}
+
 /// A pod template and configuration file, with a digest of the manifest's fields that they were rendered from. While those
 /// fields stay the same, a new version of the operator reuses them, so that it replaces no pod.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -177,6 +187,8 @@ pub struct ObservedPod {
     pub peer: Option<Result<ObservedPeer, String>>,
     /// Progress of its drain; none if the operator has not requested one.
     pub drain: Option<ObservedDrain>,
+    /// The last figures that were read of its volume; none if they are unknown. See [`ObservedPool::pods_to_measure`].
+    pub disk_space: Option<ObservedDiskSpace>,
 }
 
 impl ObservedPod {
@@ -230,6 +242,22 @@ pub struct ObservedPeer {
     pub reload_fault: Option<String>,
     /// It is a member of a private register (transactions that only listed peers get) that the operator has declared.
     pub has_operator_registers: bool,
+}
+
+impl ObservedPeer {
+    /// Whether it is of version 0.1, whose store later versions import at their first start.
+    pub(crate) fn has_earlier_store(&self) -> bool {
+        self.software.starts_with("sorcha-peer/0.1.")
+    }
+}
+
+/// The space on a peer's volume, from its metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ObservedDiskSpace {
+    /// What its transactions take.
+    pub live_bytes: u64,
+    /// What is free on the file system.
+    pub free_bytes: u64,
 }
 
 /// An answer of `Operate.Drain`.

@@ -5,12 +5,13 @@ use std::fmt::Write as _;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use sorcha_crds::{Delivery, SorchaPeerNetwork, SorchaPeerNetworkStatus};
+use sorcha_crds::{Delivery, Size, SorchaPeerNetwork, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::kubernetes::name_of;
 use sorcha_operator_plan::observed::{
-    FailureReason, ObjectName, ObservedCertificate, ObservedClaim, ObservedDrain, ObservedNetwork,
-    ObservedPeer, ObservedPod, ObservedPool, RenderedPool, RootChange, RootSecret, SigningRoot,
+    FailureReason, ObjectName, ObservedCertificate, ObservedClaim, ObservedDiskSpace, ObservedDrain,
+    ObservedNetwork, ObservedPeer, ObservedPod, ObservedPool, RenderedPool, RootChange, RootSecret,
+    SigningRoot,
 };
 use sorcha_operator_plan::status::{events, status};
 use sorcha_operator_plan::step::{RotationStep, Step};
@@ -34,6 +35,8 @@ pub(crate) struct Faults {
     pub(crate) silent: BTreeSet<&'static str>,
     /// The StorageClass does not allow volume expansion.
     pub(crate) fixed_volumes: bool,
+    /// By peer: the size of its store. The disk space of other peers is unknown.
+    pub(crate) live_bytes: BTreeMap<&'static str, u64>,
 }
 
 pub(crate) struct Cluster {
@@ -134,6 +137,7 @@ impl Cluster {
         self.observed.now_unix_ms += TICK_MS;
         self.control();
         self.answer();
+        self.measure();
     }
 
     fn certify(&mut self, plan: &NetworkPlan) {
@@ -438,10 +442,12 @@ impl Cluster {
                 pod.peer = Some(Err("no answer within 5 s".to_owned()));
                 continue;
             }
+            let tag = pod.image.as_deref().and_then(|image| image.rsplit(':').next()).unwrap_or_default();
+            let software = format!("sorcha-peer/{tag}");
             pod.peer = pod.is_ready.then(|| {
                 Ok(ObservedPeer {
                     has_operator_registers: false,
-                    software: "sorcha-peer".to_owned(),
+                    software,
                     state: if pod.drain.is_some() { "draining" } else { "online" }.to_owned(),
                     peers_known: others,
                     peers_linked: if apart { 0 } else { others },
@@ -458,6 +464,20 @@ impl Cluster {
                     reload_fault: None,
                 })
             });
+        }
+    }
+
+    /// Updates the disk space of the pods that the plan asks for. A volume holds nothing but the store.
+    fn measure(&mut self) {
+        let pods = self.observed.pools.values().flat_map(ObservedPool::pods_to_measure);
+        let names: Vec<String> = pods.map(|pod| pod.name.clone()).collect();
+        for name in names {
+            let Some(&live_bytes) = self.faults.live_bytes.get(name.as_str()) else { continue };
+            let claim = self.observed.claims.iter().find(|claim| claim.name == format!("state-{name}"));
+            let capacity = claim.and_then(|claim| Size::new(claim.capacity.clone()?).bytes());
+            let free_bytes = capacity.expect("its volume is bound") - live_bytes;
+            self.pod(&name).expect("it is there").disk_space =
+                Some(ObservedDiskSpace { live_bytes, free_bytes });
         }
     }
 

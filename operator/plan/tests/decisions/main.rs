@@ -2,6 +2,7 @@
 
 mod cluster;
 mod enrolment;
+mod import_room;
 mod missing_sets;
 mod replacing;
 mod rotation;
