@@ -99,6 +99,56 @@ fn a_released_peer_is_upgraded_removed_reinstalled_and_purged() -> anyhow::Resul
 }
 
 #[test]
+fn an_upgrade_without_room_for_the_import_is_aborted_unless_the_peer_is_stopped() -> anyhow::Result<()> {
+    const STATE: &str = "/mnt/disk/100% \"state\"";
+    let program = match released_program() {
+        Ok(program) => program,
+        Err(reason) => skip!("packages::no_room", reason),
+    };
+    let ((_sources, released), current) = (released_package(program)?, package("sorcha-peer_")?);
+    let lab = Lab::new()?;
+    let host = lab.public.host()?;
+    let machine = Machine::with_systemd(&host)?;
+    machine.install(&released)?;
+    // The released `init` does not open the service's sandbox for another state directory.
+    machine.shell(&format!(
+        "mkdir -p /mnt/disk /etc/systemd/system/sorcha-peer.service.d; mount -t tmpfs -o size=64m,mode=755 tmpfs /mnt/disk
+         printf '[Service]\\nReadWritePaths=/mnt/disk\\n' >/etc/systemd/system/sorcha-peer.service.d/disk.conf; systemctl daemon-reload
+         install -d -m 700 -o sorcha -g sorcha '{STATE}'; sorcha-peer init acme --name office --state '{STATE}'
+         sorcha-peer submit --text kept; fallocate --length 50M /mnt/disk/filler"
+    ))?;
+    let main_process = || machine.shell("systemctl show --property MainPID sorcha-peer");
+    let before = main_process()?;
+
+    machine.copy_in(&current, "package.deb")?;
+    let refused = machine.run(&["dpkg", "--install", "package.deb"])?;
+    ensure!(refused.code == Some(1), "{refused:?}");
+    for words in ["17 MiB of free space", "4 MiB more", STATE, "--via"] {
+        ensure!(refused.err.contains(words), "{refused:?}");
+    }
+    ensure!(main_process()? == before, "the peer was restarted");
+    let installed = machine.shell("dpkg-query --show --showformat '${Version} ${Status}' sorcha-peer")?;
+    ensure!(installed == "0.1.0 install ok installed", "{installed}");
+
+    // The way on, as docs/operating/machines.md says.
+    machine.shell("systemctl stop sorcha-peer")?;
+    let output = machine.install(&current)?;
+    ensure!(output.contains("before you start the peer"), "{output}");
+    // The filler stands for old files that are large enough to make room by moving away.
+    machine.shell(&format!(
+        "rm /mnt/disk/filler; mkdir /srv/spare; sorcha-peer store import '{STATE}' --via /srv/spare; systemctl start sorcha-peer"
+    ))?;
+    machine.await_status("version", env!("CARGO_PKG_VERSION"))?;
+    machine.await_status("transactions", 1)?;
+
+    // An imported store needs no room for further upgrades.
+    machine.shell(
+        "fallocate --length $(($(df --output=avail /mnt/disk | tail -n 1) - 12288))K /mnt/disk/filler",
+    )?;
+    without_complaint(machine.install(&current)?).map(drop)
+}
+
+#[test]
 fn a_peer_that_the_released_package_disabled_on_removal_returns() -> anyhow::Result<()> {
     let program = match released_program() {
         Ok(program) => program,
