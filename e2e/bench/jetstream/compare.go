@@ -3,8 +3,12 @@
 package main
 
 import (
+	"fmt"
 	"iter"
 	"math"
+	"slices"
+	"strconv"
+	"strings"
 )
 
 const (
@@ -21,16 +25,32 @@ const (
 	overloadSecondsMax = 120
 )
 
-var fixedRates = []int{1000, 5000}
+var fixedRates = []int{300, 1000, 5000}
 
-type options struct{ seconds, rounds, rateMax int }
+type options struct {
+	seconds, rounds, rateMax int
+	// rates replace fixedRates if there are any, and no other runs are made.
+	rates []int
+}
+
+// addRates reads rates that are separated by commas.
+func (options *options) addRates(list string) error {
+	for text := range strings.SplitSeq(list, ",") {
+		rate, err := strconv.Atoi(text)
+		if err != nil || rate < 1 {
+			return fmt.Errorf("%q is no rate: write messages a second, such as 300,1000", text)
+		}
+		options.rates = append(options.rates, rate)
+	}
+	return nil
+}
 
 // contender is one of the two systems, with its results.
 type contender struct {
 	Fixed []row `json:"fixed"`
-	// Largest is nil if no rate holds.
+	// Largest is nil if no rate holds, or if only given rates are measured.
 	Largest *row `json:"largest"`
-	// Overload is nil if no rate holds, or if rateMax does not allow it.
+	// Overload is nil if Largest is, or if rateMax does not allow it.
 	Overload *row `json:"overload"`
 
 	options options
@@ -45,6 +65,9 @@ type runFunc func(trial) (result, error)
 func compare(contenders ...*contender) error {
 	phases := []func(*contender, runFunc) error{
 		(*contender).measureFixed, (*contender).search, (*contender).confirm, (*contender).overload,
+	}
+	if len(contenders[0].options.rates) > 0 {
+		phases = phases[:1]
 	}
 	for _, phase := range phases {
 		var failure error
@@ -79,10 +102,11 @@ func compare(contenders ...*contender) error {
 
 func (contender *contender) measureFixed(run runFunc) error {
 	contender.Fixed = []row{}
-	for _, rate := range fixedRates {
-		if rate > contender.options.rateMax {
-			break
-		}
+	rates := contender.options.rates
+	if len(rates) == 0 {
+		rates = slices.DeleteFunc(slices.Clone(fixedRates), func(rate int) bool { return rate > contender.options.rateMax })
+	}
+	for _, rate := range rates {
 		row, err := contender.measureRounds(run, trial{rate: rate, seconds: min(contender.options.seconds, fixedSecondsMax)})
 		if err != nil {
 			return err

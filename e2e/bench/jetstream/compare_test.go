@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"testing"
@@ -64,6 +65,31 @@ func TestSystemsAlternateUntilOneCannotRun(t *testing.T) {
 	}
 	if err := compare(system("a"), system("b")); err != failure || order.String() != "abababa" {
 		t.Errorf("%v after %s", err, &order)
+	}
+}
+
+func TestGivenRatesAreTheOnlyRuns(t *testing.T) {
+	given := options{seconds: 5, rounds: 2}
+	if err := given.addRates("300,1000"); err != nil {
+		t.Fatal(err)
+	}
+	var order strings.Builder
+	system := func(name string) *contender {
+		return &contender{options: given, run: func(trial trial) (result, error) {
+			fmt.Fprintf(&order, "%s%d ", name, trial.rate)
+			return result{Holds: true}, nil
+		}}
+	}
+	if err := compare(system("a"), system("b")); err != nil || order.String() != "a300 b300 a300 b300 a1000 b1000 a1000 b1000 " {
+		t.Errorf("%v after %s", err, &order)
+	}
+}
+
+func TestARateThatIsNoPositiveNumberIsRefused(t *testing.T) {
+	for _, list := range []string{"", "300,", "0", "-5", "1k"} {
+		if err := new(options).addRates(list); err == nil {
+			t.Errorf("%q is accepted", list)
+		}
 	}
 }
 

@@ -32,12 +32,17 @@ func compareSystems() error {
 	server := flag.String("nats-server", "", "path of the program")
 	directory := flag.String("directory", "", "a directory on the disk that is measured")
 	seed := flag.Uint64("seed", 1, "seed of arrivals and bodies")
-	flag.IntVar(&options.seconds, "seconds", 0, "length of a run at the largest rate")
+	flag.IntVar(&options.seconds, "seconds", 0, "length of a run at the largest rate; runs at fixed rates take 30 s at most")
 	flag.IntVar(&options.rounds, "rounds", 0, "runs of which the median counts")
 	flag.IntVar(&options.rateMax, "rate-max", 0, "highest rate that is offered, messages a second")
+	flag.Func("rates", "measure only these fixed `rates`, such as 300,1000, without the largest rate and the overload", options.addRates)
+	only := flag.String("only", "", "measure only this `system`: sorcha or jetstream")
 	flag.Parse()
-	if *peer == "" || *server == "" || *directory == "" || min(options.seconds, options.rounds, options.rateMax) < 1 {
-		return errors.New("every flag but -seed needs a value: use `cargo xtask bench jetstream`")
+	if *directory == "" || min(options.seconds, options.rounds) < 1 {
+		return errors.New("-directory, -seconds and -rounds need values: give them, or use `cargo xtask bench jetstream`")
+	}
+	if (options.rateMax > 0) == (len(options.rates) > 0) {
+		return errors.New("give either -rate-max or -rates")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -52,12 +57,28 @@ func compareSystems() error {
 			return result, nil
 		}}
 	}
-	sorcha, jetStream := newContender("sorcha", *peer, startSorcha), newContender("jetstream", *server, startJetStream)
-	if err := compare(sorcha, jetStream); err != nil {
+	report := map[string]any{
+		"servers": serverCount, "bodyBytes": bodyBytes, "processors": runtime.NumCPU(), "p99LimitMs": p99Limit.Milliseconds(),
+	}
+	var contenders []*contender
+	for _, system := range []struct {
+		name, flag, program string
+		start               startFunc
+	}{{"sorcha", "-sorcha-peer", *peer, startSorcha}, {"jetstream", "-nats-server", *server, startJetStream}} {
+		if *only != "" && *only != system.name {
+			continue
+		}
+		if system.program == "" {
+			return fmt.Errorf("%s is missing: give the path of the program, or name the other system with -only", system.flag)
+		}
+		contender := newContender(system.name, system.program, system.start)
+		contenders, report[system.name] = append(contenders, contender), contender
+	}
+	if len(contenders) == 0 {
+		return fmt.Errorf("-only is %q: write sorcha or jetstream", *only)
+	}
+	if err := compare(contenders...); err != nil {
 		return err
 	}
-	return json.NewEncoder(os.Stdout).Encode(map[string]any{
-		"servers": serverCount, "bodyBytes": bodyBytes, "processors": runtime.NumCPU(), "p99LimitMs": p99Limit.Milliseconds(),
-		"sorcha": sorcha, "jetstream": jetStream,
-	})
+	return json.NewEncoder(os.Stdout).Encode(report)
 }

@@ -57,8 +57,10 @@ func (result result) String() string {
 	if result.Holds {
 		verdict = "holds"
 	}
-	return fmt.Sprintf("%s, %.1f s, carried %.0f/s, p99 %.0f ms (accepted: %.0f), %.0f us a message, %.0f refused, %.0f missing",
-		verdict, result.Seconds, result.PerSecond, result.P99Ms, result.AcceptedP99Ms, result.CPUUs, result.Refused, result.Missing)
+	return fmt.Sprintf(
+		"%s, %.1f s, carried %.0f/s, p50 %.1f ms, p99 %.0f ms (accepted: %.0f), %.0f us and %.0f B a message, %.0f refused, %.0f missing",
+		verdict, result.Seconds, result.PerSecond, result.P50Ms, result.P99Ms, result.AcceptedP99Ms, result.CPUUs, result.WrittenBytes,
+		result.Refused, result.Missing)
 }
 
 // row has the medians of the rounds at one rate. It holds if more than half of them do.

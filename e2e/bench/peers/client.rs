@@ -4,6 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use sorcha_proto::v1::node_client::NodeClient;
 use sorcha_proto::v1::{GetStatusRequest, Status, SubmitRequest};
@@ -30,6 +33,13 @@ pub(crate) async fn connect(socket: &Path, within: Duration) -> Result<Client> {
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }
+}
+
+/// Connects to the REST API of a peer that serves already.
+pub(crate) async fn connect_http(socket: &Path) -> Result<SendRequest<Full<Bytes>>> {
+    let (sender, connection) = http1::handshake(TokioIo::new(UnixStream::connect(socket).await?)).await?;
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 /// Submits a body and waits until it is durable at that peer. Returns its id.

@@ -86,7 +86,7 @@ impl Crowd {
                     "admin": format!("127.0.0.1:{admin}"),
                 },
                 "tls": { "directory": directory.join("tls") },
-                "state": { "directory": directory.join("state") },
+                "state": { "directory": state_of(&directory) },
                 "log": { "level": "warn" },
                 "bootstrap": { "addresses": bootstrap },
             });
@@ -200,6 +200,13 @@ impl Running {
         self.child.id()
     }
 
+    /// Ends the peer with SIGKILL, and waits until it is gone.
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        self.child.kill()?;
+        self.child.wait()?;
+        Ok(())
+    }
+
     /// Stops the peer gracefully.
     pub(crate) fn stop(mut self) -> Result<()> {
         drop(self.child.stdin.take());
@@ -257,6 +264,11 @@ fn spawn(mut command: Command) -> Result<Child> {
 /// The configuration in a peer's directory.
 pub(crate) fn config_of(directory: &Path) -> PathBuf {
     directory.join("peer.yaml")
+}
+
+/// The store in a peer's directory.
+pub(crate) fn state_of(directory: &Path) -> PathBuf {
+    directory.join("state")
 }
 
 /// The API's socket in a peer's directory.

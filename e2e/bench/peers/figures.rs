@@ -1,6 +1,7 @@
 //! Quantiles, clocks, and process statistics from the kernel.
 
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -37,6 +38,30 @@ pub(crate) fn cpu(pid: u32) -> Result<Duration> {
     let ticks: u64 =
         fields.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
     Ok(Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64))
+}
+
+/// Bytes that a process has sent to the disk so far.
+pub(crate) fn written_bytes(pid: u32) -> Result<u64> {
+    let counters = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
+    let written = counters.lines().find_map(|line| line.strip_prefix("write_bytes:"));
+    Ok(written.context("the kernel does not count written bytes")?.trim().parse()?)
+}
+
+/// Bytes that the files below a directory take on the disk. A file that is deleted meanwhile does not count.
+pub(crate) fn allocated_bytes(directory: &Path) -> Result<u64> {
+    /// The unit of `st_blocks` in stat(2).
+    const BLOCK_BYTES: u64 = 512;
+    let mut sum = 0;
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        sum += match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path())?,
+            Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
+            Err(error) if error.kind() == ErrorKind::NotFound => 0,
+            Err(error) => return Err(error.into()),
+        };
+    }
+    Ok(sum)
 }
 
 /// Measures the latency of syncing 16 KiB on a directory's disk, ms: median and p99 of 300 syncs, 10 ms apart.

@@ -12,6 +12,7 @@ mod discovery;
 mod far;
 mod figures;
 mod frames;
+mod growth;
 mod host;
 mod mixed;
 mod outbox;
@@ -54,6 +55,8 @@ enum Command {
     Submit(submit::Args),
     /// How fast what was accepted during an outage reaches the other side
     Outbox(outbox::Args),
+    /// What a transaction costs as the store grows
+    Growth(growth::Args),
     /// What a link carries on each rung of the ladder
     Rungs(rungs::Args),
     /// A steady load over five peers, and the largest that holds
@@ -121,6 +124,7 @@ fn main() -> Result<()> {
         let report = match &cli.command {
             Command::Submit(args) => submit::run(&place, args).await?,
             Command::Outbox(args) => outbox::run(&place, args).await?,
+            Command::Growth(args) => growth::run(&place, args).await?,
             Command::Rungs(args) => rungs::run(&place, args).await?,
             Command::Throughput(args) => throughput::run(&place, args).await?,
             Command::Mixed(args) => mixed::run(&place, args).await?,

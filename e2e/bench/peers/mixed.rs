@@ -12,13 +12,11 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sorcha_proto::v1::submit_part::Part;
 use sorcha_proto::v1::{self, subscribe_request};
-use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -157,7 +155,7 @@ impl Application {
     }
 
     async fn post(self) -> Result<()> {
-        let mut http = self.connect_http().await?;
+        let mut http = client::connect_http(&self.socket).await?;
         let path = format!("/v1/transactions?register={REGISTER}&ack=1");
         loop {
             if post(&mut http, &path, self.counters.next_submission().body).await?.is_some() {
@@ -167,7 +165,7 @@ impl Application {
     }
 
     async fn take(self) -> Result<()> {
-        let (mut http, mut query) = (self.connect_http().await?, String::new());
+        let (mut http, mut query) = (client::connect_http(&self.socket).await?, String::new());
         loop {
             let batch = post(&mut http, &format!("/v1/cursors/billing/take{query}"), Bytes::new()).await?;
             if let Some(id) = batch.unwrap_or_default()["batch"].as_str().filter(|id| !id.is_empty()) {
@@ -179,18 +177,11 @@ impl Application {
 
     async fn read_server_sent_events(self) -> Result<()> {
         let request = Request::get("/v1/subscribe").header(header::HOST, "localhost").body(Full::default())?;
-        let mut response = self.connect_http().await?.send_request(request).await?;
+        let mut response = client::connect_http(&self.socket).await?.send_request(request).await?;
         while response.frame().await.transpose()?.is_some() {
             self.counters.count_success("serverSentEvents");
         }
         bail!("the server-sent events have ended, with status {}", response.status())
-    }
-
-    async fn connect_http(&self) -> Result<SendRequest<Full<Bytes>>> {
-        let (sender, connection) =
-            http1::handshake(TokioIo::new(UnixStream::connect(&self.socket).await?)).await?;
-        tokio::spawn(connection);
-        Ok(sender)
     }
 }
 

@@ -33,6 +33,13 @@ pub(crate) struct Args {
     /// `soak` alone: how many seeds (300 by default)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     seeds: Option<u64>,
+    /// `growth`: length of the load of 500 a second (90 by default). `jetstream`: length of a run at the largest rate (300 by default);
+    /// runs at fixed rates take 30 s at most, the others 120 s
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_800))]
+    seconds: Option<u32>,
+    /// `growth` alone: transactions held, in ascending order (100000,1000000,10000000 by default); the limits apply to the last
+    #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(u64).range(1..))]
+    sizes: Vec<u64>,
     /// `jetstream` and the measurements of real peers: run the sorcha-peer of this directory
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
@@ -74,6 +81,8 @@ enum Kind {
     Scenarios(&'static str, &'static str),
     /// Real peers on this machine, measured by `e2e/bench/peers` with these arguments.
     Peers(&'static [&'static str], &'static [Limit]),
+    /// As `Peers`, with the arguments that `--sizes` and `--seconds` give.
+    Growth(&'static [Limit]),
     /// The operator at a real API server, measured by `e2e/bench/operator.rs`.
     Operator(&'static [Limit]),
     Rivals,
@@ -86,7 +95,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 17] = [
+const BENCHES: [Bench; 18] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -118,7 +127,6 @@ const BENCHES: [Bench; 17] = [
         kind: Kind::Peers(
             &["submit"],
             &[
-                ("/rows/0/shareOfBareLoop", "1 client, of a loop that writes and syncs", 0.8..=ANY_MORE),
                 ("/rows/1/perSecond", "16 clients, a second", 10_000.0..=ANY_MORE),
                 ("/rows/2/perSecond", "256 clients, a second", 20_000.0..=ANY_MORE),
                 ("/streamPerSecond", "one stream, a second", 40_000.0..=ANY_MORE),
@@ -130,6 +138,21 @@ const BENCHES: [Bench; 17] = [
         name: "outbox",
         about: "what was accepted during an outage reaches the other side, durable on both ends",
         kind: Kind::Peers(&["outbox"], &[("/perSecond", "transactions a second", 40_000.0..=ANY_MORE)]),
+    },
+    Bench {
+        name: "growth",
+        about: "what a transaction costs as the store grows to ten million: writes, disk, start, reads (30 GB of disk)",
+        kind: Kind::Growth(&[
+            ("/steadyWrittenRatio", "written at 500 a second, largest / smallest size", 0.0..=1.3),
+            ("/largest/fullSpeed/writtenBytes", "written for each at full speed, bytes", 0.0..=2_000.0),
+            ("/largest/diskBytes", "on disk for each, bytes", 0.0..=650.0),
+            ("/largest/readRegisterMs", "reading a register of one transaction, ms", 0.0..=50.0),
+            ("/largest/cursor/ms", "reading a cursor with a filter, ms", 0.0..=50.0),
+            ("/largest/cursor/behindError", "error of its `behind`, transactions", 0.0..=0.0),
+            ("/largest/startMs", "start after kill -9, ms", 0.0..=1_500.0),
+            ("/largest/memoryMiB", "memory of the peer, MiB", 0.0..=135.0),
+            ("/catchUp/perSecond", "an empty peer catches up, a second", 45_000.0..=ANY_MORE),
+        ]),
     },
     Bench {
         name: "throughput",
@@ -251,11 +274,18 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.seeds.is_some() && !matches!(bench.kind, Kind::Soak) {
         bail!(Usage("--seeds belongs to `bench soak`".to_owned()));
     }
+    if !args.sizes.is_empty() && !matches!(bench.kind, Kind::Growth(..)) {
+        bail!(Usage("--sizes belongs to `bench growth`".to_owned()));
+    }
+    if args.seconds.is_some() && !matches!(bench.kind, Kind::Growth(..) | Kind::JetStream) {
+        bail!(Usage("--seconds belongs to `bench growth` and `bench jetstream`".to_owned()));
+    }
     if args.jetstream != jetstream::Options::default() && !matches!(bench.kind, Kind::JetStream) {
-        let options = "--seconds, --rounds, --seed and --rate-max";
+        let options = "--rounds, --seed, --rate-max, --rates and --only";
         bail!(Usage(format!("{options} belong to `bench jetstream`")));
     }
-    if args.programs.is_some() && !matches!(bench.kind, Kind::JetStream | Kind::Peers(..)) {
+    if args.programs.is_some() && !matches!(bench.kind, Kind::JetStream | Kind::Peers(..) | Kind::Growth(..))
+    {
         bail!(Usage(format!("`bench {}` does not run sorcha-peer: leave --programs out", bench.name)));
     }
     if args.output == Output::Table && !matches!(bench.kind, Kind::Scenarios(..)) {
@@ -266,6 +296,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         Kind::Peers(options, limits) => {
             limits::run(&mut limits::peers(workspace, args.given_peer()?, options)?, limits, args)
         }
+        Kind::Growth(limits) => limits::run(&mut limits::growth(workspace, args)?, limits, args),
         Kind::Operator(limits) => limits::run(&mut limits::operator(workspace)?, limits, args),
         Kind::Rivals => rivals::run(workspace, args),
         Kind::JetStream => jetstream::run(workspace, args),

@@ -31,6 +31,14 @@ pub(super) fn peers(workspace: &Workspace, given_peer: Option<PathBuf>, options:
     Ok(command)
 }
 
+/// The command that measures a growing store.
+pub(super) fn growth(workspace: &Workspace, args: &Args) -> Result<Command> {
+    let mut command = peers(workspace, args.given_peer()?, &["growth"])?;
+    command.args(args.sizes.iter().map(|size| format!("--sizes={size}")));
+    command.args(args.seconds.map(|seconds| format!("--seconds={seconds}")));
+    Ok(command)
+}
+
 /// The command that measures the operator.
 pub(super) fn operator(workspace: &Workspace) -> Result<Command> {
     let programs = build_release(workspace, &["--bin", "sorcha-operator", "--example", "bench_operator"])?;
@@ -49,7 +57,7 @@ pub(super) fn run(command: &mut Command, limits: &[Limit], args: &Args) -> Resul
     } else {
         for ((_, what, range), value) in limits.iter().zip(&values) {
             let verdict = if range.contains(value) { "met" } else { "missed" };
-            print_line(&format!("{what:<48} {value:>12.1}  {verdict:<6}  limits: {range:?}"));
+            print_line(&format!("{what:<48} {value:>12.2}  {verdict:<6}  limits: {range:?}"));
         }
         print_line(&serde_json::to_string_pretty(&report)?);
     }
@@ -78,7 +86,9 @@ mod tests {
 
     fn missed_by(name: &str, report: &Value) -> Result<Vec<&'static str>> {
         let bench = BENCHES.into_iter().find(|bench| bench.name == name).unwrap();
-        let (Kind::Peers(_, limits) | Kind::Operator(limits)) = bench.kind else { panic!("it has limits") };
+        let (Kind::Peers(_, limits) | Kind::Growth(limits) | Kind::Operator(limits)) = bench.kind else {
+            panic!("it has limits")
+        };
         Ok(missed(limits, &find_values(limits, report)?))
     }
 
@@ -90,6 +100,21 @@ mod tests {
         assert!(missed_by("outbox", &json!({})).is_err());
         let never = json!({ "memoryMiB": { "peak": null } });
         assert_eq!(missed_by("memory", &never).unwrap(), ["memory of the peer, MiB"]);
+    }
+
+    #[test]
+    fn growth_needs_an_exact_cursor_and_two_sizes() {
+        let mut report = json!({
+            "steadyWrittenRatio": 1.3, "catchUp": { "perSecond": 45_000 },
+            "largest": {
+                "fullSpeed": { "writtenBytes": 2_000 }, "diskBytes": 650, "readRegisterMs": 50, "startMs": 1_500,
+                "cursor": { "ms": 50, "behindError": 0 }, "memoryMiB": 135,
+            },
+        });
+        assert!(missed_by("growth", &report).unwrap().is_empty());
+        report["largest"]["cursor"]["behindError"] = json!(1);
+        report["steadyWrittenRatio"] = Value::Null;
+        assert_eq!(missed_by("growth", &report).unwrap().len(), 2);
     }
 
     #[test]
