@@ -168,7 +168,12 @@ impl Interceptor for Token {
 
 async fn connect(to: ApiAddress) -> std::io::Result<TokioIo<Connected>> {
     let stream: Connected = match to {
-        ApiAddress::Tcp(to) => Box::pin(TcpStream::connect(to).await?),
+        ApiAddress::Tcp(to) => {
+            let tcp = TcpStream::connect(to).await?;
+            // Otherwise a request may wait 40 ms for the acknowledgement of the frame before it.
+            tcp.set_nodelay(true)?;
+            Box::pin(tcp)
+        }
         ApiAddress::Unix(path) => Box::pin(UnixStream::connect(path).await?),
     };
     Ok(TokioIo::new(stream))
