@@ -30,6 +30,7 @@ pub mod prometheus;
 pub mod proxy;
 pub mod released;
 pub mod rest;
+pub mod store_files;
 pub mod transcript;
 pub mod wait;
 pub mod worker;

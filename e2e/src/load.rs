@@ -14,6 +14,26 @@ pub fn submit(api: &str, idempotency_key: Option<&str>, body: &[u8]) -> anyhow::
     plain::request(api, "POST", "/v1/transactions?register=load", idempotency_key, body, ANSWER_TIMEOUT)
 }
 
+/// Submits `count` different bodies of `body_bytes` to a register, over several connections at once. Fails if one is refused.
+pub fn submit_many(api: &str, register: &str, count: usize, body_bytes: usize) -> anyhow::Result<()> {
+    const CLIENTS: usize = 32;
+    /// Generous, because nothing is repeated.
+    const SLOW_ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+    let path = format!("/v1/transactions?register={register}");
+    let submit_share = |first: usize| -> anyhow::Result<()> {
+        let mut connection = plain::Connection::open(api, SLOW_ANSWER_TIMEOUT)?;
+        for number in (first..count).step_by(CLIENTS) {
+            let answer = connection.send("POST", &path, "", format!("{number:0body_bytes$}").as_bytes())?;
+            anyhow::ensure!(answer.code < 300, "{}: {}", answer.code, answer.body);
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let clients: Vec<_> = (0..CLIENTS).map(|first| scope.spawn(move || submit_share(first))).collect();
+        clients.into_iter().try_for_each(|client| client.join().expect("no client panics"))
+    })
+}
+
 /// Submits one body after another to a peer until `stop` is set, and adds the ids of acknowledged transactions to `acknowledged`.
 /// Every second submission has an idempotency key and is repeated with it until it is acknowledged, as an application would do.
 /// A submission without a key is never repeated, because it could be stored twice.

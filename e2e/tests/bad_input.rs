@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 use sorcha_e2e::network::kill;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{plain, programs, skip, wait};
+use sorcha_e2e::{plain, programs, skip, store_files, wait};
 
 /// Checks that the peer fails to start with this exit code and logs all of `expected`.
 fn check_refused(solo: &Solo, code: i32, expected: &[&str]) -> anyhow::Result<()> {
@@ -93,18 +93,41 @@ fn a_corrupt_store_is_repaired_and_the_damaged_file_is_kept() -> anyhow::Result<
     let solo = Solo::prepare("corrupt")?;
     let running = solo.start()?;
     let id = solo.submit("kept")?.ok()?.json()?["id"].as_str().unwrap_or_default().to_owned();
+    solo.submit("spoiled order")?.ok()?;
     running.stop()?;
-    let file = solo.state().join("store.redb");
-    let garbage = vec![0xa5; 64 * 1024];
-    std::fs::write(&file, &garbage)?;
+    store_files::flip_bit(&solo.state(), "spoiled order")?;
+    std::fs::write(solo.state().join("store.redb"), vec![0xa5; 64 * 1024])?;
+    let (segment, before) =
+        (store_files::last_segment(&solo.state())?, store_files::read_files(&solo.state())?);
     let output = programs::peer(&["store", "check", &solo.state().to_string_lossy()])?;
     assert_eq!(output.code, Some(1), "{}", output.err);
-    assert_eq!(std::fs::read(&file)?, garbage, "a check changes nothing");
+    store_files::check_unchanged(&solo.state(), &before)?;
 
     let _running = solo.start()?;
-    assert_eq!(solo.cli(&["get", &id])?.ok()?.out, b"kept", "the journal had it");
-    assert_eq!(std::fs::read(solo.state().join("store.redb.damaged-1"))?, garbage);
-    assert!(solo.log().contains("store.redb was damaged and is repaired"), "{}", solo.log());
+    assert_eq!(solo.cli(&["get", &id])?.ok()?.out, b"kept", "its record is intact");
+    let kept = solo.state().join("damaged").join(segment.file_name().unwrap_or_default());
+    assert_eq!(std::fs::read(kept)?, before[&segment]);
+    assert!(solo.log().contains("store was damaged and is repaired"), "{}", solo.log());
+    Ok(())
+}
+
+#[test]
+fn a_repair_fails_if_it_has_lost_a_transaction_and_the_next_one_loses_nothing() -> anyhow::Result<()> {
+    let solo = Solo::prepare("repaired")?;
+    let running = solo.start()?;
+    for text in ["first order", "second order", "third order"] {
+        solo.submit(text)?.ok()?;
+    }
+    running.stop()?;
+    store_files::flip_bit(&solo.state(), "second order")?;
+    let store =
+        |command: &str| programs::peer(&["store", command, &solo.state().to_string_lossy(), "-o", "json"]);
+    let output = store("repair")?;
+    assert!(output.code == Some(1) && output.err.contains("has lost 1 transaction"), "{output:?}");
+    assert_eq!(output.json()?["transactions"], 2);
+    for command in ["repair", "check"] {
+        assert_eq!(store(command)?.ok()?.json()?["transactions"], 2, "{command}");
+    }
     Ok(())
 }
 

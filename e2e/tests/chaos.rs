@@ -179,7 +179,7 @@ fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
     kill(victim.pid, Signal::KILL);
     let mut ids = vec![network.submit("peers-0", "before")?];
     wait::until("the peer runs on the small disk", HEALED, || {
-        disk.0.join("store.redb").is_file().then_some(())?;
+        disk.0.join("store/tail").is_file().then_some(())?;
         (network.status("peers-1").ok()?["transactions"].as_u64()? >= 1).then_some(())
     })?;
     network.await_linked(3)?;

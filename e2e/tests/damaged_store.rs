@@ -1,35 +1,22 @@
 //! Disks that corrupt or lose data: readers still get correct data, and peers start without manual repair.
 
-use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use sorcha_e2e::network::{Endpoint, Network, kill};
-use sorcha_e2e::wait;
+use serde_json::Value;
+use sorcha_e2e::network::{Network, kill};
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::store_files::{cut_at, find_in_log, flip_bit, last_segment};
+use sorcha_e2e::{programs, wait};
 
 const SOON: Duration = Duration::from_secs(20);
 
-fn database(peer: &Endpoint) -> PathBuf {
-    peer.directory.join("state/store.redb")
-}
+/// Damages the store in a state directory.
+type Damage = fn(&Path) -> anyhow::Result<()>;
 
-/// Flips one bit of `text` in a file, in place, as disk corruption does. All copies are changed, because some may lie in free pages.
-fn change(file: &Path, text: &[u8]) -> anyhow::Result<()> {
-    let mut file = std::fs::File::options().read(true).write(true).open(file)?;
-    let mut content = Vec::new();
-    file.read_to_end(&mut content)?;
-    let places: Vec<_> = (0..content.len()).filter(|at| content[*at..].starts_with(text)).collect();
-    anyhow::ensure!(!places.is_empty(), "it is on the disk");
-    for at in places {
-        file.seek(SeekFrom::Start((at + text.len() - 1) as u64))?;
-        file.write_all(&[text[text.len() - 1] ^ 4])?;
-    }
-    Ok(())
-}
-
-/// A body around `text` that is too long to be stored in the header's row and has no repeated parts.
+/// A body around `text` that is too long to be stored in the header's record and has no repeated parts.
 fn order(text: &[u8]) -> Vec<u8> {
     let filling = |from: u32| (from..from + 100_000).flat_map(u32::to_le_bytes);
     filling(0).chain(text.iter().copied()).chain(filling(100_000)).collect()
@@ -53,8 +40,9 @@ fn a_corrupted_transaction_reaches_no_reader_and_is_fetched_again() -> anyhow::R
         let now = network.endpoint("-1").ok()?;
         (now.pid != before.pid && network.status("1").ok()?["peersLinked"] == 1).then_some(())
     })?;
-    change(&database(&before), b"pay 100")?;
-    change(&database(&before), b"pay 200")?;
+    for text in ["pay 100", "pay 200"] {
+        flip_bit(&before.directory.join("state"), text)?;
+    }
     let got = network.cli("1", &["get", &id])?.ok()?;
     assert!(got.out == large, "{} bytes, not the same", got.out.len());
     let tailed = network.cli("1", &["tail", "--raw", "--from", "earliest", "--no-follow"])?.ok()?;
@@ -77,23 +65,77 @@ fn a_network_starts_by_itself_after_any_damage_to_one_store() -> anyhow::Result<
     for peer in ["1", "2"] {
         network.await_held(peer, &ids, SOON)?;
     }
-    let spoils: [fn(&Path) -> anyhow::Result<()>; 4] = [
-        |file| change(file, b"order 007"),
-        |file| {
-            let file = std::fs::File::options().write(true).open(file)?;
-            Ok(file.set_len(file.metadata()?.len() / 2)?)
-        },
-        |file| Ok(std::fs::write(file, vec![0; 100_000])?),
-        |file| Ok(std::fs::write(file, "")?),
+    let damages: [Damage; 6] = [
+        |state| flip_bit(state, "order 007"),
+        |state| cut_at(state, "order 015"),
+        |state| Ok(std::fs::write(find_in_log(state, "order 003")?.0, vec![0; 100_000])?),
+        |state| Ok(std::fs::write(find_in_log(state, "order 020")?.0, "")?),
+        |state| Ok(std::fs::remove_file(state.join("store/tail"))?),
+        |state| Ok(std::fs::remove_dir_all(state.join("store"))?),
     ];
-    for spoil in spoils {
-        network.restart(|peers| spoil(&database(peers.last().context("there are peers")?)))?;
+    let state = network.endpoint("-2")?.directory.join("state");
+    for damage in damages {
+        network.restart(|_| damage(&state))?;
         network.await_held("2", &ids, SOON)?;
-        let state = network.endpoint("-2")?.directory.join("state");
-        let aside = std::fs::read_dir(state)?.filter_map(Result::ok);
-        let aside = aside.filter(|file| file.file_name().to_string_lossy().contains("redb.damaged-")).count();
-        assert!((1..=3).contains(&aside), "{aside} files are kept");
+        let kept = std::fs::read_dir(state.join("damaged"))?.count();
+        assert!((1..=3).contains(&kept), "{kept} files are kept");
     }
     assert_eq!(network.stop_and_compare()?, 30);
     Ok(())
+}
+
+/// Kills a peer that has 20 transactions, and damages its store. `store check` and the log must report `fault`, the log also the number
+/// that is `lost`, and all must come back from another peer.
+fn check_damage_after_kill(damage: Damage, fault: &str, lost: &str) -> anyhow::Result<()> {
+    let holder = Solo::prepare("holder")?;
+    let peer = holder.beside("killed")?;
+    peer.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", holder.peer_address()))?;
+    let (_holder_runs, running) = (holder.start()?, peer.start()?);
+    let mut submitted = Vec::new();
+    for number in 0..20 {
+        let text = format!("order {number:03}");
+        let id = peer.cli(&["submit", "--text", &text, "--ack", "1", "--wait", "60s"])?.ok()?.text();
+        submitted.push((id, text));
+    }
+    let lines = peer.cli(&["tail", "--from", "earliest", "--no-follow", "-o", "json"])?.ok()?.text();
+    let last: Value = serde_json::from_str(lines.lines().next_back().context("tail prints them")?)?;
+    drop(running);
+    damage(&peer.state())?;
+
+    let output = programs::peer(&["store", "check", &peer.state().to_string_lossy()])?;
+    let report = output.text();
+    ensure!(output.code == Some(1) && report.contains(fault), "{report}{}", output.err);
+    ensure!(report.contains(&format!("at position {} is lost", last["position"])), "{report}");
+
+    let _running = peer.start()?;
+    for words in [fault.to_owned(), format!("it has lost {lost} (positions ")] {
+        wait::until(&words, SOON, || peer.log().contains(&words).then_some(()))
+            .with_context(|| peer.log())?;
+    }
+    for (id, text) in &submitted {
+        wait::until(&format!("'{text}' is back"), 3 * SOON, || {
+            (peer.cli(&["get", id.trim()]).ok()?.out == text.as_bytes()).then_some(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_last_segment_that_is_missing_after_a_kill_is_reported_and_fetched_again() -> anyhow::Result<()> {
+    let remove: Damage = |state| Ok(std::fs::remove_file(last_segment(state)?)?);
+    check_damage_after_kill(remove, "segment 1 is missing", "at least 20 transactions")
+}
+
+#[test]
+fn a_last_segment_that_is_cut_after_a_kill_is_reported_and_fetched_again() -> anyhow::Result<()> {
+    check_damage_after_kill(|state| cut_at(state, "order 010"), "segment 1 has ", "10 transactions")
+}
+
+#[test]
+fn a_changed_bit_in_the_last_transaction_after_a_kill_is_reported_and_fetched_again() -> anyhow::Result<()> {
+    check_damage_after_kill(
+        |state| flip_bit(state, "order 019"),
+        "are not as they were written",
+        "1 transaction",
+    )
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use rustix::process::Signal;
 use sorcha_e2e::network::{Network, kill, manifest};
-use sorcha_e2e::{programs, wait};
+use sorcha_e2e::{programs, store_files, wait};
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -99,7 +99,8 @@ fn a_peer_with_a_damaged_store_repairs_it_and_fetches_lost_transactions() -> any
     network.restart(|peers| {
         // Truncate one store and overwrite the middle of another.
         for (peer, cut) in peers.iter().zip([true, false]) {
-            let file = std::fs::File::options().write(true).open(peer.directory.join("state/store.redb"))?;
+            let segment = store_files::last_segment(&peer.directory.join("state"))?;
+            let file = std::fs::File::options().write(true).open(segment)?;
             let half = file.metadata()?.len() / 2;
             if cut {
                 file.set_len(half)?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{plain, programs, wait};
+use sorcha_e2e::{load, plain, programs, wait};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -183,5 +183,44 @@ fn after_an_outage_thousands_of_transactions_come_in_the_order_of_their_origins(
         more.join().expect("no client panics")
     })?;
     ensure!(reader.disorder.is_empty(), "{}: {:?}", reader.disorder.len(), reader.disorder.first());
+    Ok(())
+}
+
+#[test]
+fn a_subscriber_of_one_register_among_thousands_of_others_gets_its_own_and_an_exact_lag() -> anyhow::Result<()>
+{
+    /// More than one read of the log returns, and more than the peer keeps in memory.
+    const OTHERS: usize = 6_100;
+    let peer = Solo::prepare("filtered")?;
+    let running = peer.start()?;
+    let mut own = Vec::new();
+    for register in ["before", "between"] {
+        load::submit_many(&peer.api(), register, OTHERS, 16)?;
+        for _ in 0..3 {
+            let receipt =
+                peer.cli(&["submit", "--text", "own", "--register", "orders", "-o", "json"])?.ok()?;
+            own.push(receipt.json()?["id"].clone());
+        }
+    }
+    load::submit_many(&peer.api(), "after", 100, 16)?;
+    let tail = |args: &[&str]| -> anyhow::Result<Vec<Value>> {
+        let output = peer.cli(&[&["tail", "--register", "orders", "-o", "json"], args].concat())?.ok()?;
+        ensure!(!output.err.contains("numbers"), "no number of the origin is missing: {}", output.err);
+        output.text().lines().map(|line| Ok(serde_json::from_str::<Value>(line)?["id"].clone())).collect()
+    };
+    let behind = || -> anyhow::Result<Value> {
+        Ok(peer.cli(&["cursors", "list", "-o", "json"])?.ok()?.json()?["cursors"][0]["behind"].clone())
+    };
+    assert_eq!(tail(&["--from", "earliest", "--no-follow"])?, own);
+    assert_eq!(tail(&["--cursor", "billing", "--count", "1"])?, own[..1]);
+    assert_eq!(behind()?, 5);
+
+    running.stop()?;
+    let _running = peer.start()?;
+    assert_eq!(behind()?, 5);
+    assert_eq!(tail(&["--cursor", "billing", "--count", "3"])?, own[1..4]);
+    assert_eq!(behind()?, 2);
+    assert_eq!(tail(&["--cursor", "billing", "--no-follow"])?, own[4..]);
+    assert_eq!(behind()?, 0);
     Ok(())
 }

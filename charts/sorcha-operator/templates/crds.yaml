@@ -220,7 +220,7 @@ spec:
                         >= 0 && quantity(string(self)).compareTo(quantity('256Mi')) <= 0
                   cacheBytesMax:
                     default: 32Mi
-                    description: Memory for the page cache of the store. 1Mi to 64Gi in bytes; default 32Mi.
+                    description: Memory for caching the indices of the store. 1Mi to 64Gi in bytes; default 32Mi.
                     maxLength: 24
                     minimum: 0.0
                     pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$

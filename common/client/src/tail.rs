@@ -209,7 +209,7 @@ async fn show_next(
             tail.acknowledge(position).await?;
         }
         Event::Gap(gap) => {
-            let text = "are gone: retention has passed them, or the peer has another store since";
+            let text = "are gone: retention has passed them, the disk has lost them, or the peer has another store since";
             writeln!(console.err, "{}: positions {} to {} {text}", console.program, gap.from, gap.to)?;
         }
         Event::OriginGap(gap) => {

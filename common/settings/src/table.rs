@@ -163,7 +163,12 @@ pub const SETTINGS: &[SettingDefinition] = &[
         NONE,
         "Directory that an operator fills: `enrolment` names the server that issues this peer's certificate, `token` identifies the peer there, `ca.crt` and `retired.crt` are the roots to trust. The peer then creates its own key, and writes and renews the files in `tls.directory`. `none`: the peer does so only where `sorcha-peer enrol` has left a file `enrolment` in `tls.directory`.",
     ),
-    of_file("state.directory", ValueKind::Path, "/var/lib/sorcha", "Directory of the store."),
+    of_file(
+        "state.directory",
+        ValueKind::Path,
+        "/var/lib/sorcha",
+        "Directory of the peer's state, with the store in its folder `store`.",
+    ),
     of_file(
         "state.durable",
         ValueKind::Boolean,
@@ -176,7 +181,7 @@ pub const SETTINGS: &[SettingDefinition] = &[
             "state.cacheBytesMax",
             bytes("1Mi", "64Gi"),
             "32Mi",
-            "Memory for the page cache of the store.",
+            "Memory for caching the indices of the store.",
         )
     },
     shared(

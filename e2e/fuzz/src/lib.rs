@@ -61,6 +61,7 @@ pub const TARGETS: &[Target] = &[
     of("stun", sorcha_peer_net::nat::stun::fuzzing::stun, 100),
     of("routers", sorcha_peer_net::nat::mapping::fuzzing::routers, 100),
     // Each input gets its own database, with a cache.
+    of("segment", disk::segment, 4000),
     of("journal", disk::journal, 4000),
     of("rows", disk::rows, 4000),
     of("api", api::api, 4000),

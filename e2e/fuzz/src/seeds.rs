@@ -23,6 +23,7 @@ pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
         "manifest" => manifests(),
         "core" => sessions(),
         "signatures" => signatures(),
+        "segment" => segments(),
         "journal" => journals(),
         "rows" => rows(),
         "api" => requests(),
@@ -159,7 +160,7 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     written
 }
 
-/// A group for each kind of operation (`peer/store/src/journal.rs`), all in one journal and each in its own.
+/// A group for each kind of operation (`peer/store/src/import/old/journal_record.rs`), all in one journal and each in its own.
 fn journals() -> Vec<Vec<u8>> {
     let header = bytes(&TRANSACTION["header"]);
     let persist =
@@ -174,6 +175,19 @@ fn journals() -> Vec<Vec<u8>> {
         groups.iter().fold(begin, |script, group| script.raw(&[0]).part(group)).done()
     };
     groups.iter().map(|group| journal(std::slice::from_ref(group))).chain([journal(&groups)]).collect()
+}
+
+/// A certificate and a transaction that names it, alone and with each of some changes (`peer/store/src/log/change.rs`).
+fn segments() -> Vec<Vec<u8>> {
+    let (header, body) = (bytes(&TRANSACTION["header"]), bytes(&TRANSACTION["body"]));
+    let position = [&[1 << 3 | 1][..], &1_u64.to_le_bytes()].concat();
+    let transaction = [position, field(3, &header), field(4, b"s"), field(7, &body)].concat();
+    let cursor = [field(1, b"cursor"), vec![2 << 3, 9], field(3, &[11, 12])].concat();
+    let changes =
+        [field(1, &[1 << 3, 5]), field(2, &[1 << 3, 5, 3 << 3, 9]), field(6, &cursor), field(7, b"cursor")];
+    let begin =
+        |frames: u8| Writer::default().raw(&[frames, 3]).part(b"\0\0\0\0c").raw(&[1]).part(&transaction);
+    changes.iter().map(|change| begin(3).raw(&[6]).part(change).done()).chain([begin(2).done()]).collect()
 }
 
 fn rows() -> Vec<Vec<u8>> {

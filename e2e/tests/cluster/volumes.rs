@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use sorcha_e2e::cluster::{ClusterNetwork, check, kill_peer};
 use sorcha_e2e::figure;
-use sorcha_e2e::wait;
+use sorcha_e2e::{store_files, wait};
 
 use crate::{cluster_or_skip, node_or_skip};
 
@@ -75,7 +75,7 @@ fn a_peer_whose_store_is_cut_in_half_repairs_it_without_help() -> anyhow::Result
     let ids = ids.collect::<anyhow::Result<Vec<_>>>()?;
     network.await_held(&peers, &ids)?;
 
-    let store = directory(&network, &peers[2])?.join("store.redb");
+    let store = store_files::last_segment(&directory(&network, &peers[2])?)?;
     let file = std::fs::File::options().write(true).open(&store)?;
     let began = Instant::now();
     kill_peer(&peers[2])?;

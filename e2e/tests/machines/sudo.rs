@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{programs, skip};
+use sorcha_e2e::{programs, skip, store_files};
 
 /// The user `nobody`.
 const SERVICE: u32 = 65_534;
@@ -50,9 +50,8 @@ fn files_that_root_writes_for_a_peer_belong_to_the_peers_user() -> anyhow::Resul
         store(command, &peer)?;
         expect_owned(&peer.state(), command)?;
     }
-    for file in ["store.redb", "store.journal", "store.lock"] {
-        chown(peer.state().join(file), Some(0), Some(0))?;
-    }
+    let files = ["store", "store.redb", "store.lock"].map(|name| peer.state().join(name));
+    programs::run(Command::new("chown").args(["-R", "0:0"]).args(files))?.ok()?;
     store("repair", &peer)?;
     expect_owned(&peer.state(), "a repair of root's files")?;
 
@@ -80,10 +79,11 @@ fn the_peers_user_gets_neither_the_key_of_a_ca_nor_the_target_of_a_link() -> any
     let peer = peer_of_service()?;
     peer.create_ca("state/ca")?;
     ensure!(peer.state().join("ca/ca.key").metadata()?.uid() == 0);
-    let (journal, target) = (peer.state().join("store.journal"), peer.path().join("journal on another disk"));
-    std::fs::rename(&journal, &target)?;
+    let (segment, target) =
+        (store_files::last_segment(&peer.state())?, peer.path().join("segment on another disk"));
+    std::fs::rename(&segment, &target)?;
     chown(&target, Some(0), Some(0))?;
-    symlink(&target, &journal)?;
+    symlink(&target, &segment)?;
     store("repair", &peer)?;
     ensure!(target.metadata()?.uid() == 0);
     Ok(())
@@ -100,7 +100,8 @@ fn a_check_under_sudo_names_the_files_that_the_peers_user_cannot_open() -> anyho
             .ok()
     };
     ensure!(check()?.err.is_empty(), "{}", check()?.err);
-    let files = ["peer.yaml", "tls/tls.key", "state/store.redb"].map(|name| peer.path().join(name));
+    let files = ["peer.yaml", "tls/tls.key", "state/store.redb", "state/store/tail"]
+        .map(|name| peer.path().join(name));
     for file in &files {
         chown(file, Some(0), Some(0))?;
         std::fs::set_permissions(file, std::fs::Permissions::from_mode(0o600))?;

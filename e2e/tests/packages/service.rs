@@ -31,7 +31,7 @@ fn the_service_runs_with_any_umask_and_state_directory() -> anyhow::Result<()> {
     ] {
         machine.shell(&format!(
             "rm -r /etc/sorcha; umask {umask}; sorcha-peer init acme --name office --state '{state}'
-             sorcha-peer submit --text hello; sorcha-peer invite berlin; test -s '{state}/store.redb'
+             sorcha-peer submit --text hello; sorcha-peer invite berlin; test -s '{state}/store/tail'
              systemctl stop sorcha-peer; sorcha-peer store repair '{state}'; systemctl start sorcha-peer"
         ))?;
         machine.await_status("transactions", 1)?;
@@ -47,7 +47,7 @@ fn the_service_runs_with_any_umask_and_state_directory() -> anyhow::Result<()> {
     }
     let output = machine.shell("SORCHA_SITE=berlin sorcha-peer init acme --name office --state /srv/last")?;
     ensure!(output.contains("does not get SORCHA_SITE: set site"), "{output}");
-    let output = machine.shell("dpkg --purge sorcha-peer; test -s /srv/last/store.redb")?;
+    let output = machine.shell("dpkg --purge sorcha-peer; test -s /srv/last/store/tail")?;
     ensure!(output.contains("/srv/last"), "{output}");
     machine.shell("test ! -e /etc/systemd/system/sorcha-peer.service.d").map(drop)
 }

@@ -6,6 +6,7 @@
 mod difference;
 mod doubtful;
 mod grpc;
+mod import;
 mod interfaces;
 mod metrics;
 mod programs;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 use sorcha_e2e::network::Network;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::programs::run;
+use sorcha_e2e::programs::{directory, run};
 use sorcha_e2e::{all_released_programs, wait};
 
 const SOON: Duration = Duration::from_secs(30);
@@ -60,28 +60,34 @@ fn a_released_store_opens_with_everything_that_was_in_it() -> anyhow::Result<()>
 }
 
 #[test]
-fn going_back_takes_an_empty_disk_only_where_the_store_format_has_changed() -> anyhow::Result<()> {
-    let [first, second] =
-        all_released_programs!("going_back_takes_an_empty_disk_only_where_the_store_format_has_changed");
-    let stays = Solo::prepare("stays")?;
-    let peer = stays.beside("returns")?;
-    peer.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", stays.peer_address()))?;
-    let (holder, running) = (stays.start()?, peer.start()?);
-    let id = peer.cli(&["submit", "--text", "kept", "--ack", "1", "--wait", "60s"])?.ok()?.text();
-    let has_it = |peer: &Solo| peer.cli(&["get", id.trim()]).is_ok_and(|output| output.out == b"kept");
-    running.stop()?;
-    holder.stop()?;
+fn going_back_takes_an_empty_disk_or_a_backup() -> anyhow::Result<()> {
+    for released in all_released_programs!("going_back_takes_an_empty_disk_or_a_backup") {
+        let stays = Solo::prepare("stays")?;
+        let peer = stays.beside("returns")?.by(&released.peer);
+        peer.configure(&format!("bootstrap: {{addresses: ['{}']}}\n", stays.peer_address()))?;
+        peer.start()?.stop()?;
+        let backup = peer.path().join("backup");
+        run(Command::new("cp").arg("-a").arg(peer.state()).arg(&backup))?.ok()?;
 
-    let peer = peer.by(&first.peer);
-    let (code, log) = peer.refused()?;
-    assert!(code != Some(0) && log.contains("run the newer sorcha-peer"), "{log}");
-    let peer = peer.by(&second.peer);
-    let running = peer.start()?;
-    assert!(has_it(&peer), "the refusal has left the store whole, and the second release opens it");
-    running.stop()?;
+        let peer = peer.by(&directory().join("sorcha-peer"));
+        let (_holder, running) = (stays.start()?, peer.start()?);
+        let id = peer.cli(&["submit", "--text", "kept", "--ack", "1", "--wait", "60s"])?.ok()?.text();
+        running.stop()?;
 
-    std::fs::remove_dir_all(peer.state())?;
-    let peer = peer.by(&first.peer);
-    let _running = (stays.start()?, peer.start()?);
-    wait::until("the empty disk is filled", SOON, || has_it(&peer).then_some(()))
+        let peer = peer.by(&released.peer);
+        let (code, log) = peer.refused()?;
+        assert!(code != Some(0) && log.contains("run the newer sorcha-peer"), "{log}");
+        for restores_backup in [true, false] {
+            std::fs::remove_dir_all(peer.state())?;
+            if restores_backup {
+                std::fs::rename(&backup, peer.state())?;
+            }
+            let running = peer.start()?;
+            wait::until("the release has fetched what its disk lacked", SOON, || {
+                (peer.cli(&["get", id.trim()]).ok()?.out == b"kept").then_some(())
+            })?;
+            running.stop()?;
+        }
+    }
+    Ok(())
 }

@@ -85,8 +85,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
     let disk_space = tokio::task::spawn_blocking(move || store.disk_space());
     let disk_space =
         tokio::time::timeout(DISK_SPACE_TIMEOUT, disk_space).await.ok().and_then(Result::ok).flatten();
-    let lag = admin.node.cursor_lag();
-    let cursors = read_store(admin.node.store(), move |store| lag.count(store, None)).await;
+    let cursors = read_store(admin.node.store(), |store| store.cursor_lags(None)).await;
     // Other metrics report a failed store.
     let mut cursors = cursors.unwrap_or_default();
     // The names and lags of cursors would tell one application about the others.

@@ -475,22 +475,35 @@ impl Fingerprint {
 
     /// Takes one id away.
     pub fn remove(&mut self, id: &TxId) {
-        self.count = self.count.wrapping_sub(1);
-        let mut negative = id.as_bytes().map(|byte| !byte);
-        let mut one = [0; 32];
-        one[0] = 1;
-        add_256(&mut negative, &one);
-        add_256(&mut self.sum, &negative);
+        self.subtract(&Self { count: 1, sum: *id.as_bytes() });
+    }
+
+    /// Takes all of a subset away.
+    pub fn subtract(&mut self, subset: &Self) {
+        self.count = self.count.wrapping_sub(subset.count);
+        let ((low, high), (other_low, other_high)) = (halves(&self.sum), halves(&subset.sum));
+        let (low, borrow) = low.overflowing_sub(other_low);
+        self.sum = from_halves(low, high.wrapping_sub(other_high).wrapping_sub(borrow.into()));
     }
 }
 
 fn add_256(sum: &mut [u8; 32], term: &[u8; 32]) {
-    let mut carry = 0_u16;
-    for (digit, add) in sum.iter_mut().zip(term) {
-        let total = u16::from(*digit) + u16::from(*add) + carry;
-        *digit = total as u8;
-        carry = total >> 8;
-    }
+    let ((low, high), (term_low, term_high)) = (halves(sum), halves(term));
+    let (low, carry) = low.overflowing_add(term_low);
+    *sum = from_halves(low, high.wrapping_add(term_high).wrapping_add(carry.into()));
+}
+
+/// The low and the high half of a little-endian number.
+fn halves(number: &[u8; 32]) -> (u128, u128) {
+    let halves = number.as_chunks().0;
+    (u128::from_le_bytes(halves[0]), u128::from_le_bytes(halves[1]))
+}
+
+fn from_halves(low: u128, high: u128) -> [u8; 32] {
+    let mut number = [0; 32];
+    number[..16].copy_from_slice(&low.to_le_bytes());
+    number[16..].copy_from_slice(&high.to_le_bytes());
+    number
 }
 
 /// The short form of an id in an announcement with this salt.

@@ -9,6 +9,7 @@ use sorcha_config::problem::{Origin, Problem};
 use sorcha_config::proxy::Proxy;
 use sorcha_config::{FILE_BYTES_MAX, LoadedConfig, Mode, Surroundings};
 use sorcha_peer_api::dashboard::settings::{absolute_path, is_path};
+use sorcha_peer_store::has_store;
 use sorcha_pki::SpiffeId;
 use sorcha_text::decode_text;
 use sorcha_text::file::read_input;
@@ -22,8 +23,6 @@ const OPTION_VARIABLES: [&str; 3] = ["SORCHA_API", "SORCHA_ENDPOINTS", "SORCHA_T
 
 /// Overrides `state.directory`.
 const STATE_DIRECTORY: &str = "SORCHA_STATE_DIRECTORY";
-/// Exists in the state directory of a peer that has run.
-const STORE_FILE: &str = "store.redb";
 
 /// Reads a file; the environment takes precedence over it, and `name` over both. Reports all problems at once, one per
 /// line.
@@ -137,11 +136,11 @@ fn is_read(variable: &str) -> bool {
 fn find_store(loaded: &mut LoadedConfig, raw: &Path) {
     let wanted = absolute_path(&loaded.config.state_directory);
     let old = absolute_path(raw);
-    if old == wanted || !old.join(STORE_FILE).exists() {
+    if old == wanted || !has_store(&old) {
         return;
     }
     let (old_shown, shown) = (old.display(), wanted.display());
-    let message = if wanted.join(STORE_FILE).exists() {
+    let message = if has_store(&wanted) {
         format!(
             "the store in {shown} is used, and an older one in '{old_shown}' is ignored: earlier versions took quotes, comments and line ends for a part of the name"
         )

@@ -195,12 +195,20 @@ enum ConfigCommand {
 
 #[derive(Debug, Subcommand)]
 enum StoreCommand {
-    /// Verify every row of the store; changes nothing
+    /// Verify every record of the store; changes nothing
     Check(StoreArgs),
     /// Print how much the store holds, since when, and its size; changes nothing
     Stats(StoreArgs),
-    /// Rebuild the store from its valid rows, list what is lost, and free unused space; a damaged file is kept under another name
+    /// Keep every intact record, list what is lost, rebuild the indices, and free unused space; exits with 1 if transactions are lost
     Repair(StoreArgs),
+    /// Import a store of sorcha-peer 0.1.0, as the first start does
+    Import {
+        #[command(flatten)]
+        store: StoreArgs,
+        /// Move the old files to this folder on another disk first, where the state directory's disk cannot hold both stores
+        #[arg(long, value_name = "FOLDER")]
+        via: Option<PathBuf>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -290,6 +298,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Store(StoreCommand::Check(args)) => store::check_store(&args.directory, format, console),
         Command::Store(StoreCommand::Stats(args)) => store::show_stats(&args.directory, format, console),
         Command::Store(StoreCommand::Repair(args)) => store::repair_store(&args.directory, format, console),
+        Command::Store(StoreCommand::Import { store, via }) => store::import_store(&store.directory, via.as_deref(), format, console),
         Command::Cert(command) => block_on(cert::cert(&command, &options, console)),
         Command::Enrol(args) => block_on(enrol::enrol(&args, console)),
         Command::Reference => console.print(&sorcha_cli::reference::markdown("sorcha-peer", &Cli::command())),

@@ -78,8 +78,10 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
 
 /// The files that the store opens for writing; damaged copies have longer names.
 fn store_files(state: &Path) -> impl Iterator<Item = PathBuf> {
-    let paths = std::fs::read_dir(state).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(|path| path.file_stem().is_some_and(|stem| stem == "store"))
+    let list =
+        |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = list(state).filter(|path| path.file_stem().is_some_and(|stem| stem == "store"));
+    files.chain(list(&state.join("store")).filter(|path| path.is_file()))
 }
 
 impl Checker {

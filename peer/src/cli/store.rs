@@ -1,10 +1,13 @@
-//! The commands `store check`, `store stats` and `store repair`, for the state directory of a stopped peer. `sorcha_peer_store` does the work;
+//! The commands `store check`, `stats`, `repair` and `import`, for the state directory of a stopped peer. `sorcha_peer_store` does the work;
 //! this module prints its reports.
 
 use std::path::Path;
 
-use sorcha_cli::{Console, Failure, Format, escape, text};
-use sorcha_peer_store::{CheckReport, OpenError, RepairReport, StatsReport, check, read_stats, repair};
+use sorcha_cli::{Console, Failure, Format, escape, progress, text};
+use sorcha_peer_store::{
+    CheckReport, ImportProgress, OpenError, RepairReport, StatsReport, check, has_store, import, read_stats,
+    repair,
+};
 
 pub(super) fn check_store(
     directory: &Path,
@@ -84,10 +87,46 @@ pub(super) fn repair_store(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let report = access(directory, repair)?;
-    if format != Format::Table {
-        return console.value(format, &report);
+    print_repair(&access(directory, repair)?, format, console)
+}
+
+pub(super) fn import_store(
+    directory: &Path,
+    via: Option<&Path>,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let line = progress::spinner("reading the store");
+    let mut show = |progress| {
+        line.set_message(match progress {
+            ImportProgress::Copied(copied, Some(total)) => format!("{copied} of {total} transactions copied"),
+            ImportProgress::Copied(copied, None) => format!("{copied} transactions copied"),
+            ImportProgress::Verifying => "verifying the new store".to_owned(),
+        });
+    };
+    let report = access(directory, |directory| import(directory, via, &mut show));
+    line.finish_and_clear();
+    print_repair(&report?, format, console)
+}
+
+/// Fails after a loss, although the store can be used.
+fn print_repair(report: &RepairReport, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
+    if format == Format::Table {
+        repair_table(report, console)?;
+    } else {
+        console.value(format, report)?;
     }
+    if !report.has_loss() {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "{} has lost {}: start the peer, which fetches from other peers what they hold",
+        report.file.display(),
+        report.lost_text()
+    )))
+}
+
+fn repair_table(report: &RepairReport, console: &mut Console<'_>) -> Result<(), Failure> {
     for lost in &report.lost {
         let id = lost.id.as_deref().unwrap_or("unknown id");
         writeln!(console.out, "position {}: {id}: {}", lost.position, escape::text(&lost.message))?;
@@ -98,20 +137,15 @@ pub(super) fn repair_store(
     for note in &report.notes {
         writeln!(console.out, "{}", escape::text(note))?;
     }
-    let RepairReport { transactions, bytes_before, bytes, .. } = report;
+    let RepairReport { transactions, bytes_before, bytes, .. } = *report;
     let file = report.file.display();
     let (before, now) = (text::bytes(bytes_before), text::bytes(bytes));
-    let lost = report.lost_text();
     writeln!(
         console.out,
         "{file} holds {transactions} valid transactions; its size was {before} and is {now}"
     )?;
     if let Some(aside) = &report.set_aside {
-        writeln!(
-            console.out,
-            "{lost} were lost: the peer fetches them again from other peers; the damaged file is kept as {}",
-            aside.display()
-        )?;
+        writeln!(console.out, "the damaged file is kept as {}", aside.display())?;
     }
     if let Some(aside) = &report.journal_set_aside {
         writeln!(console.out, "the damaged journal is kept as {}", aside.display())?;
@@ -119,7 +153,7 @@ pub(super) fn repair_store(
     Ok(())
 }
 
-/// The database panics on some kinds of damage. The store reports that, so the message of the panic is suppressed.
+/// The libraries of the store panic on some kinds of damage. The store reports that, so the message of the panic is suppressed.
 fn access<T>(directory: &Path, work: impl FnOnce(&Path) -> Result<T, OpenError>) -> Result<T, Failure> {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(|_| {}));
@@ -128,7 +162,7 @@ fn access<T>(directory: &Path, work: impl FnOnce(&Path) -> Result<T, OpenError>)
     result.map_err(|error| {
         let inner = directory.join("state");
         match error {
-            OpenError::Missing(_) if inner.join("store.redb").is_file() => {
+            OpenError::Missing(_) if has_store(&inner) => {
                 Failure::Usage(format!("{error}; there is one in {}", inner.display()))
             }
             OpenError::Missing(_) => Failure::usage(error),

@@ -401,12 +401,11 @@ async fn a_store_is_checked_while_no_peer_uses_it() {
     offline(&["store", "check", &state, "-o", "json"], 0, "\"transactions\": 1").await;
     offline(&["store", "check", "/nowhere"], 2, "there is no store in /nowhere").await;
     let folder = tempfile::tempdir().expect("a temporary directory");
-    std::fs::create_dir(folder.path().join("state")).expect("a temporary directory");
-    std::fs::write(folder.path().join("state/store.redb"), "x").expect("a temporary directory");
+    std::fs::create_dir_all(folder.path().join("state/store")).expect("a temporary directory");
     let hint = format!("there is one in {}/state", folder.path().display());
     offline(&["store", "check", &folder.path().display().to_string()], 2, &hint).await;
-    std::fs::write(peer.state().join("store.redb"), vec![0xa5; 65_536]).expect("a temporary directory");
-    offline(&["store", "check", &state], 1, "store.redb").await;
+    std::fs::write(peer.state().join("store/tail"), vec![0xa5; 65_536]).expect("a temporary directory");
+    offline(&["store", "check", &state], 1, "store has 1 fault").await;
 }
 
 #[tokio::test]

@@ -22,8 +22,9 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use self::queue::LineQueue;
 use self::targets::public_target;
 
-/// Silences the warnings of `h2`, which other peers can cause at any rate. The end of their links is logged anyway.
-const DEFAULT_FILTER: &str = "h2=error";
+/// Silences the warnings of `h2`, which other peers can cause at any rate: the end of their links is logged anyway. `lsm_tree` would
+/// report each table that it writes.
+const DEFAULT_FILTER: &str = "h2=error,lsm_tree=warn";
 /// How long the process waits for the last lines before it ends.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -135,6 +136,7 @@ mod tests {
             tracing::debug!(target: "sorcha_peer_node::driver::effects", "read");
             tracing::info!(target: "sorcha_peer_node::telemetry::event_log", "linked");
             tracing::warn!(target: "h2::proto", "reset");
+            tracing::info!(target: "lsm_tree::tree::ingest", "ingested");
         });
         let mut text = String::new();
         file.rewind().and_then(|()| file.read_to_string(&mut text)).expect("text");

@@ -1,8 +1,9 @@
-//! Errors of the store: why it does not open, and what a read or a write of the database can end in.
+//! Errors of the store: why it does not open, and what a read or a write can end in.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
 use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::types::TxId;
 
@@ -17,25 +18,17 @@ pub enum OpenError {
         /// What it is instead.
         detail: String,
     },
-    /// The database is damaged.
-    #[error("the store {} is damaged ({detail}): a peer repairs it when it starts, and `sorcha-peer store repair` does so without starting one", file.display())]
-    Damaged {
-        /// The database.
-        file: PathBuf,
-        /// The damage that was found first.
-        detail: String,
-    },
     /// There is no store where one was expected.
     #[error("there is no store in {}: name the state directory of a peer that has run", .0.display())]
     Missing(PathBuf),
-    /// The state directory or the database cannot be used, for this reason.
+    /// The state directory or the store cannot be used, for this reason.
     #[error("{0}")]
     Unusable(String),
 }
 
 impl OpenError {
     /// The state directory cannot be read or written.
-    pub(super) fn of_directory(directory: &Path, error: &io::Error) -> Self {
+    pub(crate) fn of_directory(directory: &Path, error: &io::Error) -> Self {
         let directory = directory.display();
         Self::Unusable(match error.kind() {
             io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => format!(
@@ -51,31 +44,45 @@ impl OpenError {
     }
 
     /// Another process uses the state directory.
-    pub(super) fn in_use(directory: &Path, holder: &str) -> Self {
+    pub(crate) fn in_use(directory: &Path, holder: &str) -> Self {
         Self::Unusable(format!(
             "the state directory {} is in use by {holder}: stop that peer first, or give this one a directory of its own",
             directory.display()
         ))
     }
 
+    /// The disk answers with errors for a whole file. That may pass, so the file is not given up.
+    pub(crate) fn unreadable(file: &Path, error: &io::Error) -> Self {
+        Self::Unusable(format!(
+            "{} cannot be used ({error}): check the disk and try again; if the file is beyond rescue, move it away, and the peer fetches its transactions from other peers",
+            file.display()
+        ))
+    }
+
     /// Any other failure of the system.
-    pub(super) fn failed(file: &Path, detail: &dyn std::fmt::Display) -> Self {
+    pub(crate) fn failed(file: &Path, detail: &dyn std::fmt::Display) -> Self {
         Self::Unusable(format!("the store {} could not be opened: {detail}", file.display()))
     }
 }
 
-/// The error of a read or a write of the database.
+/// The files in which a read has met damage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Suspect {
+    /// The segment with this number, or its index table.
+    Segment(u64),
+    /// The index of ids and idempotency keys.
+    Lookup,
+}
+
+/// The error of a read or a write.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum DbError {
-    /// The database or the file system below it.
-    #[error("{0}")]
-    Database(Box<redb::Error>),
-    /// Data that contradicts the format.
-    #[error("{0}")]
-    Damaged(String),
-    /// One transaction is not as it was written.
-    #[error("{}", .0.detail)]
-    DamagedTransaction(Box<DamagedTransaction>),
+pub(crate) enum StoreError {
+    /// A call to the file system has failed.
+    #[error("{}: {error}", path.display())]
+    Io { path: PathBuf, error: io::Error },
+    /// A file is not as it was written.
+    #[error("{detail}")]
+    Damaged { suspect: Suspect, detail: String },
     /// A damaged transaction was removed and is being fetched again: the reader should wait for it.
     #[error("a damaged transaction has not been fetched again yet")]
     Refetching,
@@ -84,124 +91,79 @@ pub(super) enum DbError {
         "transaction {0} was damaged on the disk of this peer, which has asked other peers for it: try again in a moment"
     )]
     Missing(TxId),
-    /// The store is closed, or the database is about to be reopened.
-    #[error("the database is closed")]
+    /// The writer has refused an operation of another thread of the store.
+    #[error("{0}")]
+    Refused(StoreFault),
+    #[error("the store is closed: the peer is shutting down")]
     Closed,
 }
 
-/// A transaction that is not as it was written.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct DamagedTransaction {
-    pub(super) position: u64,
-    /// Its id, where that is known.
-    pub(super) id: Option<TxId>,
-    /// The damage, as a sentence.
-    pub(super) detail: String,
-}
-
-impl<E: Into<redb::Error>> From<E> for DbError {
-    fn from(error: E) -> Self {
-        match error.into() {
-            redb::Error::Corrupted(detail) => Self::Damaged(detail),
-            error => Self::Database(Box::new(error)),
-        }
-    }
-}
-
 /// Whether the disk or the quota is full, or the file may not grow.
-pub(super) fn is_disk_full(error: &io::Error) -> bool {
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge)
 }
 
-impl DbError {
-    /// Damage to the transaction at this position.
-    pub(super) fn damaged_at(position: u64, detail: String) -> Self {
-        Self::DamagedTransaction(Box::new(DamagedTransaction { position, id: None, detail }))
+/// Whether the disk cannot read a sector, or the file system finds its checksum wrong.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
+}
+
+impl StoreError {
+    pub(crate) fn io(path: &Path, error: io::Error) -> Self {
+        Self::Io { path: path.to_owned(), error }
     }
 
-    /// Adds the id of a damaged transaction, where it was not known.
-    pub(super) fn with_id(mut self, id: TxId) -> Self {
-        if let Self::DamagedTransaction(damaged) = &mut self {
-            damaged.id.get_or_insert(id);
-        }
-        self
+    pub(crate) fn damaged(suspect: Suspect, path: &Path, detail: impl std::fmt::Display) -> Self {
+        Self::Damaged { suspect, detail: format!("{} is damaged: {detail}", path.display()) }
     }
 
-    /// Whether the database answers nothing more until it is reopened, as after an error of the disk.
-    pub(super) fn needs_reopen(&self) -> bool {
-        use redb::Error::{Backend, DatabaseClosed, Io, LockPoisoned, PreviousIo};
+    /// Turns the error of a read into damage if the file is missing, too short or unreadable. A lack of rights, memory or file
+    /// descriptors says nothing about the file.
+    pub(crate) fn blame(self, suspect: Suspect) -> Self {
+        use io::ErrorKind::{NotFound, UnexpectedEof};
         match self {
-            Self::Database(error) => {
-                matches!(**error, Io(_) | PreviousIo | DatabaseClosed | LockPoisoned(_) | Backend(_))
+            Self::Io { path, error }
+                if is_unreadable(&error) || matches!(error.kind(), NotFound | UnexpectedEof) =>
+            {
+                Self::damaged(suspect, &path, error)
             }
-            other => matches!(other, Self::Closed),
+            other => other,
         }
-    }
-
-    /// Whether a read is still under way.
-    pub(super) fn is_in_use(&self) -> bool {
-        matches!(self, Self::Database(error) if matches!(**error, redb::Error::TransactionInProgress))
-    }
-
-    /// Whether the disk is full.
-    pub(super) fn is_disk_full(&self) -> bool {
-        matches!(self, Self::Database(error) if matches!(&**error, redb::Error::Io(error) if is_disk_full(error)))
     }
 
     /// The error for the caller of the store.
-    pub(super) fn to_fault(&self, file: &Path) -> StoreFault {
-        let file = file.display();
-        StoreFault::Failed(match self {
-            _ if self.is_disk_full() => {
-                return StoreFault::Full(format!(
-                    "{file}: {self}; accepting again as soon as there is space"
-                ));
+    pub(crate) fn to_fault(&self) -> StoreFault {
+        match self {
+            Self::Io { error, .. } if is_disk_full(error) => {
+                StoreFault::Full(format!("{self}; accepting again as soon as there is space"))
             }
-            Self::Damaged(_) | Self::DamagedTransaction(_) => {
-                format!("{file} is damaged ({self}); restart the peer, which repairs it")
+            Self::Refused(fault) => fault.clone(),
+            Self::Damaged { .. } => {
+                StoreFault::Failed(format!("{self}; the peer is repairing it: try again in a moment"))
             }
-            Self::Refetching | Self::Missing(_) => self.to_string(),
-            Self::Database(_) | Self::Closed => format!("{file}: {self}"),
-        })
+            _ => StoreFault::Failed(self.to_string()),
+        }
     }
 
-    /// The error for the user who starts the peer or runs a command on its store.
-    pub(super) fn to_open_error(&self, file: &Path) -> OpenError {
-        let directory = file.parent().unwrap_or(file);
-        let damaged = |detail| OpenError::Damaged { file: file.to_owned(), detail };
-        let foreign = |detail| OpenError::Foreign { file: file.to_owned(), detail };
-        let error = match self {
-            Self::Database(error) => &**error,
-            Self::Closed => return OpenError::failed(file, self),
-            _ => return damaged(self.to_string()),
-        };
-        match error {
-            redb::Error::DatabaseAlreadyOpen | redb::Error::LockProtocolMismatch => {
-                OpenError::in_use(directory, "another process")
+    /// The error for the user who starts the peer or runs a command on the store of this state directory.
+    pub(crate) fn to_open_error(&self, directory: &Path) -> OpenError {
+        match self {
+            Self::Io { path, error } if is_unreadable(error) => OpenError::unreadable(path, error),
+            Self::Io { error, .. }
+                if error.kind() == io::ErrorKind::PermissionDenied || is_disk_full(error) =>
+            {
+                OpenError::of_directory(directory, &io::Error::new(error.kind(), self.to_string()))
             }
-            redb::Error::UpgradeRequired(version) => {
-                foreign(format!("its file format is version {version}, which only older programs read"))
-            }
-            redb::Error::Io(error) => match error.kind() {
-                io::ErrorKind::InvalidData => foreign(error.to_string()),
-                io::ErrorKind::UnexpectedEof => damaged(format!("it is cut off: {error}")),
-                kind if kind == io::ErrorKind::PermissionDenied || is_disk_full(error) => {
-                    OpenError::of_directory(directory, error)
-                }
-                _ => OpenError::failed(file, error),
-            },
-            _ => OpenError::failed(file, error),
+            _ => OpenError::failed(directory, self),
         }
     }
 }
 
-/// Runs work on the database and turns a panic into an error: redb panics on pages that it never wrote.
-pub(super) fn catch_panic<T>(work: impl FnOnce() -> Result<T, DbError>) -> Result<T, DbError> {
-    std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+/// Runs a call of a library that may panic on a damaged file. The error is the panic's message.
+pub(crate) fn catch_panic<T>(work: impl FnOnce() -> T) -> Result<T, String> {
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(work)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-        let text = text.unwrap_or("no reason given");
-        Err(DbError::Damaged(format!("a page of the database is not as it was written: {text}")))
+        text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no reason given").to_owned()
     })
 }

@@ -1,75 +1,88 @@
-//! Feeds arbitrary bytes to the decoders of the journal and of the database's rows.
+//! Feeds arbitrary bytes to the decoders of the log, and to those of the stores that are imported.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use redb::backends::InMemoryBackend;
-use redb::{Builder, Database, ReadableDatabase as _, StorageBackend as _};
-use sorcha_peer_core::types::{PeerId, TxId, WallTime, bounds::PUSH_BODY_BYTES_MAX};
+use sorcha_peer_core::envelope::certificate_digest;
+use sorcha_peer_core::event::RangeQuery;
+use sorcha_peer_core::message::SyncBound;
+use sorcha_peer_core::types::PeerId;
 
-use super::error::DbError;
-use super::journal::{Journal, encode_frame};
-use super::log_entry::LogEntry;
-use super::schema::{
-    CERTIFICATES, CURSORS, CURSORS_AHEAD, IDS, LOG, META, META_STORE, PEER_RECORDS, SEGMENTS, TREES,
+use crate::directory::{STORE_FOLDER, create_store};
+use crate::folder::Folder;
+use crate::import::old::journal::encode_frame;
+use crate::import::old::schema::{
+    CERTIFICATES, CURSORS, CURSORS_AHEAD, DATABASE_FILE, IDEMPOTENCY_KEYS, JOURNAL_FILE, LOG, META,
+    META_FORMAT, META_STORE, PEER_RECORDS, SEGMENTS,
 };
-use super::transaction_reader::TransactionReader;
-use super::{cursors, open, peer_records};
+use crate::log::frame::{Framing, Kind};
+use crate::log::name::{FileName, SEGMENT};
+use crate::recovery::listing::Listing;
+use crate::{Store, StoreOptions, check};
 
-/// Small, since each input has its own database.
-const CACHE_BYTES: usize = 1024 * 1024;
+const OLD_STORE: u64 = 7;
 
-fn fresh() -> Database {
-    let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(InMemoryBackend::new());
-    let database = database.expect("there is memory");
-    open::prepare_tables(&database, Path::new("memory")).expect("the tables are created");
-    database
+/// In memory where the system has such a folder: each input syncs a few dozen times.
+fn temporary_directory() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a temporary directory")
 }
 
-/// Reads everything in a database, as a peer does at its start and then for other peers.
-fn read(database: &Database) -> Result<(), DbError> {
-    let (recovered, ..) =
-        open::begin_run(database, WallTime::default(), (PeerId::of_uri(""), Duration::ZERO))?;
-    assert!(recovered.incarnation > 0);
-    let snapshot = database.begin_read()?;
-    let reader = TransactionReader::new(&snapshot)?;
-    for (_, state) in cursors::read_all(&snapshot)? {
-        let _shown = (state.ahead_len(), state.has(7));
-    }
-    peer_records::read_all(&snapshot.open_table(PEER_RECORDS)?)?;
-    for stored in reader.after(0, 100)? {
-        reader.body(stored.position, &reader.entry(stored.position)?)?;
-        // Unlike the bodies of a real store, this one may not match its root.
-        let found = reader.body_part(&stored, 0, PUSH_BODY_BYTES_MAX as u64);
-        assert!(found.is_ok_and(|whole| whole.len() <= PUSH_BODY_BYTES_MAX) || stored.body.is_none());
-        let _parts = (reader.body_part(&stored, 1, 7), reader.chunk(&stored, 0), reader.chunk(&stored, 3));
-    }
-    Ok(())
-}
-
-/// Recovers a journal with these numbered groups, followed by `more`. What is applied from it can be read afterwards, and is not applied twice.
-pub fn journal(groups: &[(u64, &[u8])], more: &[u8]) {
-    let database = fresh();
-    let meta = database.begin_read().expect("readable").open_table(META).expect("there");
-    let store = meta.get(META_STORE).expect("readable").expect("a store has a number").value();
-    let mut bytes: Vec<u8> = groups
-        .iter()
-        .flat_map(|(number, payload)| {
-            encode_frame(store, *number, payload.len(), |frame| frame.extend(*payload))
-        })
-        .collect();
-    bytes.extend(more);
-    let recover = || {
-        let file = InMemoryBackend::new();
-        file.set_len(bytes.len() as u64).and_then(|()| file.write(0, &bytes)).expect("there is memory");
-        Journal::recover(&database, Box::new(file)).map(|journal| journal.next_number())
+/// Starts a peer's store and reads all of it. Whatever it has kept must be readable, and a second start must find the same.
+fn open_and_read(directory: &Path) {
+    let options = StoreOptions {
+        directory: directory.to_owned(),
+        own: PeerId::of_uri(""),
+        cache_bytes_max: 1 << 20,
+        idempotency_key_age: Duration::ZERO,
     };
-    let Ok(next) = recover() else { return };
-    read(&database).expect("the applied groups can be read");
-    assert_eq!(recover().expect("it was recovered before"), next);
+    let _may_have_faults = check(directory);
+    let Ok((store, recovered)) = Store::open_counting(&options) else { return };
+    for stored in store.transactions_after(0, 100).expect("what a start has kept can be read") {
+        store.body(&stored.envelope.id()).expect("and so can its body");
+        store.chunk(&stored.envelope.id(), 0).expect("and its chunks");
+    }
+    let query =
+        RangeQuery { lower: SyncBound::MIN, upper: SyncBound::MAX, ids_max: 1, parts: 4, unless: None };
+    store.inspect_ranges(&[query], None).expect("the index can be read");
+    store.cursor_lags(None).expect("the cursors can be read");
+    store.close();
+    let (store, again) = Store::open_counting(&options).expect("it has opened before");
+    store.close();
+    assert_eq!(again.transactions, recovered.transactions);
 }
 
-/// Rows of one transaction, and others.
+/// Opens a store whose only segment has these intact frames, each a kind and a content, followed by `more`.
+pub fn segment(frames: &[(u8, &[u8])], more: &[u8]) {
+    let directory = temporary_directory();
+    let path = directory.path().join(STORE_FOLDER);
+    create_store(&path).expect("there is room");
+    let folder = Arc::new(Folder::new(path, 0, None));
+    let name = FileName::new(Listing::read(&folder, directory.path()).expect("an empty store").store, 1);
+    let mut bytes = Vec::new();
+    for (kind, content) in frames {
+        let (offset, kind) = (bytes.len() as u64, Kind::from_byte(*kind).unwrap_or(Kind::Transaction));
+        Framing { seed: name.seed() }
+            .append(&mut bytes, offset, (kind, true), |frame| frame.extend_from_slice(content));
+    }
+    folder.write_file(&name.with_extension(SEGMENT), &[&bytes, more].concat()).expect("there is room");
+    open_and_read(directory.path());
+}
+
+/// Imports a store whose journal has these numbered groups, followed by `more`.
+pub fn journal(groups: &[(u64, &[u8])], more: &[u8]) {
+    let directory = temporary_directory();
+    write_database(directory.path(), None).expect("there is room");
+    let frames = groups.iter().flat_map(|(number, payload)| encode_frame(OLD_STORE, *number, payload));
+    std::fs::write(
+        directory.path().join(JOURNAL_FILE),
+        frames.chain(more.iter().copied()).collect::<Vec<u8>>(),
+    )
+    .expect("there is room");
+    open_and_read(directory.path());
+}
+
+/// Rows of one transaction in a store of format 6, and others.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Rows<'a> {
     /// An encoded `LogEntry`.
@@ -78,38 +91,35 @@ pub struct Rows<'a> {
     pub certificate: &'a [u8],
     /// The first segment of the body.
     pub segment: &'a [u8],
-    /// Nodes of the chunk tree.
-    pub nodes: &'a [u8],
     /// Runs of a cursor.
     pub ahead: &'a [u8],
     /// An encoded `SignedRecord`.
     pub record: &'a [u8],
 }
 
-/// Reads a database with intact pages and arbitrary rows. Damage must be reported as such.
+/// Imports a database with intact pages and arbitrary rows.
 pub fn rows(rows: &Rows<'_>) {
-    let database = fresh();
-    write(&database, rows).expect("there is memory");
-    if let Err(error) = read(&database) {
-        assert!(matches!(error, DbError::Damaged(_) | DbError::DamagedTransaction(_)), "{error:?}");
-    }
+    let directory = temporary_directory();
+    write_database(directory.path(), Some(rows)).expect("there is room");
+    open_and_read(directory.path());
 }
 
-fn write(database: &Database, rows: &Rows<'_>) -> Result<(), DbError> {
-    let txn = database.begin_write()?;
-    txn.open_table(LOG)?.insert(1, rows.entry)?;
-    if let Ok(entry) = LogEntry::decode_row(rows.entry) {
-        txn.open_table(IDS)?.insert(TxId::of_header(&entry.signed).as_bytes(), 1)?;
+fn write_database(directory: &Path, rows: Option<&Rows<'_>>) -> Result<(), redb::Error> {
+    let database = redb::Database::create(directory.join(DATABASE_FILE))?;
+    let changes = database.begin_write()?;
+    for (name, number) in [(META_FORMAT, 6), (META_STORE, OLD_STORE)] {
+        changes.open_table(META)?.insert(name, number)?;
     }
-    let digest = sorcha_peer_core::envelope::certificate_digest(rows.certificate);
-    txn.open_table(CERTIFICATES)?.insert(digest.as_bytes(), rows.certificate)?;
-    txn.open_table(SEGMENTS)?.insert((1, 0), rows.segment)?;
-    for level in 0..3 {
-        txn.open_table(TREES)?.insert((1, level, 0), rows.nodes)?;
+    drop((changes.open_table(LOG)?, changes.open_table(IDEMPOTENCY_KEYS)?));
+    if let Some(rows) = rows {
+        changes.open_table(LOG)?.insert(1, rows.entry)?;
+        changes
+            .open_table(CERTIFICATES)?
+            .insert(certificate_digest(rows.certificate).as_bytes(), rows.certificate)?;
+        changes.open_table(SEGMENTS)?.insert((1, 0), rows.segment)?;
+        changes.open_table(CURSORS)?.insert("c", 5)?;
+        changes.open_table(CURSORS_AHEAD)?.insert("c", rows.ahead)?;
+        changes.open_table(PEER_RECORDS)?.insert(&[1; 32], rows.record)?;
     }
-    txn.open_table(CURSORS)?.insert("c", 5)?;
-    txn.open_table(CURSORS_AHEAD)?.insert("c", rows.ahead)?;
-    txn.open_table(PEER_RECORDS)?.insert(&[1; 32], rows.record)?;
-    txn.commit()?;
-    Ok(())
+    Ok(changes.commit()?)
 }

@@ -1,78 +1,59 @@
 //! The durable store of a peer: transactions, cursors of subscribers, records of other peers, and the incarnation (start number).
 //!
-//! One writer thread commits operations in groups and answers them once they are synced. Reads run beside it on snapshots. The store trusts
-//! its callers to have verified what they write. The log holds the transactions by position, their order of arrival; its head is the last
-//! assigned position. A cursor is a subscriber's named place in the log. A register is a named series of transactions: open to all peers,
-//! or private to the members that its signed declarations list. A transaction that the declarations do not allow is set aside (hidden).
+//! One append-only log is the only truth. A writer thread appends operations in groups and answers them once they are synced; reads run
+//! beside it. The store trusts its callers to have verified what they write. A position is a transaction's place in the order of arrival,
+//! and the head is the last assigned one. A cursor is a subscriber's named place in the log. A register is a named series of transactions:
+//! open to all peers, or private to the members that its signed declarations list. A transaction that the declarations do not allow is set
+//! aside (hidden).
 //!
-//! This file is the whole interface: [`Store`] for a running peer, and [`check()`], [`read_stats`] and [`repair()`] for a stopped one. Behind it:
+//! This file is the whole interface: [`Store`] for a running peer, and [`check`], [`read_stats`], [`repair`] and [`import()`] for a stopped
+//! one. Behind it, from the bottom up:
 //!
-//! - Writes: `operation` enters `queue`; `writer` takes a `group` and commits it to `journal`, and to `backlog` or database.
-//! - Reads: `by_id` and `recent_log` serve new transactions from memory, `queries` and `transaction_reader` all from the database.
-//! - Tables: `schema` lists them; `transaction_tables` (with `log_entry`, `id_index`, `certificates`, `range_index`), `cursors`, `idempotency_keys`,
-//!   `peer_records` and `positions` read and write them.
-//! - Private registers: `declarations`; `private_index` and `register_order` find their transactions; `validity` moves those that are not
-//!   valid to `set_aside`.
-//! - Opening: `startup`, `files`, `open`; offline commands: `check`, `stats`, `repair`.
+//! | module | job |
+//! |---|---|
+//! | `log` | the segment files and their records |
+//! | `state` | what the log says beside transactions (cursors, outbox, registers), and its snapshots |
+//! | `index` | finds transactions by position, time, register and id; computed from the log |
+//! | `recovery` | reads all three at a start, and finds what damage has cost |
+//! | `write`, `read` | the writer thread; the reads of a running store |
+//! | `maintenance` | the thread that writes indices and snapshots, frees space, and repairs |
+//! | `import` | stores of formats 3 to 6 |
 
-mod backlog;
-mod by_id;
-mod certificates;
-mod check;
-mod checksum;
-mod cursor_lag;
-mod cursors;
+mod commands;
+mod contents;
 mod damage;
-mod database_slot;
-mod declarations;
+mod directory;
 mod error;
-#[cfg(test)]
-mod faulty_disk;
-mod files;
+mod filter;
+mod folder;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod group;
-mod id_index;
-mod idempotency_keys;
-mod journal;
-mod journal_record;
-mod labels;
-mod log_entry;
-mod log_items;
-mod log_state;
+mod import;
+mod index;
+mod limits;
+mod log;
+mod maintenance;
 mod open;
 mod operation;
-mod outbox;
-mod overlay;
-mod peer_records;
-mod positions;
-mod private_index;
 mod private_names;
-mod queries;
 mod queue;
-mod range_index;
+mod read;
 mod recent_log;
-mod register_order;
-mod repair;
+mod recovery;
 mod report;
-mod retention;
-mod schema;
-mod set_aside;
 mod shared;
 mod startup;
-mod stats;
-mod transaction_reader;
-mod transaction_tables;
+mod state;
+mod tasks;
 mod types;
-mod validity;
-mod write_behind;
-mod writer;
+mod verify;
+mod write;
 
-use std::cell::RefCell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use sorcha_peer_core::delivery::{CursorState, Run};
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
@@ -82,54 +63,59 @@ use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use tokio::sync::watch;
 
+use self::contents::Contents;
+use self::open::Settings;
 use self::operation::WriteOperation;
+use self::read::{by_id, by_position, summaries};
 use self::shared::Shared;
-use self::transaction_reader::TransactionReader;
 
-pub use self::check::check;
-pub use self::cursor_lag::{CursorLag, CursorLagCounter};
-pub use self::cursors::{CursorFilter, CursorState, Run};
+pub use self::commands::{check, import, read_stats, repair};
 pub use self::error::OpenError;
-pub use self::files::DiskSpace;
-pub use self::labels::TransactionLabels;
+pub use self::filter::CursorFilter;
+pub use self::folder::DiskSpace;
+pub use self::import::{ImportProgress, has_store};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
-pub use self::repair::repair;
 pub use self::report::{
     CheckReport, CursorStats, Fault, FaultKind, LostTransaction, RepairReport, StatsReport,
 };
 pub use self::shared::Gathering;
-pub use self::stats::read_stats;
 pub use self::types::{
-    LogItem, RecoveredState, Source, StoreOptions, StoreStats, StoredChunk, StoredTransaction,
+    CursorLag, FilteredLog, LogItem, RecoveredState, Source, StoreOptions, StoreStats, StoredChunk,
+    StoredTransaction,
 };
 
 /// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the last handle is dropped.
 #[derive(Debug, Clone)]
 pub struct Store {
     shared: Arc<Shared>,
+    /// The peer of the store.
+    own: PeerId,
 }
 
 /// Opening and closing.
 impl Store {
-    /// Opens the store of a state directory, or creates it. A damaged store is repaired first, see [`repair()`]. Blocks: a large database that
-    /// was not closed cleanly is verified (measured: 2 s at 612 MB).
+    /// Opens the store of a state directory, or creates it. Imports a store of an earlier format, and repairs what damage it meets. Blocks.
     pub fn open(options: &StoreOptions) -> Result<(Self, RecoveredState), OpenError> {
-        let (shared, recovered) = startup::open_directory(options, sorcha_peer_system::clock::wall_now())?;
-        Ok((Self { shared }, recovered))
+        Self::open_at(options, Some(sorcha_peer_system::clock::wall_now()))
     }
 
     /// Opens a store whose positions continue as if every run were one, so that tests can name them.
     #[cfg(any(test, feature = "testing"))]
     pub fn open_counting(options: &StoreOptions) -> Result<(Self, RecoveredState), OpenError> {
-        let (shared, recovered) = startup::open_directory(options, WallTime::default())?;
-        Ok((Self { shared }, recovered))
+        Self::open_at(options, None)
     }
 
-    /// Commits the operations in the queue and closes the database; later calls fail. Blocks until that is done, except when it is called by a
+    fn open_at(options: &StoreOptions, begin: Option<WallTime>) -> Result<(Self, RecoveredState), OpenError> {
+        let settings = Settings { cache_bytes: options.cache_bytes_max, ..Settings::default() };
+        let (shared, recovered) = startup::open_directory(options, &settings, begin, None)?;
+        Ok((Self { shared, own: options.own }, recovered))
+    }
+
+    /// Commits the operations in the queue and closes the store; later calls fail. Blocks until that is done, except when it is called by a
     /// [`Reply`].
     pub fn close(&self) {
-        self.shared.stop_writer();
+        self.shared.close();
     }
 }
 
@@ -165,6 +151,17 @@ impl Store {
         self.shared.push(WriteOperation::Replace(envelope), reply, |outcome| outcome.position);
     }
 
+    /// Removes the body of a transaction, and keeps its header and position. No read finds the body afterwards, and other peers are not
+    /// sent the transaction. Its bytes leave the disk with the next compaction. The reply is whether the store had the body.
+    pub fn erase_body(&self, id: TxId, reply: Reply<bool>) {
+        self.shared.push(WriteOperation::EraseBody(id), reply, |outcome| outcome.existed);
+    }
+
+    /// Rewrites every segment that has removed transactions or erased bodies now, instead of within the hour. Blocks until that is done.
+    pub fn compact(&self) -> Result<(), StoreFault> {
+        self.shared.tasks.run(|requests| requests.compacts_all = true)
+    }
+
     /// Lists the oldest transactions of the outbox, at most `limit`: those that clients submitted and no other peer is known to hold. The list
     /// includes the effects of all earlier operations.
     pub fn list_outbox(&self, limit: usize, reply: Reply<OutboxList>) {
@@ -193,7 +190,7 @@ impl Store {
     /// assigned position.
     pub fn save_register(&self, update: Arc<RegisterUpdate>, reply: Reply<u64>) {
         self.shared.private_names.update(&update);
-        self.shared.push(WriteOperation::SaveRegister { update, own: self.shared.own }, reply, |outcome| {
+        self.shared.push(WriteOperation::SaveRegister { update, own: Some(self.own) }, reply, |outcome| {
             outcome.position
         });
     }
@@ -243,7 +240,7 @@ impl Store {
 impl Store {
     /// One transaction, with its body where that is small.
     pub fn transaction(&self, id: &TxId) -> Result<Option<StoredTransaction>, StoreFault> {
-        by_id::read_transaction(&self.shared, id)
+        self.shared.read(|| Ok(by_id::read_transaction(&self.shared, id)?.map(StoredTransaction::from)))
     }
 
     /// A whole body.
@@ -253,62 +250,67 @@ impl Store {
 
     /// At most `length` bytes of a body from `start`; empty beyond its end.
     pub fn body_part(&self, id: &TxId, start: u64, length: usize) -> Result<Option<Bytes>, StoreFault> {
-        by_id::read_body_part(&self.shared, id, start, length)
+        self.shared.read(|| {
+            by_id::read_transaction(&self.shared, id)?
+                .map_or(Ok(None), |found| found.read_body(start, length as u64))
+        })
     }
 
-    /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`. Fails if one of them cannot be read.
+    /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`.
     pub fn transactions(
         &self,
         ids: &[TxId],
         body_bytes_max: u64,
     ) -> Result<Vec<Option<StoredTransaction>>, StoreFault> {
-        by_id::read_for_peer(&self.shared, ids, body_bytes_max)
+        self.shared.read(|| by_id::read_for_peer(&self.shared, ids, body_bytes_max))
     }
 
     /// One chunk of a body with its proof, for another peer, and the transaction's register if that is private.
     pub fn chunk(&self, id: &TxId, index: u32) -> Result<Option<StoredChunk>, StoreFault> {
-        queries::read_chunk(&self.shared, id, index)
+        self.shared.read(|| by_id::read_chunk(&self.shared, id, index))
     }
 
     /// Which of the transactions are in the store, and in which private register.
     pub fn presence(&self, ids: &[TxId]) -> Result<Vec<StoredAs>, StoreFault> {
-        by_id::read_presence(&self.shared, ids)
+        self.shared.read(|| ids.iter().map(|id| by_id::read_presence(&self.shared, id)).collect())
     }
 
     /// The highest valid transaction number of each origin (publishing peer) in a private register, also where retention has removed that
     /// transaction.
     pub fn last_numbers(&self, register: RegisterId) -> Result<Vec<(PeerId, TransactionNumber)>, StoreFault> {
-        self.shared.read(|snapshot| declarations::read_last_numbers(snapshot, register))
+        self.shared.read(|| summaries::read_last_numbers(&self.shared, register))
     }
 
     /// The number of transactions in each of these private registers.
     pub fn count_private(&self, registers: &[RegisterId]) -> Result<Vec<u64>, StoreFault> {
-        queries::count_private(&self.shared, registers)
+        self.read_contents(|contents| {
+            registers.iter().map(|id| contents.private.get(*id).held.count).collect()
+        })
     }
 
     /// A transaction of this peer that is set aside, with its whole body. No other read finds it.
     pub fn returned_transaction(&self, id: &TxId) -> Result<Option<(Arc<Envelope>, Bytes)>, StoreFault> {
-        self.shared.read(|snapshot| set_aside::read_returned(snapshot, id))
+        self.shared.read(|| by_id::read_returned(&self.shared, id))
     }
 
-    /// The first two ids that begin with `prefix`: two mean that it is ambiguous.
+    /// At most two ids that begin with `prefix`: two mean that it is ambiguous.
     pub fn ids_with_prefix(&self, prefix: &[u8]) -> Result<Vec<TxId>, StoreFault> {
-        queries::find_ids_with_prefix(&self.shared, prefix)
+        self.shared.read(|| by_id::find_ids_with_prefix(&self.shared, prefix))
     }
 
     /// For each idempotency key, the transaction that was accepted under it within the configured time.
     pub fn find_idempotency_keys(&self, keys: &[&str]) -> Result<Vec<Option<TxId>>, StoreFault> {
-        self.shared.find_idempotency_keys(keys)
+        self.shared.read(|| keys.iter().map(|key| by_id::find_idempotency_key(&self.shared, key)).collect())
     }
 
     /// Fingerprints, ids or parts of ranges: of the open transactions by (publication time, id), or of a selection by (register, publication
-    /// time, id). The first selection of open registers has the store index them, and fails with [`StoreFault::Busy`] until that is done.
+    /// time, id).
     pub fn inspect_ranges(
         &self,
         ranges: &[RangeQuery],
         selection: Option<&Selection>,
     ) -> Result<Vec<RangeView>, StoreFault> {
-        queries::inspect_ranges(&self.shared, ranges, selection)
+        self.shared.read(|| summaries::inspect_ranges(&self.shared, ranges, selection))
     }
 
     /// Transactions after `position` in the log, at most `limit`.
@@ -317,7 +319,7 @@ impl Store {
         position: u64,
         limit: usize,
     ) -> Result<Vec<StoredTransaction>, StoreFault> {
-        queries::read_transactions_after(&self.shared, position, limit)
+        self.shared.read(|| by_position::read_after(&self.shared, position, limit))
     }
 
     /// The last `before` transactions up to `position`, and the first `after` of those that follow it.
@@ -327,32 +329,48 @@ impl Store {
         before: usize,
         after: usize,
     ) -> Result<Vec<StoredTransaction>, StoreFault> {
-        self.shared.read(|snapshot| TransactionReader::new(snapshot)?.around(position, before, after))
+        self.shared.read(|| by_position::read_around(&self.shared, position, before, after))
+    }
+
+    /// The last `limit` transactions up to `position` that may match a filter, by position. A name in the filter matches both the open and
+    /// the private register that have it.
+    pub fn last_matching(
+        &self,
+        position: u64,
+        limit: usize,
+        filter: &CursorFilter,
+    ) -> Result<Vec<StoredTransaction>, StoreFault> {
+        self.shared.read(|| by_position::read_last_matching(&self.shared, position, limit, filter))
     }
 
     /// The log after `position`: at most `limit` transactions, and the gaps before, between and after them. Empty at the end of the log.
     pub fn log_after(&self, position: u64, limit: usize) -> Result<Vec<LogItem>, StoreFault> {
-        log_items::read_after(&self.shared, position, limit)
+        self.shared.read(|| by_position::read_items(&self.shared, position, limit))
     }
 
-    /// Origin and register of the last transactions within a range of positions, at most `limit`, the last one first.
-    pub fn transaction_labels(
+    /// A stretch of the log after `position` and up to `end_max` at most, with at most `limit` transactions that may match a filter. The
+    /// others are not read; `with_numbers` returns their sequence numbers. `None`: a gap that concerns the filter comes within `limit`
+    /// positions, which [`Self::log_after`] describes.
+    pub fn filtered_log_after(
         &self,
-        positions: Run,
+        position: u64,
+        end_max: u64,
         limit: usize,
-    ) -> Result<Vec<TransactionLabels>, StoreFault> {
-        queries::read_labels(&self.shared, positions, limit)
+        filter: &CursorFilter,
+        with_numbers: bool,
+    ) -> Result<Option<FilteredLog>, StoreFault> {
+        self.shared.read(|| {
+            by_position::read_filtered(&self.shared, (position, end_max), limit, (filter, with_numbers))
+        })
     }
 
-    /// Calls `visit` for the transactions that were removed, and then for those in the log, the newest first, until it breaks. It gets the
-    /// label of an open transaction that this peer published, and `None` for any other.
-    pub fn visit_own_open_labels(
+    /// Calls `visit` with the open registers in which this peer has published, also removed transactions, until it breaks. A name may come
+    /// several times.
+    pub fn visit_own_open_registers(
         &self,
-        visit: impl FnMut(Option<&str>) -> ControlFlow<()>,
+        mut visit: impl FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), StoreFault> {
-        let visit = RefCell::new(visit);
-        self.shared
-            .read(|snapshot| labels::visit_own_open(snapshot, self.shared.own, &mut *visit.borrow_mut()))
+        self.shared.read(|| summaries::visit_open_registers_of(&self.shared, self.own, &mut visit))
     }
 
     /// The names of the private registers that this peer is or was a member of. Does not block.
@@ -363,12 +381,12 @@ impl Store {
     /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because retention has removed it, or because
     /// another store has assigned that position. May be a false positive, never a false negative.
     pub fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> Result<bool, StoreFault> {
-        self.shared.read(|snapshot| labels::may_have_removed(snapshot, from, filter))
+        self.read_contents(|contents| contents.state.may_have_removed(from, filter))
     }
 
     /// The position before the first transaction in the log: a reader that starts there gets everything.
     pub fn position_before_oldest(&self) -> Result<u64, StoreFault> {
-        queries::read_position_before_oldest(&self.shared)
+        self.read_contents(|contents| contents.state.positions.before_oldest())
     }
 
     /// The position of a cursor, if it exists.
@@ -378,17 +396,39 @@ impl Store {
 
     /// The state of a cursor, if it exists.
     pub fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
-        self.shared.read(|snapshot| cursors::read(snapshot, name))
+        self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.state.clone()))
     }
 
-    /// All cursors, by name.
-    pub fn cursors(&self) -> Result<Vec<(String, CursorState)>, StoreFault> {
-        self.shared.read(cursors::read_all)
-    }
-
-    /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of earlier versions have none.
+    /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of release 780105f have none.
     pub fn cursor_filters(&self) -> Result<Vec<(String, CursorFilter)>, StoreFault> {
-        queries::read_cursor_filters(&self.shared)
+        self.read_contents(|contents| {
+            contents
+                .state
+                .cursors
+                .iter()
+                .filter_map(|(name, cursor)| Some((name.clone(), cursor.filter.clone()?)))
+                .collect()
+        })
+    }
+
+    /// The lag of all cursors by name, or of the one with this name.
+    pub fn cursor_lags(&self, name: Option<&str>) -> Result<Vec<CursorLag>, StoreFault> {
+        let names: Vec<String> = match name {
+            Some(name) => vec![name.to_owned()],
+            None => self.read_contents(|contents| {
+                contents.state.cursors.iter().map(|(name, _)| name.clone()).collect()
+            })?,
+        };
+        names
+            .iter()
+            .filter_map(|name| {
+                self.shared.read(|| summaries::read_cursor_lag(&self.shared, name)).transpose()
+            })
+            .collect()
+    }
+
+    fn read_contents<T>(&self, read: impl Fn(&Contents) -> T) -> Result<T, StoreFault> {
+        self.shared.read(|| Ok(read(&self.shared.contents.lock())))
     }
 
     /// The last durable position; changes with every group of new transactions.
@@ -408,7 +448,7 @@ impl Store {
 
     /// The space on the file system of the store; `None` where the system does not say.
     pub fn disk_space(&self) -> Option<DiskSpace> {
-        DiskSpace::at(&self.shared.file)
+        self.shared.folder.space()
     }
 }
 

@@ -1,270 +1,179 @@
-//! Opens the database of a store: creates or migrates its tables, and begins a new run of the peer.
-//!
-//! A run lasts from one start of the peer to its end, and has a number, the incarnation, that is higher than all earlier ones. The format
-//! is the version of the tables and the journal. `startup` uses these steps; the offline commands use the read-only variants.
+//! Opens the folder of a store: reads it, tidies up after a crash, and starts the writer and the maintenance thread.
 
 use std::fs::File;
-use std::io::ErrorKind;
-use std::ops::{Deref, DerefMut};
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use redb::{
-    Builder, Database, DatabaseError, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableHandle,
-};
-use sorcha_peer_core::config::next_incarnation;
-use sorcha_peer_core::types::{PeerId, WallTime};
-use sorcha_peer_system::clock::{self, wall_now};
-use sorcha_peer_system::random;
+use parking_lot::Mutex;
+use sorcha_peer_core::types::WallTime;
+use sorcha_peer_system::clock::wall_now;
+use tokio::sync::watch;
 
-use super::cursors::CursorTables;
-use super::error::{DbError, OpenError, catch_panic};
-use super::files::{
-    DATABASE_FILE, DirectoryFiles, JOURNAL_FILE, NEW_DATABASE_FILE, StoreFiles, install_new_database,
-    open_or_create, sync_directory,
-};
-use super::id_index::merge_new_ids;
-use super::idempotency_keys::IdempotencyKeys;
-use super::journal::Journal;
-use super::log_state::LogState;
-use super::overlay::OverlayFile;
-use super::schema::{
-    BY_TIME, FORMAT, FORMAT_MIN, IDS, META, META_FORMAT, META_INCARNATION, META_KEY_AGE, META_STORE, OUTBOX,
-    PEER_RECORDS, VERIFY_BYTES_MAX,
-};
-use super::transaction_tables::TransactionTables;
-use super::types::{RecoveredState, StoreStats};
-use super::write_behind::WriteBehindFile;
-use super::{declarations, labels, outbox, peer_records, positions, range_index};
+use crate::contents::Contents;
+use crate::damage::DamageTracker;
+use crate::error::{OpenError, StoreError, Suspect};
+use crate::folder::{Folder, ignore_missing};
+use crate::index::lookup::{Lookup, Needed};
+use crate::limits::Limits;
+use crate::log::name::TABLE;
+use crate::maintenance::Maintenance;
+use crate::operation::WriteOperation;
+use crate::private_names::PrivateNames;
+use crate::queue::WriteQueue;
+use crate::recovery::findings::Findings;
+use crate::recovery::listing::Listing;
+use crate::recovery::lookup::{catch_up, path_of};
+use crate::recovery::{Loaded, Rescan, load, retry_with_rescan};
+use crate::shared::{Counters, Shared};
+use crate::state::snapshot::Snapshot;
+use crate::tasks::Tasks;
+use crate::write::Writer;
+use crate::write::appender::Appender;
 
-/// Page cache of a database that is written or read once.
-const TEMPORARY_CACHE_BYTES: usize = 64 * 1024 * 1024;
+/// The default of `state.cacheBytesMax`, for commands that have no configuration.
+const CACHE_BYTES: u64 = 32 * 1024 * 1024;
 
-/// Opens a database. A small database is always verified, a large one only after a crash.
-pub(super) fn open_database(
-    files: &dyn StoreFiles,
-    cache_bytes_max: u64,
-) -> Result<(Database, WriteBehindFile), DatabaseError> {
-    let mut builder = Builder::new();
-    builder.set_cache_size(usize::try_from(cache_bytes_max).unwrap_or(usize::MAX));
-    builder.set_check_integrity_on_open(files.bytes() <= VERIFY_BYTES_MAX);
-    let file = WriteBehindFile::new(files.open_database()?);
-    Ok((builder.create_with_backend(file.clone())?, file))
+/// How a store is opened.
+#[derive(Clone)]
+pub(crate) struct Settings {
+    /// Half of it is for the tables of the segments, and half for the lookup.
+    pub(crate) cache_bytes: u64,
+    pub(crate) limits: Limits,
+    /// The wall clock, for the age of idempotency keys.
+    pub(crate) clock: Arc<dyn Fn() -> WallTime + Send + Sync>,
+    /// Every segment is read, and the lookup is made anew.
+    pub(crate) distrusts_indices: bool,
 }
 
-/// The database file of a state directory, created where it is missing. Refuses one whose format is too old.
-pub(super) fn find_or_create_database(directory: &Path) -> Result<PathBuf, OpenError> {
-    let file = directory.join(DATABASE_FILE);
-    match std::fs::metadata(&file) {
-        Ok(found) if found.is_file() && found.len() == 0 => {
-            return Err(OpenError::Damaged { file, detail: "it is empty".to_owned() });
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            cache_bytes: CACHE_BYTES,
+            limits: Limits::default(),
+            clock: Arc::new(wall_now),
+            distrusts_indices: false,
         }
-        Ok(found) if found.is_file() => {
-            // After a crash during the creation the name may not be durable yet.
-            sync_directory(directory).map_err(|error| OpenError::of_directory(directory, &error))?;
-            refuse_old_format(&file)?;
-            return Ok(file);
-        }
-        Ok(_) => {
-            return Err(OpenError::Foreign { file, detail: "it is not a regular file".to_owned() });
-        }
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => return Err(OpenError::of_directory(directory, &error)),
-    }
-    let database = create_new_database(directory)?;
-    database.close().map_err(|error| DbError::from(error).to_open_error(&file))?;
-    install_new_database(directory, false)?;
-    Ok(file)
-}
-
-/// Creates an empty database under a temporary name, so that a crash leaves no incomplete one under the final name.
-pub(super) fn create_new_database(directory: &Path) -> Result<Database, OpenError> {
-    let file = directory.join(NEW_DATABASE_FILE);
-    open_or_create(&file, true).map_err(|error| OpenError::of_directory(directory, &error))?;
-    let files = DirectoryFiles { database: file.clone() };
-    let database = open_database(&files, TEMPORARY_CACHE_BYTES as u64);
-    let (database, _) = database.map_err(|error| DbError::from(error).to_open_error(&file))?;
-    prepare_tables(&database, &file)?;
-    Ok(database)
-}
-
-/// A database that may be damaged. Closing one reads its pages too, and redb may panic on them.
-pub(super) struct SuspectDatabase(Option<Database>);
-
-impl From<Database> for SuspectDatabase {
-    fn from(database: Database) -> Self {
-        Self(Some(database))
     }
 }
 
-impl Deref for SuspectDatabase {
-    type Target = Database;
-
-    fn deref(&self) -> &Database {
-        self.0.as_ref().expect("only the drop takes it")
-    }
-}
-
-impl DerefMut for SuspectDatabase {
-    fn deref_mut(&mut self) -> &mut Database {
-        self.0.as_mut().expect("only the drop takes it")
-    }
-}
-
-impl Drop for SuspectDatabase {
-    fn drop(&mut self) {
-        // Its writes stayed in memory, so a failure loses nothing.
-        let _closed = catch_panic(|| {
-            drop(self.0.take());
-            Ok(())
+/// Opens a store, which holds `lock` until it is closed. Logs and returns the damage that it has found.
+pub(crate) fn open_folder(
+    folder: Folder,
+    settings: &Settings,
+    lock: Option<File>,
+) -> Result<(Arc<Shared>, Findings), OpenError> {
+    let folder = Arc::new(folder);
+    let directory = folder.path().parent().unwrap_or(folder.path());
+    let failed = |error: StoreError| error.to_open_error(directory);
+    let limits = folder.space().map_or(settings.limits, |space| settings.limits.on_disk_of(space.size_bytes));
+    let listing = Listing::read(&folder, directory)?;
+    // First, because they may be what has filled the disk.
+    listing.unfinished.iter().try_for_each(|file| folder.remove(file)).map_err(failed)?;
+    let loaded =
+        retry_with_rescan(Rescan { all: settings.distrusts_indices, ..Rescan::default() }, |rescan| {
+            let loaded = load(&folder, &listing, rescan)?;
+            let lookup = open_lookup(&folder, &listing, &loaded, (settings, &limits))?;
+            Ok((loaded, lookup))
         });
+    let (Loaded { contents, open_bytes, mut snapshot_segment, mut findings }, lookup) =
+        loaded.map_err(failed)?;
+    findings.keep_damaged_segments(&folder);
+    findings.log(folder.path());
+
+    let open_segment = contents.open_segment.name;
+    if !listing.segments.contains_key(&open_segment) && (open_segment.number > 1 || findings.needs_snapshot) {
+        // Before the new segment, which would make an incomplete end of the last one look like damage.
+        Snapshot::new(open_segment, &contents.state).write(&folder).map_err(failed)?;
+        (snapshot_segment, findings.needs_snapshot) = (open_segment.number, false);
     }
-}
+    let appender = Appender::resume(&folder, &contents, open_bytes).map_err(failed)?;
+    let mut orphans = listing.tables.iter().filter(|name| !listing.segments.contains_key(name));
+    orphans.try_for_each(|name| folder.remove(&name.with_extension(TABLE))).map_err(failed)?;
 
-/// Opens a database without changing its file: all writes stay in memory.
-pub(super) fn open_read_only(file: &Path) -> Result<SuspectDatabase, DbError> {
-    let overlay = OverlayFile::new(File::open(file)?)?;
-    let mut builder = Builder::new();
-    builder.set_cache_size(TEMPORARY_CACHE_BYTES);
-    Ok(builder.create_with_backend(overlay)?.into())
-}
-
-/// Applies the journal to a database opened by [`open_read_only`].
-pub(super) fn apply_journal_read_only(database: &Database, file: &Path) -> Result<(), DbError> {
-    match File::open(file.with_file_name(JOURNAL_FILE)) {
-        Ok(journal) => Journal::recover(database, Box::new(OverlayFile::new(journal)?)).map(|_| ()),
-        Err(error) if error.kind() == ErrorKind::NotFound => merge_new_ids(database),
-        Err(error) => Err(error.into()),
+    let shared = share(Arc::clone(&folder), contents, lookup, (settings, limits));
+    appender.write_tail(&shared);
+    start_threads(&shared, appender, snapshot_segment, lock).map_err(|error| {
+        OpenError::failed(folder.path(), &format_args!("its thread could not be started: {error}"))
+    })?;
+    if findings.needs_snapshot {
+        // Without a snapshot the next start finds the same again.
+        let _sealed = shared.write(WriteOperation::Seal);
     }
+    Ok((shared, findings))
 }
 
-/// Creates the tables of an empty database, or migrates those of an earlier format.
-pub(super) fn prepare_tables(database: &Database, file: &Path) -> Result<(), OpenError> {
-    let is_empty = || Ok(database.begin_read()?.list_tables()?.next().is_none());
-    let prepared = if is_empty().map_err(|error: DbError| error.to_open_error(file))? {
-        create_tables(database)
-    } else {
-        match read_format(database, file)? {
-            FORMAT => Ok(()),
-            format => migrate(database, format, file),
+/// Opens the last lookup and adds the segments that it lacks. Makes it anew if it is damaged, or may not be of this log.
+fn open_lookup(
+    folder: &Folder,
+    listing: &Listing,
+    loaded: &Loaded,
+    (settings, limits): (&Settings, &Limits),
+) -> Result<Lookup, StoreError> {
+    let (Contents { state, view, open_segment, .. }, number) =
+        (&loaded.contents, listing.lookups.last().copied().unwrap_or(1));
+    let remove = |number| {
+        let path = path_of(folder, number);
+        ignore_missing(std::fs::remove_dir_all(&path)).map_err(|error| StoreError::io(&path, error))
+    };
+    listing.lookups.range(..number).try_for_each(|earlier| remove(*earlier))?;
+    let open = || Lookup::open(listing.store, path_of(folder, number), settings.cache_bytes / 2);
+    let is_trusted = !settings.distrusts_indices && !loaded.findings.more_may_be_lost;
+    let lookup = match is_trusted.then(open) {
+        Some(Ok(lookup)) if lookup.covered() < open_segment.name.number => lookup,
+        Some(Err(error)) if !matches!(error, StoreError::Damaged { suspect: Suspect::Lookup, .. }) => {
+            return Err(error);
+        }
+        unusable => {
+            if let Some(Err(error)) = &unusable {
+                tracing::warn!("{error}; it is made anew from the log, and nothing is lost");
+            }
+            drop(unusable);
+            remove(number).and_then(|()| open())?
         }
     };
-    prepared.map_err(|error| error.to_open_error(file))
-}
-
-/// The format of a store. Refuses databases of other programs, and formats that this program does not read.
-pub(super) fn read_format(database: &Database, file: &Path) -> Result<u64, OpenError> {
-    let read = || {
-        let snapshot = database.begin_read()?;
-        if !snapshot.list_tables()?.any(|table| table.name() == META.name()) {
-            return Ok(0);
-        }
-        let meta = match snapshot.open_table(META) {
-            Err(redb::TableError::TableTypeMismatch { .. }) => return Ok(0),
-            opened => opened?,
-        };
-        Ok(meta.get(META_FORMAT)?.map_or(0, |format| format.value()))
+    let needed = Needed {
+        positions: state.positions.kept(),
+        keys_from: state.keys_from((settings.clock)()),
+        ..Needed::default()
     };
-    match catch_panic(read).map_err(|error| error.to_open_error(file))? {
-        0 => {
-            let detail = "it is a database of another program".to_owned();
-            Err(OpenError::Foreign { file: file.to_owned(), detail })
-        }
-        found if found > FORMAT => Err(OpenError::Unusable(format!(
-            "the store {} has format {found}, this program reads formats up to {FORMAT}: run the newer sorcha-peer that wrote it, or start with an empty state directory",
-            file.display()
-        ))),
-        found if found < FORMAT_MIN => Err(OpenError::Unusable(format!(
-            "the store {} has format {found}, this program reads formats {FORMAT_MIN} to {FORMAT}: run sorcha-peer 0.1.0 on it once, which migrates it, or start with an empty state directory",
-            file.display()
-        ))),
-        found => Ok(found),
-    }
+    catch_up(&lookup, view, (u64::MAX, open_segment.name.number), limits, needed).map(|()| lookup)
 }
 
-/// Refuses a store below [`FORMAT_MIN`] before it is opened for writing, which would change its file. Such a store has no journal, so an
-/// ordinary start does not open its database twice.
-fn refuse_old_format(file: &Path) -> Result<(), OpenError> {
-    if file.with_file_name(JOURNAL_FILE).exists() {
-        return Ok(());
-    }
-    // Damage is reported when the store is opened for writing, and then repaired.
-    let Ok(mut database) = catch_panic(|| open_read_only(file)) else { return Ok(()) };
-    let Err(refused @ OpenError::Unusable(_)) = read_format(&database, file) else { return Ok(()) };
-    let is_intact = catch_panic(|| Ok(database.check_integrity()?)).is_ok();
-    if is_intact { Err(refused) } else { Ok(()) }
+fn share(
+    folder: Arc<Folder>,
+    contents: Contents,
+    lookup: Lookup,
+    (settings, limits): (&Settings, Limits),
+) -> Arc<Shared> {
+    let counters = Counters::default();
+    counters.disk_bytes.store(folder.disk_bytes(), Ordering::Relaxed);
+    Arc::new(Shared {
+        folder,
+        limits,
+        clock: Arc::clone(&settings.clock),
+        head: watch::Sender::new(contents.state.positions.head),
+        contents: Mutex::new(contents),
+        lookup: Mutex::new(Arc::new(lookup)),
+        private_names: PrivateNames::default(),
+        queue: WriteQueue::default(),
+        tasks: Tasks::default(),
+        damage: DamageTracker::default(),
+        counters,
+        recent: Mutex::default(),
+        writer: Mutex::new(None),
+    })
 }
 
-/// Migrates from `format` to the current one in one transaction. The tables that the old format lacks begin empty.
-fn migrate(database: &Database, format: u64, file: &Path) -> Result<(), DbError> {
-    let started = Instant::now();
-    let txn = database.begin_write()?;
-    txn.open_table(META)?.insert(META_FORMAT, FORMAT)?;
-    TransactionTables::open(&txn)?;
-    declarations::create_tables(&txn)?;
-    txn.commit()?;
-    let (file, seconds) = (file.display(), started.elapsed().as_secs_f64());
-    tracing::info!("{file} was migrated from format {format} to format {FORMAT} in {seconds:.1} s");
+fn start_threads(
+    shared: &Arc<Shared>,
+    appender: Appender,
+    snapshot_segment: u64,
+    lock: Option<File>,
+) -> std::io::Result<()> {
+    let thread = |name: &str| std::thread::Builder::new().name(name.to_owned());
+    let maintenance = Maintenance::new(Arc::clone(shared), snapshot_segment);
+    let maintenance = Some(thread("store-upkeep").spawn(move || maintenance.run())?);
+    let writer = Writer { shared: Arc::clone(shared), appender, maintenance, lock };
+    *shared.writer.lock() = Some(thread("store").spawn(move || writer.run())?);
     Ok(())
-}
-
-fn create_tables(database: &Database) -> Result<(), DbError> {
-    let txn = database.begin_write()?;
-    {
-        let mut meta = txn.open_table(META)?;
-        meta.insert(META_FORMAT, FORMAT)?;
-        meta.insert(META_STORE, random::number())?;
-    }
-    TransactionTables::open(&txn)?;
-    IdempotencyKeys::open(&txn, 0)?;
-    CursorTables::open(&txn)?;
-    txn.open_table(PEER_RECORDS)?;
-    declarations::create_tables(&txn)?;
-    txn.commit()?;
-    Ok(())
-}
-
-/// Assigns the incarnation of this run durably, and reads what the last run left: its state, the statistics of the transactions, and the last
-/// position. For `wall` see [`positions::begin_run`]; `own` is the peer of the store, `key_age` the lifetime of idempotency keys in this run.
-pub(super) fn begin_run(
-    database: &Database,
-    wall: WallTime,
-    (own, key_age): (PeerId, Duration),
-) -> Result<(RecoveredState, StoreStats, u64), DbError> {
-    let txn = database.begin_write()?;
-    let (last, incarnation, head) = {
-        let mut meta = txn.open_table(META)?;
-        let last = meta.get(META_INCARNATION)?.map_or(0, |last| last.value());
-        let incarnation = next_incarnation(last, wall_now(), clock::is_stable(), random::number());
-        meta.insert(META_INCARNATION, incarnation)?;
-        meta.insert(META_KEY_AGE, key_age.as_millis() as u64)?;
-        (last, incarnation, LogState::read(&meta)?.head)
-    };
-    labels::begin_run(&txn, last, incarnation, head)?;
-    positions::begin_run(&txn, wall)?;
-    outbox::rebuild_if_lost(&txn, own)?;
-    // Creates the tables that migrated stores lack.
-    CursorTables::open(&txn)?;
-    TransactionTables::open(&txn)?.certificates.restore_copies()?;
-    txn.commit()?;
-    let snapshot = database.begin_read()?;
-    let state = LogState::read(&snapshot.open_table(META)?)?;
-    let oldest = snapshot.open_table(BY_TIME)?.first()?.map(|(key, _)| range_index::to_sync_key(key.value()));
-    let stats = StoreStats {
-        transactions: snapshot.open_table(IDS)?.len()?,
-        open_transactions: snapshot.open_table(BY_TIME)?.len()?,
-        live_bytes: state.bytes,
-        floor: WallTime::from_unix_ms(state.floor),
-        oldest: oldest.map(|key| key.published),
-        ..StoreStats::default()
-    };
-    let recovered = RecoveredState {
-        incarnation,
-        records: peer_records::read_all(&snapshot.open_table(PEER_RECORDS)?)?,
-        registers: declarations::read_all(&snapshot)?,
-        transactions: stats.transactions,
-        outbox: snapshot.open_table(OUTBOX)?.len()?,
-        floor: stats.floor,
-    };
-    Ok((recovered, stats, state.head))
 }

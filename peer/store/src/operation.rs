@@ -1,4 +1,4 @@
-//! The write operations that `Store` queues for the writer thread, and their results. The writer makes them durable in groups (batches).
+//! The write operations that `Store` queues for the writer thread, and their results.
 //!
 //! The outbox lists the transactions submitted here that no other peer is known to hold. Declarations are the signed lists of a private
 //! register's members and writers; a transaction that they do not allow is set aside (hidden from reads).
@@ -10,62 +10,65 @@ use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{OutboxList, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
-use super::cursors::CursorFilter;
-use super::damage::DamagedRows;
-use super::types::Source;
+use crate::filter::CursorFilter;
+use crate::log::record::Record;
+use crate::types::Source;
 
 /// Takes the result of an operation on the writer's thread, once it is durable. Must not block.
 pub type Reply<T> = Box<dyn FnOnce(Result<T, StoreFault>) + Send>;
 
 /// A write to the store.
-#[derive(Clone)]
-pub(super) enum WriteOperation {
+pub(crate) enum WriteOperation {
     /// Stores a transaction.
-    Persist { envelope: Arc<Envelope>, body: Arc<Body>, source: Source, received: WallTime },
+    Persist {
+        envelope: Arc<Envelope>,
+        body: Arc<Body>,
+        source: Source,
+        received: WallTime,
+    },
     /// Replaces the envelope of a transaction by that of a later publication.
     Replace(Arc<Envelope>),
+    /// Replaces the record of a transaction by one without its body.
+    EraseBody(TxId),
     /// Lists the outbox, at most this number of transactions.
     ListOutbox(usize),
-    /// Takes transactions out of the outbox.
     RemoveFromOutbox(Vec<SyncKey>),
     /// Runs one step of retention. `private`: registers, each with the time before which its transactions are removed.
-    ApplyRetention { limits: RetentionLimits, private: Vec<(RegisterId, WallTime)> },
+    ApplyRetention {
+        limits: RetentionLimits,
+        private: Vec<(RegisterId, WallTime)>,
+    },
     /// Stores the declarations of a private register, and sets aside or restores its transactions. `own` is the peer of the store.
-    SaveRegister { update: Arc<RegisterUpdate>, own: PeerId },
-    /// Runs one step of indexing the open transactions by register.
-    IndexOpenRegisters,
-    /// Removes a damaged transaction that was found in this generation of the `DamageTracker`.
-    RemoveDamaged { damaged: DamagedRows, generation: u64 },
+    SaveRegister {
+        update: Arc<RegisterUpdate>,
+        own: Option<PeerId>,
+    },
     /// Acknowledges positions of a cursor. `filter` is set where a subscription starts.
-    Acknowledge { name: String, state: CursorState, filter: Option<CursorFilter> },
-    /// Deletes the cursor with this name.
+    Acknowledge {
+        name: String,
+        state: CursorState,
+        filter: Option<CursorFilter>,
+    },
     DeleteCursor(String),
     /// Stores the record of another peer.
     SaveRecord(Arc<SignedRecord>),
-    /// Deletes the record of another peer.
     DeleteRecord(PeerId),
+    /// Appends records that a start, a repair or an import has made.
+    Append(Vec<Record>),
+    /// Seals the open segment, and begins the next.
+    Seal,
 }
 
 impl WriteOperation {
-    /// Whether the caller is a client.
-    pub(super) fn is_by_client(&self) -> bool {
-        matches!(
-            self,
-            Self::Persist { source: Source::Client(_), .. }
-                | Self::Acknowledge { .. }
-                | Self::DeleteCursor(_)
-        )
-    }
-
     /// Whether a crash may undo it: the other peers send their records again.
-    pub(super) fn is_peer_record(&self) -> bool {
+    pub(crate) fn is_peer_record(&self) -> bool {
         matches!(self, Self::SaveRecord(_) | Self::DeleteRecord(_))
     }
 
     /// Bytes that the operation takes in the queue, and about as many as it writes.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let bytes_of = |envelope: &Envelope| envelope.signed().len() + envelope.certificate().len() + 256;
         match self {
             Self::Persist { envelope, body, .. } => body.bytes().len() + bytes_of(envelope),
@@ -80,9 +83,11 @@ impl WriteOperation {
                     update.declarations.iter().map(|one| one.signed.len() + one.certificate.len() + 256);
                 declarations.sum::<usize>() + 64 * update.last_valid.len() + 256
             }
-            Self::ListOutbox(_)
-            | Self::IndexOpenRegisters
-            | Self::RemoveDamaged { .. }
+            // Their callers wait for each before they send the next.
+            Self::Append(_)
+            | Self::Seal
+            | Self::EraseBody(_)
+            | Self::ListOutbox(_)
             | Self::DeleteRecord(_) => 64,
         }
     }
@@ -90,11 +95,11 @@ impl WriteOperation {
 
 /// What an operation did, durable once its group is. An operation sets only the fields that concern it.
 #[derive(Default)]
-pub(super) struct Outcome {
+pub(crate) struct Outcome {
     /// Position of the transaction in the log, which an earlier operation may have stored; for `SaveRegister`, the last assigned position.
-    pub(super) position: u64,
-    /// Whether there was a cursor or a damaged transaction to delete.
-    pub(super) existed: bool,
-    pub(super) outbox: OutboxList,
-    pub(super) retention: RetentionStep,
+    pub(crate) position: u64,
+    /// Whether there was a cursor or a body to delete.
+    pub(crate) existed: bool,
+    pub(crate) outbox: OutboxList,
+    pub(crate) retention: RetentionStep,
 }

@@ -22,7 +22,7 @@ pub struct PrivateNames(RwLock<BTreeMap<String, Vec<NamedRegister>>>);
 
 impl PrivateNames {
     /// Notes a change of a register. Without declarations the register is forgotten.
-    pub(super) fn update(&self, update: &RegisterUpdate) {
+    pub(crate) fn update(&self, update: &RegisterUpdate) {
         if update.declarations.is_empty() {
             self.0.write().retain(|_, registers| {
                 registers.retain(|register| register.id != update.id);
@@ -33,7 +33,7 @@ impl PrivateNames {
     }
 
     /// Notes the declarations of a register.
-    pub(super) fn insert(&self, declarations: &[Arc<SignedDeclaration>]) {
+    pub(crate) fn insert(&self, declarations: &[Arc<SignedDeclaration>]) {
         let Some(first) = declarations.first() else { return };
         let full_name = first.declaration.name.clone();
         let Some((_, name)) = full_name.split_once('/') else { return };

@@ -1,15 +1,10 @@
-//! The end of the log in memory, from which subscribers that keep up are served without a read of the database.
+//! The end of the log in memory, from which subscribers that keep up are served without a read of the disk.
 //!
-//! The writer thread adds the transactions of each group (batch of operations) once it is durable. On a miss the subscriber reads the
-//! database.
+//! The writer thread adds the transactions of each group (batch of operations) once it is durable.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
-use super::group::AppliedGroup;
-use super::operation::WriteOperation;
-use super::schema::INLINE_BYTES_MAX;
-use super::types::{LogItem, StoredTransaction};
+use crate::types::{LogItem, StoredTransaction};
 
 /// Transactions in memory, 4 MiB with bodies of 1 KiB (guess: as far as a subscriber falls behind on a busy machine).
 const TRANSACTIONS_MAX: usize = 2048;
@@ -18,27 +13,14 @@ const AGE_MS_MAX: u64 = 1000;
 
 /// The last transactions, at consecutive positions.
 #[derive(Default)]
-pub(super) struct RecentLog(VecDeque<StoredTransaction>);
+pub(crate) struct RecentLog(VecDeque<StoredTransaction>);
 
 impl RecentLog {
-    /// Adds the transactions of a durable group that [only appends](AppliedGroup::only_appends).
-    pub(super) fn add_group(&mut self, operations: &[WriteOperation], group: &AppliedGroup) {
-        if self.0.back().is_some_and(|last| last.position != group.head_before) {
+    /// Adds the transaction with the highest position.
+    pub(crate) fn push(&mut self, stored: StoredTransaction) {
+        if self.0.back().is_some_and(|last| last.position + 1 != stored.position) {
             self.clear();
         }
-        for pair in operations.iter().zip(&group.outcomes) {
-            if let (WriteOperation::Persist { envelope, body, received, .. }, Ok(outcome)) = pair {
-                self.push(StoredTransaction {
-                    position: outcome.position,
-                    envelope: Arc::clone(envelope),
-                    received: *received,
-                    body: Some(body.bytes()).filter(|body| body.len() <= INLINE_BYTES_MAX).cloned(),
-                });
-            }
-        }
-    }
-
-    fn push(&mut self, stored: StoredTransaction) {
         let since = stored.received.as_unix_ms().saturating_sub(AGE_MS_MAX);
         while self.0.len() >= TRANSACTIONS_MAX
             || self.0.front().is_some_and(|first| first.received.as_unix_ms() < since)
@@ -48,12 +30,12 @@ impl RecentLog {
         self.0.push_back(stored);
     }
 
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.0.clear();
     }
 
     /// At most `limit` transactions after `position`; `None` unless the first of them is here.
-    pub(super) fn after(&self, position: u64, limit: usize) -> Option<Vec<LogItem>> {
+    pub(crate) fn after(&self, position: u64, limit: usize) -> Option<Vec<LogItem>> {
         let first = position.checked_add(1)?.checked_sub(self.0.front()?.position)?;
         let first = usize::try_from(first).ok().filter(|first| *first < self.0.len())?;
         Some(self.0.range(first..).take(limit).cloned().map(LogItem::Transaction).collect())

@@ -4,16 +4,19 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+/// Faults and lost transactions that a report lists; further ones are only counted.
+pub(crate) const LISTED_MAX: usize = 1000;
+
 /// The report of a check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CheckReport {
-    /// The database.
+    /// The folder of the store, or the database of a store that is not imported yet.
     pub file: PathBuf,
     /// The version of its format.
     #[serde(rename = "layout")]
     pub format: u64,
-    /// Bytes of the file.
+    /// Bytes of its files.
     pub bytes: u64,
     /// Transactions in the store.
     pub transactions: u64,
@@ -23,7 +26,7 @@ pub struct CheckReport {
     pub set_aside_transactions: u64,
     /// Private registers with declarations.
     pub registers: u64,
-    /// Bytes that all transactions take in the file, with an estimate for the indices.
+    /// Bytes that all transactions take in the log, with an estimate for the indices.
     pub live_bytes: u64,
     /// Retention has removed all open transactions published before this time, milliseconds since the Unix epoch; 0: none.
     pub floor_unix_ms: u64,
@@ -31,7 +34,7 @@ pub struct CheckReport {
     pub ids_digest: String,
     /// Bytes of the transactions' bodies.
     pub body_bytes: u64,
-    /// Certificates in the archive.
+    /// Certificates of the transactions' signers.
     pub certificates: u64,
     /// Idempotency keys.
     pub idempotency_keys: u64,
@@ -43,6 +46,28 @@ pub struct CheckReport {
     pub faults: Vec<Fault>,
     /// Faults beyond those listed.
     pub faults_unlisted: u64,
+}
+
+impl From<&StatsReport> for CheckReport {
+    /// A report without faults, digest and the size of the bodies.
+    fn from(stats: &StatsReport) -> Self {
+        Self {
+            file: stats.file.clone(),
+            format: stats.format,
+            bytes: stats.bytes,
+            transactions: stats.transactions,
+            private_transactions: stats.private_transactions,
+            set_aside_transactions: stats.set_aside_transactions,
+            registers: stats.registers,
+            live_bytes: stats.live_bytes,
+            floor_unix_ms: stats.floor_unix_ms,
+            certificates: stats.certificates,
+            idempotency_keys: stats.idempotency_keys,
+            cursors: stats.cursors.len() as u64,
+            records: stats.records,
+            ..Self::default()
+        }
+    }
 }
 
 /// A fault in a store.
@@ -58,39 +83,27 @@ pub struct Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
-    /// The pages of the database.
+    /// A snapshot, or the database of a store that is not imported yet.
     Database,
-    /// The journal.
+    /// The end of the log, or the journal of such a store.
     Journal,
-    /// The envelope of a transaction.
+    /// The records of transactions.
     Envelope,
-    /// A certificate of the archive.
-    Certificate,
-    /// A body or its chunk tree.
+    /// A body.
     Body,
     /// An index of transactions.
     Index,
-    /// The index that answers reconciliation.
-    Summary,
-    /// An idempotency key.
-    Key,
-    /// A cursor.
-    Cursor,
-    /// A peer's record.
-    Record,
-    /// The declarations of a private register.
-    Register,
 }
 
-/// The report of a repair.
+/// The report of a repair or an import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RepairReport {
-    /// The database.
+    /// The folder of the store, or the database of a store that is not imported yet.
     pub file: PathBuf,
-    /// Bytes of the file before.
+    /// Bytes of its files before.
     pub bytes_before: u64,
-    /// Bytes of the file after.
+    /// Bytes of its files after.
     pub bytes: u64,
     /// Transactions in the repaired store.
     pub transactions: u64,
@@ -104,48 +117,31 @@ pub struct RepairReport {
     pub notes: Vec<String>,
     /// The damaged file, which is kept; none where nothing was lost.
     pub set_aside: Option<PathBuf>,
-    /// Its journal.
+    /// The journal of a damaged store that was imported.
     pub journal_set_aside: Option<PathBuf>,
 }
 
 impl RepairReport {
-    /// Number of lost transactions, as far as it is known.
-    pub(super) fn lost_count(&self) -> u64 {
-        self.lost.len() as u64 + self.lost_unlisted
+    /// Whether transactions are lost, or may be.
+    pub fn has_loss(&self) -> bool {
+        !self.lost.is_empty() || self.more_may_be_lost
     }
 
     /// The number of lost transactions as a text.
     pub fn lost_text(&self) -> String {
-        match self.lost_count() {
-            0 if self.more_may_be_lost => "an unknown number of transactions".to_owned(),
-            lost if self.more_may_be_lost => format!("at least {lost} transactions"),
-            1 => "1 transaction".to_owned(),
-            lost => format!("{lost} transactions"),
-        }
-    }
-
-    /// Logs the repair at the start of a peer.
-    pub(super) fn log(&self) {
-        let (file, kept, lost) = (self.file.display(), self.transactions, self.lost_text());
-        for note in &self.notes {
-            tracing::warn!("{file}: {note}");
-        }
-        for LostTransaction { position, id, message } in self.lost.iter().take(LOGGED_LOST_MAX) {
-            let id = id.as_deref().unwrap_or("with an unknown id");
-            tracing::warn!("{file}: lost transaction {id} at position {position}: {message}");
-        }
-        let aside = self
-            .set_aside
-            .as_ref()
-            .map_or(String::new(), |aside| format!("; the damaged file is kept as {}", aside.display()));
-        tracing::error!(
-            "{file} was damaged and is repaired: it keeps {kept} transactions, and {lost} are fetched again from other peers{aside}"
-        );
+        describe_lost(self.lost.len() as u64 + self.lost_unlisted, self.more_may_be_lost)
     }
 }
 
-/// Lost transactions that are logged.
-const LOGGED_LOST_MAX: usize = 20;
+pub(crate) fn describe_lost(count: u64, more_may_be_lost: bool) -> String {
+    match count {
+        0 if more_may_be_lost => "an unknown number of transactions".to_owned(),
+        1 if more_may_be_lost => "at least 1 transaction".to_owned(),
+        lost if more_may_be_lost => format!("at least {lost} transactions"),
+        1 => "1 transaction".to_owned(),
+        lost => format!("{lost} transactions"),
+    }
+}
 
 /// A transaction that a repair could not keep.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -163,14 +159,14 @@ pub struct LostTransaction {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatsReport {
-    /// The database.
+    /// The folder of the store, or the database of a store that is not imported yet.
     pub file: PathBuf,
     /// The version of its format.
     #[serde(rename = "layout")]
     pub format: u64,
-    /// Bytes of the file.
+    /// Bytes of its files.
     pub bytes: u64,
-    /// Bytes that the transactions take in the file, with an estimate for the indices.
+    /// Bytes that the transactions take in the log, with an estimate for the indices.
     pub live_bytes: u64,
     /// The part of them that private transactions take; `retention.bytes` limits the rest.
     pub private_bytes: u64,
@@ -194,7 +190,7 @@ pub struct StatsReport {
     pub oldest_unix_ms: u64,
     /// Publication time of the newest open transaction.
     pub newest_unix_ms: u64,
-    /// Certificates in the archive.
+    /// Certificates of the transactions' signers.
     pub certificates: u64,
     /// Idempotency keys.
     pub idempotency_keys: u64,

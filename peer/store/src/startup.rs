@@ -1,118 +1,143 @@
-//! Starts a store: locks its directory, repairs damage, recovers the journal, and starts the writer thread.
+//! Starts the store of a peer: locks its state directory, imports an earlier store, opens the folder, and begins a new run.
+//!
+//! A run lasts from one start of the peer to its end, and has a number, the incarnation, that is higher than all earlier ones.
 
-use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-use sorcha_peer_core::types::WallTime;
-use sorcha_peer_identity::verify::SignatureCache;
-use sorcha_peer_system::clock::wall_now;
-use tokio::sync::watch;
+use roaring::RoaringTreemap;
+use sorcha_peer_core::config::next_incarnation;
+use sorcha_peer_core::delivery::position_before_start;
+use sorcha_peer_core::register::{RegisterUpdate, StoredRegister};
+use sorcha_peer_core::types::{PeerId, WallTime};
+use sorcha_peer_system::{clock, random};
 
-use super::damage::DamageTracker;
-use super::database_slot::DatabaseSlot;
-use super::error::{DbError, OpenError, catch_panic};
-use super::files::{self, DirectoryFiles, StoreFiles};
-use super::id_index::IdBuffer;
-use super::journal::Journal;
-use super::private_names::PrivateNames;
-use super::queue::WriteQueue;
-use super::repair::repair;
-use super::schema::COMPACT_FROM_BYTES;
-use super::shared::Shared;
-use super::types::{RecoveredState, StoreOptions, StoreStats};
-use super::{open, writer};
+use crate::directory::{STORE_FOLDER, create_directory, lock_directory};
+use crate::error::{OpenError, StoreError};
+use crate::folder::{Folder, Interceptor};
+use crate::import::{self, ImportProgress};
+use crate::log::change::{Change, RunBegin};
+use crate::log::record::Record;
+use crate::log::register_record::RegisterRecord;
+use crate::open::{Settings, open_folder};
+use crate::operation::WriteOperation;
+use crate::shared::Shared;
+use crate::types::{RecoveredState, StoreOptions};
 
-/// Opens the store of a state directory, after a repair if it is damaged. `begin` is the time from which the first position of this run is
-/// computed, see `positions::begin_run`.
-pub(super) fn open_directory(
+/// Time between two lines about the progress of an import.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// Greatest age of the transactions that a lost outbox gets back, relative to the newest one, ms. Older ones have reached other peers, unless
+/// this peer was alone for a day. Where retention has removed them from other peers, they would be delivered a second time.
+const OUTBOX_AGE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+
+/// Opens the store of a state directory. `begin` is the time from which the first position of this run is computed; with `None` positions
+/// continue without a jump.
+pub(crate) fn open_directory(
     options: &StoreOptions,
-    begin: WallTime,
+    settings: &Settings,
+    begin: Option<WallTime>,
+    interceptor: Option<Arc<dyn Interceptor>>,
 ) -> Result<(Arc<Shared>, RecoveredState), OpenError> {
-    let damaged = match open_intact(options, begin) {
-        Err(error @ (OpenError::Damaged { .. } | OpenError::Foreign { .. })) => error,
-        opened => return opened,
-    };
-    tracing::error!("{damaged}; repairing it now");
-    let report = match repair(&options.directory) {
-        Err(OpenError::Foreign { .. }) => return Err(damaged),
-        repaired => repaired?,
-    };
-    report.log();
-    let (shared, recovered) = open_intact(options, begin)?;
-    let lost = report.lost.iter().filter_map(|lost| lost.id.as_ref()?.parse().ok());
-    // An unknown number counts as one, so that metrics and alerts show it.
-    let count = report.lost_count().max(report.more_may_be_lost.into());
-    shared.damage.note_lost(lost, count);
+    let directory = &options.directory;
+    create_directory(directory)?;
+    let lock = lock_directory(directory)?;
+    let mut logged_at = None;
+    let mut findings =
+        import::prepare(directory, settings, &mut |progress| log_progress(progress, &mut logged_at))?;
+    let folder = Folder::new(directory.join(STORE_FOLDER), settings.cache_bytes / 2, interceptor);
+    findings.log(folder.path());
+    let (shared, later) = open_folder(folder, settings, Some(lock))?;
+    findings.extend(later);
+    shared.damage.note_lost(findings.lost_ids().map(|(id, _)| (id, None)), findings.lost_count());
+    if let Err(error) = begin_run(&shared, options, begin) {
+        shared.close();
+        return Err(error.to_open_error(directory));
+    }
+    // A peer that is restarted often would otherwise never wait long enough for a compaction.
+    shared.tasks.request(|requests| requests.compacts_all = true);
+    let recovered = read_recovered(&shared);
     Ok((shared, recovered))
 }
 
-fn open_intact(options: &StoreOptions, begin: WallTime) -> Result<(Arc<Shared>, RecoveredState), OpenError> {
-    files::create_directory(&options.directory)?;
-    let lock = files::lock_directory(&options.directory)?;
-    let file = open::find_or_create_database(&options.directory)?;
-    let files = Box::new(DirectoryFiles { database: file.clone() });
-    open_files(files, &file, options, Box::new(wall_now), begin, Some(lock))
+fn log_progress(progress: ImportProgress, logged_at: &mut Option<Instant>) {
+    match progress {
+        ImportProgress::Copied(..) if logged_at.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL) => return,
+        ImportProgress::Copied(copied, total) => {
+            tracing::info!(copied, total, "importing the store of an earlier version");
+        }
+        ImportProgress::Verifying => tracing::info!("verifying the imported store"),
+    }
+    *logged_at = Some(Instant::now());
 }
 
-/// Recovers the journal, begins a run, and starts the writer thread. `file` names the database in messages.
-pub(super) fn open_files(
-    files: Box<dyn StoreFiles>,
-    file: &Path,
-    options: &StoreOptions,
-    clock: Box<dyn Fn() -> WallTime + Send + Sync>,
-    begin: WallTime,
-    lock: Option<std::fs::File>,
-) -> Result<(Arc<Shared>, RecoveredState), OpenError> {
-    let open_error = |error: DbError| error.to_open_error(file);
-    let database = catch_panic(|| Ok(open::open_database(&*files, options.cache_bytes_max)?));
-    let (database, database_file) = database.map_err(open_error)?;
-    open::prepare_tables(&database, file)?;
-    let journal = catch_panic(|| Journal::recover(&database, files.open_journal()?));
-    let mut journal = journal.map_err(open_error)?;
-    let run = catch_panic(|| open::begin_run(&database, begin, (options.own, options.idempotency_key_age)));
-    let (recovered, stats, head) = run.map_err(open_error)?;
-    // The start was committed with a sync, and the groups of the journal with it.
-    journal.note_synced(journal.mark());
-    let stats = StoreStats { bytes: files.bytes(), ..stats };
-    let private_names = PrivateNames::default();
-    for register in &recovered.registers {
-        private_names.insert(&register.declarations);
+/// Makes the incarnation of this run durable, and moves the head above all positions that any store has assigned before.
+fn begin_run(shared: &Shared, options: &StoreOptions, begin: Option<WallTime>) -> Result<(), StoreError> {
+    let contents = shared.contents.lock();
+    let (last_position, last_incarnation, is_outbox_lost) =
+        (contents.state.positions.head, contents.state.incarnation, contents.state.is_outbox_lost);
+    drop(contents);
+    let outbox = if is_outbox_lost {
+        shared.read(|| find_recent_own(shared, options.own)).map_err(StoreError::Refused)?
+    } else {
+        RoaringTreemap::new()
+    };
+    let record = Record::Change(Change::BeginRun(RunBegin {
+        incarnation: next_incarnation(
+            last_incarnation,
+            clock::wall_now(),
+            clock::is_stable(),
+            random::number(),
+        ),
+        last_position,
+        head: begin
+            .map_or(last_position, |wall| position_before_start(last_position, wall, random::number())),
+        key_age_ms: options.idempotency_key_age.as_millis() as u64,
+        outbox: (&outbox).into(),
+    }));
+    // Twice, so that one changed bit does not turn the skipped positions into a gap.
+    shared.write(WriteOperation::Append(vec![record.clone(), record])).map(drop)
+}
+
+/// What a lost outbox may have had: the recent transactions of this peer, and all of its own that are set aside.
+fn find_recent_own(shared: &Shared, own: PeerId) -> Result<RoaringTreemap, StoreError> {
+    let (view, mut found) = (shared.view(), RoaringTreemap::new());
+    let newest = view.parts().iter().map(|part| part.times.newest.as_unix_ms()).max().unwrap_or(0);
+    for part in view.parts() {
+        let labels = part.table().label_rows(0..part.table().label_count())?;
+        part.scan_kept(|row, label| {
+            let is_recent = row.key.published.as_unix_ms() + OUTBOX_AGE_MS_MAX >= newest;
+            if labels[label as usize].origin == own && (is_recent || part.set_aside.contains(row.position)) {
+                found.insert(row.position);
+            }
+        })?;
     }
-    let shared = Arc::new(Shared {
-        private_names,
-        own: options.own,
-        file: file.to_owned(),
-        files,
-        cache_bytes_max: options.cache_bytes_max,
-        compact_from_bytes: COMPACT_FROM_BYTES.into(),
-        clock,
-        key_age: options.idempotency_key_age.as_millis() as u64,
-        backlog: Mutex::default(),
-        database: DatabaseSlot::default(),
-        ids: IdBuffer::default(),
-        queue: WriteQueue::default(),
-        damage: DamageTracker::default(),
-        signatures: SignatureCache::default(),
-        head: watch::Sender::new(head),
-        stats: Mutex::new(stats),
-        head_at_last_change: 0.into(),
-        recent: Mutex::default(),
-        writer: Mutex::new(None),
-        lock: Mutex::new(lock),
-    });
-    shared.database.put(database);
-    let thread = std::thread::Builder::new().name("store".to_owned());
-    let writer = thread.spawn({
-        let shared = Arc::clone(&shared);
-        move || writer::run(shared, journal, database_file)
-    });
-    let writer = writer.map_err(|error| {
-        OpenError::failed(file, &format_args!("its thread could not be started: {error}"))
-    })?;
-    *shared.writer.lock() = Some(writer);
-    if shared.log_state().is_ok_and(|state| state.is_indexing()) {
-        shared.request_index_step();
+    tracing::info!(
+        count = found.len(),
+        "the outbox was lost with the damaged store: recent transactions of this peer are sent again"
+    );
+    Ok(found)
+}
+
+fn read_recovered(shared: &Shared) -> RecoveredState {
+    let contents = shared.contents.lock();
+    let (state, mut registers) = (&contents.state, Vec::new());
+    for RegisterUpdate { id, declarations, bases, .. } in
+        state.registers.records().filter_map(RegisterRecord::to_update)
+    {
+        shared.private_names.insert(&declarations);
+        // Transactions that are set aside count too, because retention must reach them.
+        registers.push(StoredRegister {
+            declarations,
+            bases,
+            has_transactions: !contents.private.get(id).is_empty(),
+        });
     }
-    Ok((shared, recovered))
+    RecoveredState {
+        incarnation: state.incarnation,
+        records: state.peer_records(),
+        registers,
+        transactions: state.positions.held.len(),
+        outbox: state.outbox.len(),
+        floor: state.floor,
+    }
 }

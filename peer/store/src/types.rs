@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sorcha_peer_core::delivery::{CursorState, SkippedNumbers};
 use sorcha_peer_core::envelope::{Envelope, SignedRecord};
 use sorcha_peer_core::register::{RegisterId, StoredRegister};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
@@ -19,7 +20,7 @@ pub struct StoreOptions {
     pub directory: PathBuf,
     /// The peer of the store.
     pub own: PeerId,
-    /// Size of the database's page cache.
+    /// Memory for cached parts of the indices.
     pub cache_bytes_max: u64,
     /// How long an idempotency key stands for its first transaction.
     pub idempotency_key_age: Duration,
@@ -52,7 +53,7 @@ pub enum Source {
 }
 
 impl Source {
-    pub(super) fn idempotency_key(&self) -> &str {
+    pub(crate) fn idempotency_key(&self) -> &str {
         match self {
             Self::Client(key) => key,
             Self::Peer => "",
@@ -95,6 +96,30 @@ pub struct StoredTransaction {
     pub body: Option<Bytes>,
 }
 
+/// A stretch of the log, of which a filter has left only some transactions.
+#[derive(Debug)]
+pub struct FilteredLog {
+    /// The last position of the stretch. The filter matches nothing that was removed from it.
+    pub to: u64,
+    /// Those that may match, by position. A name in the filter matches both the open and the private register that have it.
+    pub transactions: Vec<StoredTransaction>,
+    /// The numbers of the others.
+    pub skipped: SkippedNumbers,
+}
+
+/// A cursor and the number of its undelivered transactions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CursorLag {
+    /// The name of the cursor.
+    pub name: String,
+    /// The positions that its subscriber has acknowledged.
+    pub state: CursorState,
+    /// Unacknowledged transactions that match the filter of its subscriber.
+    pub behind: u64,
+    /// Whether retention has removed such transactions.
+    pub has_gap: bool,
+}
+
 /// A chunk of a body, its proof, and the transaction's register if that is private.
 pub type StoredChunk = (Bytes, Vec<Hash>, Option<RegisterId>);
 
@@ -105,13 +130,13 @@ pub struct StoreStats {
     pub transactions: u64,
     /// Those of open registers.
     pub open_transactions: u64,
-    /// Size of the file on the disk.
+    /// Size of its files on the disk.
     pub bytes: u64,
     /// Groups committed since the start.
     pub commits: u64,
     /// Total duration of all commits, microseconds.
     pub commits_us: u64,
-    /// Bytes that the transactions take in the file, with an estimate for the indices; `retention.bytes` limits those of open ones.
+    /// Bytes that the transactions take in the log, with an estimate for the indices; `retention.bytes` limits those of open ones.
     pub live_bytes: u64,
     /// Retention has removed all open transactions published before this time; the epoch: none.
     pub floor: WallTime,

@@ -1,5 +1,4 @@
-//! Decides how long requests wait to form a group that shares one signature or one commit. The store's write queue and the signer of
-//! transaction headers each have a pacer. It reads no clock: the current time is a parameter.
+//! Decides how long requests wait to form a group that shares one signature. It reads no clock: the current time is a parameter.
 //!
 //! A group costs hardly more than a single request, so waiting saves work under load. But a caller that sends its next request only when it
 //! has an answer cannot add to the group, and waiting would only slow it down. A group therefore starts as soon as it has as many requests
@@ -39,9 +38,9 @@ impl GroupPacer {
         Self { interval_max, full_size, concurrency: 1, rate: 0.0, last_start: None, arrivals: None }
     }
 
-    /// Sets the number of requests at which a group always starts.
-    pub fn set_full_size(&mut self, full_size: usize) {
-        (self.full_size, self.concurrency) = (full_size, self.concurrency.min(full_size));
+    /// Sets the longest time between the starts of two groups. With zero no request waits.
+    pub fn set_interval_max(&mut self, interval_max: Duration) {
+        self.interval_max = interval_max;
     }
 
     /// Notes a new request, and how many are unanswered now, those of groups that have started included.

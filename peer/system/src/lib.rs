@@ -2,4 +2,5 @@
 
 pub mod clock;
 pub mod group_pacer;
+pub mod processor_pressure;
 pub mod random;

@@ -232,8 +232,11 @@ async fn a_submission_is_on_disk_before_it_is_answered_and_reaches_the_remote_pe
         let id = alice.submit(body).await;
         // What is in the files at this moment is all that a crash would leave.
         let copy = tempfile::tempdir().expect("a directory");
-        for name in ["store.journal", "store.redb"] {
-            std::fs::copy(alice.state.join(name), copy.path().join(name)).expect("copied");
+        let folder = copy.path().join("store");
+        std::fs::create_dir(&folder).expect("a directory");
+        let files = std::fs::read_dir(alice.state.join("store")).expect("a store").flatten();
+        for file in files.filter(|file| file.path().is_file()) {
+            std::fs::copy(file.path(), folder.join(file.file_name())).expect("copied");
         }
         let directory = copy.path().to_owned();
         let options = StoreOptions {

@@ -37,8 +37,7 @@ async fn read(
     registry: &SubscriptionRegistry,
     name: Option<String>,
 ) -> Result<Vec<v1::Cursor>, ApiError> {
-    let lag = context.node.cursor_lag();
-    let found = read_store(context.node.store(), move |store| lag.count(store, name.as_deref())).await?;
+    let found = read_store(context.node.store(), move |store| store.cursor_lags(name.as_deref())).await?;
     let mut filters: HashMap<String, CursorFilter> = HashMap::new();
     if context.access.readable().is_some() {
         filters.extend(read_store(context.node.store(), Store::cursor_filters).await?);

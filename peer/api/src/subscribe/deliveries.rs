@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use sorcha_peer_core::delivery::{Arrival, Feed, FeedItem, FeedStep, StartWindow, TooManyUnacknowledged};
 use sorcha_peer_core::types::PeerId;
-use sorcha_peer_store::{LogItem, Run, Store, StoredTransaction};
+use sorcha_peer_store::{FilteredLog, LogItem, Run, Store, StoredTransaction};
 use sorcha_peer_system::clock::{Clock, wall_now};
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_event::Event;
@@ -84,6 +84,9 @@ impl Deliveries<'_> {
 
     /// Reads the batch after a position, and delivers what may be delivered.
     async fn read_next_batch(&mut self, after: u64, seen: u64) -> Result<(), ApiError> {
+        if let Some(stretch) = self.read_stretch(after, seen).await? {
+            return self.deliver_stretch(after, stretch).await;
+        }
         let mut batch = read_batch(self.context.node.store(), after, READ_BATCH_MAX, &self.filter).await?;
         if batch.is_empty() {
             // Retention removed the rest since `seen` was read. A gap moves the position on.
@@ -111,6 +114,37 @@ impl Deliveries<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Far behind the end of the log, a subscription with a filter has the store's index find its transactions.
+    async fn read_stretch(&self, after: u64, seen: u64) -> Result<Option<FilteredLog>, ApiError> {
+        let Some(end_max) =
+            self.feed.stretch_end_max(seen).filter(|_| !self.filter.cursor_filter.matches_all())
+        else {
+            return Ok(None);
+        };
+        // A peer that holds only some registers orders each by itself, and needs no numbers of the others.
+        let (filter, with_numbers) = (Arc::clone(&self.filter), !self.context.node.is_partial());
+        read_store(self.context.node.store(), move |store| {
+            store.filtered_log_after(after, end_max, READ_BATCH_MAX, &filter.cursor_filter, with_numbers)
+        })
+        .await
+    }
+
+    async fn deliver_stretch(&mut self, mut after: u64, stretch: FilteredLog) -> Result<(), ApiError> {
+        let FilteredLog { to, transactions, skipped } = stretch;
+        let headers = transactions.iter().map(|stored| stored.envelope.header());
+        self.feed.begin_stretch(to, headers, skipped, self.clock.now().time);
+        for mut stored in transactions {
+            self.skip_positions((after + 1, stored.position - 1))?;
+            after = stored.position;
+            self.filter.drop_unsent_body(&mut stored);
+            let items = self.feed.accept(to_arrival(&stored), std::iter::empty(), self.clock.now());
+            self.deliver(items, Some(stored)).await?;
+        }
+        self.skip_positions((after + 1, to))?;
+        let items = self.feed.end_stretch(self.clock.now().time);
+        self.deliver(items, None).await
     }
 
     async fn read_start_window(&mut self) -> Result<(), ApiError> {

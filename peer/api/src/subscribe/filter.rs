@@ -66,8 +66,14 @@ impl SubscriptionFilter {
     }
 
     pub(super) fn matches_origin(&self, origin: &PeerId) -> bool {
-        let origins = &self.cursor_filter.origins;
-        origins.is_empty() || origins.iter().any(|wanted| wanted.as_ref() == origin.as_bytes())
+        self.cursor_filter.matches_origin(origin)
+    }
+
+    /// Drops the body that was read with a transaction, unless it is small and is delivered.
+    pub(super) fn drop_unsent_body(&self, stored: &mut StoredTransaction) {
+        let length = stored.envelope.header().body_bytes;
+        let is_sent = length <= BATCH_BODY_BYTES_MAX && self.includes_body(stored) && self.matches(stored);
+        stored.body.take_if(|_| !is_sent);
     }
 }
 
@@ -106,11 +112,7 @@ pub(super) async fn read_batch(
     };
     for item in &mut batch {
         if let LogItem::Transaction(stored) = item {
-            let length = stored.envelope.header().body_bytes;
-            let is_sent =
-                length <= BATCH_BODY_BYTES_MAX && filter.includes_body(stored) && filter.matches(stored);
-            // An incomplete body is read again separately, which reports the error.
-            stored.body.take_if(|body| !is_sent || body.len() as u64 != length);
+            filter.drop_unsent_body(stored);
         }
     }
     Ok(batch)

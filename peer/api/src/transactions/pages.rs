@@ -6,14 +6,11 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_store::{LogItem, Store};
+use sorcha_peer_store::{LogItem, Store, StoredTransaction};
 use sorcha_proto::v1::{Gap, Transaction};
 
 use crate::transactions::register_filter::RegisterFilter;
 use crate::view;
-
-/// Transactions whose labels (position and register) are read at a time. Guess: a few milliseconds.
-const LABELS_READ: usize = 10_000;
 
 /// A page of the transactions in the store.
 #[derive(Debug, Default, Serialize, JsonSchema)]
@@ -86,33 +83,39 @@ pub(crate) fn read_latest(store: &Store, count: usize, search: &Search) -> Resul
     let held = if search.registers.matches_all() {
         store.transactions_around(end, count, 0)?
     } else {
-        let positions = positions_of(store, end, count, &search.registers)?;
-        let read = positions.into_iter().rev().map(|position| store.transactions_around(position, 1, 0));
-        read.collect::<Result<Vec<_>, _>>()?.concat()
+        read_last_matching(store, end, count, &search.registers)?
     };
-    // For a transaction that was removed meanwhile the store returns the one before it, so the filter is applied again.
-    let transactions =
-        held.iter().filter(|stored| search.registers.matches_stored(stored)).map(view::transaction).collect();
-    Ok(Page { transactions, next: head, head, ..Page::default() })
+    Ok(Page {
+        transactions: held.iter().map(view::transaction).collect(),
+        next: head,
+        head,
+        ..Page::default()
+    })
 }
 
-/// The positions of the last `count` transactions of these registers up to `end`, in descending order.
-fn positions_of(
+/// The last `count` transactions of these registers up to `end`, by position.
+fn read_last_matching(
     store: &Store,
     mut end: u64,
     count: usize,
     registers: &RegisterFilter,
-) -> Result<Vec<u64>, StoreFault> {
-    let mut positions = Vec::new();
-    while positions.len() < count && end > 0 {
-        let labels = store.transaction_labels((1, end), LABELS_READ)?;
-        end = if labels.len() < LABELS_READ { 0 } else { labels.last().map_or(0, |last| last.position - 1) };
-        let wanted = labels
-            .into_iter()
-            .filter(|labels| registers.matches(&labels.register, labels.is_private, labels.received));
-        positions.extend(wanted.map(|labels| labels.position).take(count - positions.len()));
+) -> Result<Vec<StoredTransaction>, StoreFault> {
+    let (filter, mut found) = (registers.for_store(), Vec::new());
+    // For the store an empty filter matches everything.
+    while found.len() < count && !filter.matches_all() {
+        let candidates = store.last_matching(end, count, &filter)?;
+        let Some(first) = candidates.first() else { break };
+        end = first.position - 1;
+        found.extend(
+            candidates
+                .into_iter()
+                .rev()
+                .filter(|stored| registers.matches_stored(stored))
+                .take(count - found.len()),
+        );
     }
-    Ok(positions)
+    found.reverse();
+    Ok(found)
 }
 
 /// The last position before transactions that were received at this time or later. Positions are in the order of time, except

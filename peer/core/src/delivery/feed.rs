@@ -4,15 +4,17 @@
 //! The store numbers transactions by position, in the order of arrival. They are delivered in the order of the sequence numbers that their
 //! origin (the publishing peer) gave them, which [`super::order`] restores. This file tracks how far the store has been read and what was
 //! acknowledged when the subscription began. Transactions that a filter excludes take the same path, because later ones may wait for them;
-//! the caller skips them instead of sending them.
+//! the caller skips them instead of sending them. Far behind the end of the log it passes only their numbers, see [`super::skipped`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::cursor::{CursorState, Run};
-use super::order::{FeedItem, PREDECESSOR_WAIT, StreamOrder};
+use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, StreamOrder};
+use super::skipped::{SequenceRun, SkippedNumbers};
 use crate::config::INCARNATION_SPREAD_MS;
 use crate::envelope::Header;
-use crate::types::{Now, Time, WallTime};
+use crate::types::{Now, PeerId, Time, WallTime};
 
 /// Transactions inspected before the start position, to learn which sequence each origin has reached (guess: reordering is local).
 pub const START_WINDOW_BEFORE: u64 = 1_024;
@@ -24,6 +26,11 @@ const START_WINDOW_AFTER: usize = 256;
 const RECONCILED_AFTER_MS: u64 = 5_000;
 /// No peer removes a transaction that is younger than this: the lower bound of `retention.age`.
 const RETAINED_MS: u64 = 60_000;
+
+/// Whether a transaction that arrived at this time came by reconciliation.
+pub fn is_reconciled(header: &Header, received: WallTime) -> bool {
+    received.as_unix_ms().saturating_sub(header.published.as_unix_ms()) >= RECONCILED_AFTER_MS
+}
 
 /// A transaction in the store.
 #[derive(Debug, Clone, Copy)]
@@ -73,6 +80,9 @@ pub struct Feed {
     read_to: u64,
     /// Arrival of the earliest transaction in the start window. An origin that started later is seen from its first sequence on.
     window_begin: WallTime,
+    /// The positions of the stretch that is being read, and its numbers that `order` has not got yet, by origin and first number.
+    stretch: Run,
+    skipped: BTreeMap<(PeerId, u64, u64), SequenceRun>,
 }
 
 impl Feed {
@@ -134,7 +144,14 @@ impl Feed {
     ) -> Vec<FeedItem> {
         let Arrival { position, header, received } = stored;
         self.read_to = position;
-        let mut items = if self.state.has(position) {
+        let mut items = Vec::new();
+        if header.private.is_none() {
+            let earlier = (header.origin, 0, 0)..(header.origin, header.incarnation, header.sequence);
+            for (_, run) in self.skipped.extract_if(earlier, |_, _| true) {
+                items.extend(self.order.accept_skipped(run, self.stretch, now.time));
+            }
+        }
+        let released = if self.state.has(position) {
             self.order.mark_delivered(header, position)
         } else {
             let received = received.as_unix_ms();
@@ -146,12 +163,47 @@ impl Feed {
             let started = header.incarnation.saturating_sub(INCARNATION_SPREAD_MS);
             let is_from_first = started >= self.window_begin.as_unix_ms()
                 && received.saturating_sub(header.incarnation) <= RETAINED_MS;
-            if received.saturating_sub(header.published.as_unix_ms()) >= RECONCILED_AFTER_MS {
+            if is_reconciled(header, stored.received) {
                 self.order.note_reconciled(position, until);
             }
             self.order.accept(header, position, is_from_first, until, following)
         };
+        items.extend(released);
         items.extend(self.order.take_overdue(position, false, now.time));
+        items
+    }
+
+    /// The last position of a stretch that may begin now; `None`: the log is read one transaction after another. A stretch ends so far
+    /// before `head` that the wait for its missing numbers is over when the end of the log is reached.
+    pub fn stretch_end_max(&self, head: u64) -> Option<u64> {
+        head.checked_sub(READ_AHEAD_MAX).filter(|end| *end > self.read_to)
+    }
+
+    /// Begins a stretch of the log up to position `to`, of which only the transactions with these headers are passed to [`Self::accept`].
+    /// Call [`Self::end_stretch`] after them.
+    pub fn begin_stretch<'a>(
+        &mut self,
+        to: u64,
+        wanted: impl Iterator<Item = &'a Header>,
+        skipped: SkippedNumbers,
+        now: Time,
+    ) {
+        self.stretch = (self.read_to + 1, to);
+        wanted.for_each(|header| self.order.note_upcoming(header));
+        let runs = skipped.numbers.into_runs().into_iter();
+        self.skipped = runs.map(|run| ((run.origin, run.incarnation, run.from), run)).collect();
+        if skipped.has_reconciled {
+            self.order.note_reconciled(to, now);
+        }
+    }
+
+    /// Ends the stretch, and returns what can be delivered now.
+    pub fn end_stretch(&mut self, now: Time) -> Vec<FeedItem> {
+        self.read_to = self.stretch.1;
+        let runs = std::mem::take(&mut self.skipped).into_values();
+        let mut items: Vec<FeedItem> =
+            runs.flat_map(|run| self.order.accept_skipped(run, self.stretch, now)).collect();
+        items.extend(self.order.take_overdue(self.read_to, false, now));
         items
     }
 
@@ -177,6 +229,9 @@ impl Feed {
 #[cfg(test)]
 mod tests {
     use std::iter;
+
+    use rand::{Rng, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
 
     use super::*;
     use crate::testing::envelope;
@@ -279,5 +334,119 @@ mod tests {
         let positions =
             [1_000_002, 2, 1_000_001].map(|position| FeedItem::Transaction { position, late: false });
         assert_eq!(items, positions);
+    }
+
+    const WANTED: &str = "wanted";
+
+    /// A log of three origins that restart once each. Some numbers never arrive, and some arrive up to 40 positions early or late.
+    fn random_log(rng: &mut ChaCha8Rng) -> Vec<Header> {
+        const COUNT: u64 = 3 * READ_AHEAD_MAX;
+        let (template, share) = (envelope(1, 0).header().clone(), [0.002, 0.05, 0.5][rng.random_range(0..3)]);
+        let hole_share = [0.0, 0.002][rng.random_range(0..2)];
+        // Incarnation, last sequence, and the place in the log at which it restarts.
+        let mut origins = [0; 3].map(|_| (1, 0, rng.random_range(1000..COUNT)));
+        let mut log = Vec::new();
+        for place in 0..COUNT {
+            let origin = rng.random_range(0..origins.len());
+            let (incarnation, sequence, restart) = &mut origins[origin];
+            if *incarnation == 1 && place >= *restart {
+                (*incarnation, *sequence) = (2, 0);
+            }
+            // Without a number before it, a hole is no gap, and a transaction that is overtaken is late.
+            let is_steady = *sequence > 50 && !(restart.saturating_sub(100)..*restart).contains(&place);
+            *sequence += 1 + u64::from(is_steady && rng.random_bool(hole_share));
+            let header = Header {
+                origin: PeerId::of_uri(&origin.to_string()),
+                incarnation: *incarnation,
+                sequence: *sequence,
+                register: if rng.random_bool(share) { WANTED } else { "other" }.to_owned(),
+                published: RECEIVED,
+                ..template.clone()
+            };
+            let delay = if is_steady && rng.random_bool(0.1) { rng.random_range(0..40) } else { 0 };
+            log.push((place + delay, header));
+        }
+        log.sort_by_key(|(place, _)| *place);
+        log.into_iter().map(|(_, header)| header).collect()
+    }
+
+    /// What a subscriber of [`WANTED`] gets of each origin. Wherever the feed allows a stretch, `stretch_length` says how long; 0: none.
+    fn subscribe(log: &[Header], mut stretch_length: impl FnMut() -> u64) -> BTreeMap<PeerId, Vec<FeedItem>> {
+        let (head, mut now) = (log.len() as u64, Now { time: Time::from_micros(5), wall: RECEIVED });
+        let arrival =
+            |position: u64| Arrival { position, header: &log[position as usize - 1], received: RECEIVED };
+        let is_wanted = |position: &u64| arrival(*position).header.register == WANTED;
+        let (mut feed, mut items) = (Feed::new(CursorState::default(), head), Vec::new());
+        feed.read_start_window((1..=feed.start_window().after as u64).map(arrival), RECEIVED);
+        loop {
+            match feed.next_step(head, now.time) {
+                FeedStep::Read(after) => {
+                    let to =
+                        feed.stretch_end_max(head).map_or(after, |end| end.min(after + stretch_length()));
+                    if to == after {
+                        items.extend(feed.accept(arrival(after + 1), iter::empty(), now));
+                        continue;
+                    }
+                    let (wanted, others): (Vec<u64>, Vec<u64>) = (after + 1..=to).partition(is_wanted);
+                    let mut skipped = SkippedNumbers::default();
+                    for &Header { origin, incarnation, sequence, .. } in
+                        others.iter().map(|at| arrival(*at).header)
+                    {
+                        skipped.numbers.add(SequenceRun {
+                            origin,
+                            incarnation,
+                            from: sequence,
+                            to: sequence,
+                        });
+                    }
+                    feed.begin_stretch(to, wanted.iter().map(|at| arrival(*at).header), skipped, now.time);
+                    for position in wanted {
+                        items.extend(feed.accept(arrival(position), iter::empty(), now));
+                    }
+                    items.extend(feed.end_stretch(now.time));
+                }
+                FeedStep::Deliver(more) => items.extend(more),
+                FeedStep::CaughtUp(_) => {}
+                FeedStep::Wait(Some(until)) => now.time = until,
+                FeedStep::Wait(None) => break,
+            }
+        }
+        let mut by_origin: BTreeMap<PeerId, Vec<FeedItem>> = BTreeMap::new();
+        for item in items {
+            let origin = match &item {
+                FeedItem::Transaction { position, .. } if is_wanted(position) => {
+                    arrival(*position).header.origin
+                }
+                FeedItem::Transaction { .. } => continue,
+                FeedItem::Gap { origin, .. } => *origin,
+            };
+            by_origin.entry(origin).or_default().push(item);
+        }
+        by_origin
+    }
+
+    /// Between origins no order is promised.
+    #[test]
+    fn reading_in_stretches_delivers_the_same_transactions_and_gaps_of_each_origin_as_reading_everything() {
+        for seed in 0..12 {
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            let log = random_log(&mut rng);
+            let expected = subscribe(&log, || 0);
+            let delivered = expected
+                .values()
+                .flatten()
+                .filter(|item| matches!(item, FeedItem::Transaction { late: false, .. }));
+            assert_eq!(
+                delivered.count(),
+                log.iter().filter(|header| header.register == WANTED).count(),
+                "seed {seed}"
+            );
+            for length_max in [3, 300, 3 * READ_AHEAD_MAX] {
+                let found = subscribe(&log, || rng.random_range(0..=length_max));
+                let mut pairs = found.values().flatten().zip(expected.values().flatten());
+                let difference = pairs.find(|(found, expected)| found != expected);
+                assert!(found == expected, "seed {seed}, stretches of up to {length_max}: {difference:?}");
+            }
+        }
     }
 }

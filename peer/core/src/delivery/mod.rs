@@ -10,10 +10,12 @@ mod leases;
 mod order;
 mod positions;
 mod progress;
+mod skipped;
 
 pub use cursor::{CursorState, Run};
-pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow};
+pub use feed::{Arrival, Feed, FeedStep, START_WINDOW_BEFORE, StartWindow, is_reconciled};
 pub use leases::Leases;
 pub use order::{FeedItem, PREDECESSOR_WAIT};
 pub use positions::position_before_start;
 pub use progress::{AckMode, Progress, TooManyUnacknowledged, parse_resume_token};
+pub use skipped::{SequenceRun, SequenceSet, SkippedNumbers};

@@ -22,6 +22,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::skipped::SequenceRun;
 use crate::envelope::Header;
 use crate::register::RegisterId;
 use crate::types::{PeerId, Time};
@@ -29,7 +30,7 @@ use crate::types::{PeerId, Time};
 /// How long a transaction waits for its predecessors after its arrival. Reconciliation runs every 10 s.
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
 /// Positions read after a waiting transaction before its predecessors are given up. Guess: reordering in the store is local.
-const READ_AHEAD_MAX: u64 = 4096;
+pub(super) const READ_AHEAD_MAX: u64 = 4096;
 /// The same during reconciliation: after an outage several peers each send their own transactions first. Guess.
 const READ_AHEAD_CATCHING_UP_MAX: u64 = 65_536;
 /// How much longer a transaction waits at most during reconciliation. Guess: tens of thousands arrive within a minute, and a sequence
@@ -90,10 +91,12 @@ fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
     Some(((header.origin, series), (header.incarnation, sequence)))
 }
 
-/// A transaction that waits for its predecessors.
+/// A transaction that waits for its predecessors, or a run of transactions that are not read.
 #[derive(Debug)]
 struct Waiting {
     position: u64,
+    /// The last sequence of a run. Nothing is delivered for a run.
+    skipped_to: Option<u64>,
     /// `READ_AHEAD_MAX` counts from here: the position, plus later positions that the log skipped at a restart.
     counted_from: u64,
     until: Time,
@@ -143,10 +146,12 @@ impl StreamQueue {
                 break;
             }
             let late = (incarnation, sequence) < (self.incarnation, self.next);
-            items.push(FeedItem::Transaction { position: first.remove().position, late });
-            if !late {
-                (self.incarnation, self.next) = (incarnation, sequence.saturating_add(1));
+            let Waiting { position, skipped_to, .. } = first.remove();
+            if skipped_to.is_none() {
+                items.push(FeedItem::Transaction { position, late });
             }
+            let next = (incarnation, skipped_to.unwrap_or(sequence).saturating_add(1));
+            (self.incarnation, self.next) = next.max((self.incarnation, self.next));
             count += 1;
         }
         count
@@ -185,7 +190,7 @@ impl StreamOrder {
         let Some((stream, (incarnation, sequence))) = locate(header, self.is_by_register) else {
             return items;
         };
-        let queue = self.queue(stream, header);
+        let queue = self.queue(stream, &header.register);
         if (incarnation, sequence) >= (queue.incarnation, queue.next) {
             (queue.incarnation, queue.next) = (incarnation, sequence.saturating_add(1));
             queue.learned_at = position;
@@ -208,7 +213,7 @@ impl StreamOrder {
 
     /// Reconciliation has brought the transaction at this position, and may bring more until then.
     pub(super) fn note_reconciled(&mut self, position: u64, until: Time) {
-        self.reconciled_to = position;
+        self.reconciled_to = self.reconciled_to.max(position);
         self.reconciles_until = self.reconciles_until.max(until);
     }
 
@@ -251,7 +256,7 @@ impl StreamOrder {
         };
         let upcoming = self.upcoming.remove(&stream);
         let expects_sequence_one = is_from_first && removed_to == 0 && !self.has_evicted;
-        let queue = self.queue(stream, header);
+        let queue = self.queue(stream, &header.register);
         if number < (queue.incarnation, queue.next) {
             return vec![FeedItem::Transaction { position, late: true }];
         }
@@ -269,13 +274,46 @@ impl StreamOrder {
             }
             queue.learned_at = position;
         }
-        let waiting = Waiting { position, counted_from: position, until };
+        let waiting = Waiting { position, skipped_to: None, counted_from: position, until };
         let replaced = queue.waiting.insert(number, waiting);
         // Only a faulty origin gives two transactions one number. The first is delivered at once, so that neither is lost.
-        items
-            .extend(replaced.as_ref().map(|it| FeedItem::Transaction { position: it.position, late: false }));
+        let first = replaced.as_ref().filter(|first| first.skipped_to.is_none());
+        items.extend(first.map(|first| FeedItem::Transaction { position: first.position, late: false }));
         let released = queue.release(&mut items);
         self.waiting = self.waiting + usize::from(replaced.is_none()) - released;
+        while self.waiting > WAITING_MAX {
+            self.skip_missing_of_oldest(&mut items);
+        }
+        items
+    }
+
+    /// Adds the numbers of open transactions that lie between the positions `from` and `to` and are not read. Returns what waited for
+    /// them.
+    pub(super) fn accept_skipped(
+        &mut self,
+        run: SequenceRun,
+        (from, to): (u64, u64),
+        now: Time,
+    ) -> Vec<FeedItem> {
+        let (mut items, removed_to) = (Vec::new(), self.removed_to);
+        let (stream, number) = ((run.origin, Series::AllOpen), (run.incarnation, run.from));
+        let upcoming = self.upcoming.get(&stream).copied();
+        let queue = self.queue(stream, "");
+        if (run.incarnation, run.to) < (queue.incarnation, queue.next) || queue.waiting.contains_key(&number)
+        {
+            return items;
+        }
+        if queue.learned_at <= removed_to {
+            let first = number.max((queue.incarnation, queue.next));
+            let at_hand = upcoming.into_iter().chain(queue.waiting.keys().next().copied()).chain([first]);
+            items.extend(queue.continue_at_lowest(run.origin, at_hand));
+            queue.learned_at = from;
+        }
+        queue
+            .waiting
+            .insert(number, Waiting { position: to, skipped_to: Some(run.to), counted_from: to, until: now });
+        let released = queue.release(&mut items);
+        self.waiting = self.waiting + 1 - released;
         while self.waiting > WAITING_MAX {
             self.skip_missing_of_oldest(&mut items);
         }
@@ -312,7 +350,7 @@ impl StreamOrder {
         streams.into_iter().flatten().flat_map(|queue| queue.waiting.values())
     }
 
-    fn queue(&mut self, stream: Stream, header: &Header) -> &mut StreamQueue {
+    fn queue(&mut self, stream: Stream, register: &str) -> &mut StreamQueue {
         if self.streams.len() >= STREAMS_MAX && !self.streams.contains_key(&stream) {
             let idle = self.streams.iter().find(|(_, queue)| queue.waiting.is_empty());
             if let Some(idle) = idle.map(|(stream, _)| *stream) {
@@ -321,7 +359,7 @@ impl StreamOrder {
             }
         }
         self.streams.entry(stream).or_insert_with(|| StreamQueue {
-            register: (stream.1 != Series::AllOpen).then(|| header.register.clone()),
+            register: (stream.1 != Series::AllOpen).then(|| register.to_owned()),
             next: 1,
             ..StreamQueue::default()
         })
@@ -355,226 +393,4 @@ impl StreamOrder {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::iter;
-
-    use super::*;
-    use crate::types::{Hash, WallTime};
-
-    fn header(origin: &str, incarnation: u64, sequence: u64) -> Header {
-        Header {
-            network: String::new(),
-            origin: PeerId::of_uri(origin),
-            incarnation,
-            sequence,
-            register: String::new(),
-            private: None,
-            register_sequence: 0,
-            published: WallTime::default(),
-            body_bytes: 0,
-            body_root: Hash::from_bytes([0; 32]),
-        }
-    }
-
-    /// Reads numbers of one origin from this position on, each by itself; the positions delivered, and gaps.
-    fn deliver(order: &mut StreamOrder, from: u64, numbers: &[Number], from_first: bool) -> Vec<String> {
-        let until = Time::ZERO + PREDECESSOR_WAIT;
-        let read = |(position, (incarnation, sequence)): (u64, &Number)| {
-            let header = header("a", *incarnation, *sequence);
-            order.accept(&header, position, from_first, until, iter::empty())
-        };
-        texts((from..).zip(numbers).flat_map(read).collect())
-    }
-
-    fn texts(items: Vec<FeedItem>) -> Vec<String> {
-        items.into_iter().map(|item| text(&item)).collect()
-    }
-
-    fn text(item: &FeedItem) -> String {
-        match item {
-            FeedItem::Transaction { position, late } => {
-                format!("{position}{}", if *late { " late" } else { "" })
-            }
-            FeedItem::Gap { incarnation, from, to, register: None, .. } => {
-                format!("gap {incarnation}: {from}-{to}")
-            }
-            FeedItem::Gap { from, to, register: Some(register), .. } => {
-                format!("gap {register}: {from}-{to}")
-            }
-        }
-    }
-
-    /// Reads the headers, then lets all waits run out.
-    fn deliver_all(mut order: StreamOrder, headers: &[Header]) -> Vec<String> {
-        let until = Time::ZERO + PREDECESSOR_WAIT;
-        let mut items = Vec::new();
-        for (position, header) in (1..).zip(headers) {
-            items.extend(order.accept(header, position, true, until, iter::empty()));
-        }
-        items.extend(order.take_overdue(headers.len() as u64, true, until));
-        texts(items)
-    }
-
-    #[test]
-    fn a_private_register_has_its_own_order_and_its_gaps_name_it() {
-        let private = |sequence: u64| Header {
-            register: "example.org/orders".to_owned(),
-            private: Some(RegisterId([7; 16])),
-            ..header("a", 1, sequence)
-        };
-        let headers = [private(2), header("a", 1, 1), private(1), private(4), header("a", 1, 2)];
-        assert_eq!(
-            deliver_all(StreamOrder::default(), &headers),
-            ["2", "3", "1", "5", "gap example.org/orders: 3-3", "4"]
-        );
-    }
-
-    #[test]
-    fn a_partial_peer_orders_by_the_number_within_each_register() {
-        let open = |register: &str, sequence: u64, register_sequence: u64| Header {
-            register: register.to_owned(),
-            register_sequence,
-            ..header("a", 1, sequence)
-        };
-        let mut order = StreamOrder::default();
-        order.order_by_register();
-        let headers = [open("x", 9, 2), open("y", 7, 1), open("x", 3, 1), open("x", 50, 0), open("y", 20, 3)];
-        assert_eq!(deliver_all(order, &headers), ["2", "3", "1", "4", "gap y: 2-2", "5"]);
-    }
-
-    #[test]
-    fn numbers_of_an_origin_come_in_order() {
-        let check = |numbers: &[(u64, u64)], expected: &[&str]| {
-            let mut order = StreamOrder::default();
-            assert_eq!(deliver(&mut order, 1, numbers, true), expected, "{numbers:?}");
-            assert_eq!(order.waiting, order.streams.values().map(|queue| queue.waiting.len()).sum::<usize>());
-        };
-        check(&[(1, 1), (1, 2), (1, 3)], &["1", "2", "3"]);
-        check(&[(1, 2), (1, 3), (1, 1)], &["3", "1", "2"]);
-        check(&[(1, 1), (1, 3), (1, 2), (1, 4)], &["1", "3", "2", "4"]);
-        check(&[(1, 1), (2, 1), (2, 2)], &["1", "2", "3"]);
-        check(&[(1, 1), (2, 2), (2, 1)], &["1", "3", "2"]);
-        check(&[(1, 1), (1, 3), (2, 1), (1, 2)], &["1", "4", "2", "3"]);
-        check(&[(1, 1), (2, 1), (1, 2)], &["1", "2", "3 late"]);
-        check(&[(1, 1), (1, 1)], &["1", "2 late"]);
-    }
-
-    #[test]
-    fn a_stream_begins_at_the_first_number_seen() {
-        assert_eq!(
-            deliver(&mut StreamOrder::default(), 1, &[(3, 7), (3, 9), (3, 8), (3, 6)], false),
-            ["1", "3", "2", "4 late"]
-        );
-        let mut order = StreamOrder::default();
-        assert!(order.mark_delivered(&header("a", 3, 7), 1).is_empty());
-        assert_eq!(deliver(&mut order, 2, &[(3, 9), (3, 8)], false), ["3", "2"]);
-        assert_eq!(
-            deliver(&mut order, 4, &[(4, 2), (4, 1)], false),
-            ["5", "4"],
-            "its next start is read whole"
-        );
-    }
-
-    #[test]
-    fn an_earlier_number_that_is_held_already_comes_first() {
-        let (mut order, until) = (StreamOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
-        let numbers = [7, 8, 6, 5].map(|sequence| header("a", 3, sequence));
-        let items = order.accept(&numbers[0], 1, false, until, numbers[1..3].iter());
-        assert_eq!(items, [], "6 was read with it");
-        assert_eq!(deliver(&mut order, 2, &[(3, 8), (3, 6), (3, 5)], false), ["3", "1", "2", "4 late"]);
-        let mut order = StreamOrder::default();
-        for header in &numbers {
-            order.note_upcoming(header);
-        }
-        assert_eq!(deliver(&mut order, 1, &[(3, 7), (3, 8), (3, 6), (3, 5)], false), ["4", "3", "1", "2"]);
-    }
-
-    #[test]
-    fn numbers_that_retention_has_taken_are_not_waited_for() {
-        let mut order = StreamOrder::default();
-        assert_eq!(deliver(&mut order, 1, &[(3, 1), (3, 2), (3, 4)], false), ["1", "2"]);
-        order.note_removed(9);
-        assert_eq!(deliver(&mut order, 10, &[(3, 6)], false), ["gap 3: 3-3", "3"], "4 has waited");
-        assert_eq!(deliver(&mut order, 11, &[(3, 5)], false), ["11", "10"]);
-        order.note_removed(20);
-        assert_eq!(deliver(&mut order, 21, &[(3, 9)], true), ["gap 3: 7-8", "21"]);
-        order.note_removed(30);
-        assert_eq!(deliver(&mut order, 31, &[(4, 8)], true), ["31"], "nobody knows how that start began");
-    }
-
-    #[test]
-    fn an_overdue_transaction_is_a_gap_and_is_marked_late_if_it_arrives() {
-        let mut order = StreamOrder::default();
-        let begin = Time::from_micros(1);
-        assert_eq!(order.accept(&header("a", 1, 3), 1, true, begin + PREDECESSOR_WAIT, iter::empty()), []);
-        assert_eq!(
-            order.accept(&header("b", 1, 1), 2, true, begin + PREDECESSOR_WAIT, iter::empty()).len(),
-            1,
-            "others go on"
-        );
-        assert_eq!((order.lowest_waiting(), order.deadline()), (Some(1), Some(begin + PREDECESSOR_WAIT)));
-        assert_eq!(order.take_overdue(2, false, begin + 2 * PREDECESSOR_WAIT), [], "there is more to read");
-        assert_eq!(order.take_overdue(2, true, begin + PREDECESSOR_WAIT / 2), []);
-        let items = order.take_overdue(2, true, begin + PREDECESSOR_WAIT);
-        assert_eq!(texts(items), ["gap 1: 1-2", "1"]);
-        let late = order.accept(&header("a", 1, 2), 3, true, begin, iter::empty());
-        assert_eq!(late, [FeedItem::Transaction { position: 3, late: true }]);
-        assert_eq!((order.waiting, order.lowest_waiting()), (0, None));
-    }
-
-    #[test]
-    fn waiting_transactions_and_read_ahead_are_bounded() {
-        let (mut order, until) = (StreamOrder::default(), Time::ZERO + PREDECESSOR_WAIT);
-        let mut items = Vec::new();
-        for number in 0..=WAITING_MAX as u64 {
-            let header = header(&format!("{number}"), 1, 2);
-            items.extend(order.accept(&header, number + 1, true, until, iter::empty()));
-        }
-        assert_eq!(texts(items), ["gap 1: 1-1", "1"], "the oldest goes on");
-        assert_eq!(order.waiting, WAITING_MAX);
-        assert_eq!(order.take_overdue(READ_AHEAD_MAX + 1, false, Time::ZERO), []);
-        assert_eq!(order.take_overdue(READ_AHEAD_MAX + 2, false, Time::ZERO).len(), 2);
-    }
-
-    #[test]
-    fn predecessors_are_waited_for_while_reconciliation_brings_more_and_not_for_ever() {
-        let (begin, second) = (Time::from_micros(1), Duration::from_secs(1));
-        let mut order = StreamOrder::default();
-        assert_eq!(order.accept(&header("a", 1, 3), 1, true, begin + PREDECESSOR_WAIT, iter::empty()), []);
-        for at in 1..=6 {
-            let now = begin + 9 * second * at;
-            order.note_reconciled(2_000 * u64::from(at), now + PREDECESSOR_WAIT);
-            assert_eq!(order.take_overdue(2_000 * u64::from(at), true, now), [], "{at}");
-        }
-        assert_eq!(order.deadline(), Some(begin + 64 * second));
-        let items = order.take_overdue(12_000, true, begin + 64 * second);
-        assert_eq!(texts(items), ["gap 1: 1-2", "1"]);
-
-        assert_eq!(
-            order.accept(&header("b", 1, 3), 13_000, true, begin + PREDECESSOR_WAIT, iter::empty()),
-            []
-        );
-        order.note_reconciled(14_000, begin + 9_000 * second);
-        assert_eq!(order.deadline(), Some(begin + PREDECESSOR_WAIT + CATCHING_UP_WAIT_MAX));
-    }
-
-    #[test]
-    fn a_stream_that_was_evicted_continues_without_a_gap() {
-        let mut order = StreamOrder::default();
-        let mut accept = |origin: usize, sequence, position: usize| {
-            order.accept(
-                &header(&origin.to_string(), 1, sequence),
-                position as u64,
-                true,
-                Time::ZERO,
-                iter::empty(),
-            )
-        };
-        for origin in 0..=STREAMS_MAX {
-            assert_eq!(accept(origin, 1, 1 + origin).len(), 1);
-        }
-        for origin in 0..=STREAMS_MAX {
-            assert_eq!(accept(origin, 2, 2 + STREAMS_MAX + origin).len(), 1, "origin {origin} waits");
-        }
-    }
-}
+mod tests;

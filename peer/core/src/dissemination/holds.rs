@@ -55,7 +55,7 @@ pub(crate) fn answer(link: LinkId, ids: Vec<TxId>, tables: &mut Tables<'_>, net:
         return;
     }
     // Memory answers for recent transactions of open registers, which any peer may know of. Under load most questions are about these,
-    // and a read would force the store to commit.
+    // and a read of the store would wake another thread.
     let is_stored = |id: &TxId| tables.seen.is_surely_stored(id, net.ctx.now.wall, net.ctx.store.floor);
     let stored: Vec<TxId> = ids.iter().copied().filter(is_stored).collect();
     if pending + stored.len() == ids.len() {

@@ -2,6 +2,9 @@
 //! peer only one verification. Each private register (a series of transactions for its members only) gets a signature of its own, because a
 //! signature reveals how many headers it covers.
 //!
+//! While the processor has time, a batch is whatever has arrived during the last turn of the driver. Only while it is short do headers wait
+//! for more: a batch then stays together on the wire and in every peer's store, and saves more time than it has waited.
+//!
 //! The driver (the loop that runs the protocol's state machine) calls this directly, not through the `SignaturePool`, because a signature
 //! takes less time than waking another thread twice.
 
@@ -19,8 +22,11 @@ use super::signature_field::{BatchTree, HEADERS_MAX};
 use super::{SignResult, find_signer, sign_message};
 use crate::tls::{Credentials, TlsState};
 
-/// Longest time between two batches under load (measured with five peers: docs/internals/benchmarks.md).
+/// Longest time between two batches, however short the processor is (measured with five peers: docs/internals/benchmarks.md).
 const INTERVAL_MAX: Duration = Duration::from_millis(40);
+/// The time between two batches as a multiple of one wait for the processor. A transaction has some ten such waits on its way to a
+/// subscriber of another peer, and they are longer than the one that is measured.
+const INTERVAL_PER_WAIT: u32 = 20;
 /// With this many headers there is no more waiting (guess: a larger batch costs hardly less for each).
 const FULL_BATCH_HEADERS: usize = 64;
 
@@ -43,7 +49,7 @@ pub struct HeaderSigner {
 impl HeaderSigner {
     /// Signs with the key that is current at the time.
     pub fn new(tls: Arc<TlsState>) -> Self {
-        Self { tls, waiting: Vec::new(), pacer: GroupPacer::new(INTERVAL_MAX, FULL_BATCH_HEADERS) }
+        Self { tls, waiting: Vec::new(), pacer: GroupPacer::new(Duration::ZERO, FULL_BATCH_HEADERS) }
     }
 
     /// The credentials that the next headers are signed with.
@@ -66,6 +72,11 @@ impl HeaderSigner {
     /// Notes a new submission, and how many are unanswered now. A batch does not wait for more than that.
     pub fn note_submissions(&mut self, unanswered: usize) {
         self.pacer.note_arrival(unanswered, Instant::now());
+    }
+
+    /// Notes how long work waits for the processor at present.
+    pub fn note_processor_wait(&mut self, wait: Duration) {
+        self.pacer.set_interval_max((wait * INTERVAL_PER_WAIT).min(INTERVAL_MAX));
     }
 
     /// When to call [`Self::sign_waiting`]; `None` while no header waits.

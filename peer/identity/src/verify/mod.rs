@@ -35,6 +35,9 @@ const QUEUE_MAX: usize = 16_384;
 /// Items in one job. Those that share a signature arrive together, and one thread should get them all (guess: 5 ms if each needs its own
 /// verification).
 const ITEMS_PER_JOB: usize = 64;
+/// Items that the caller verifies itself. That takes about as long as waking a thread and being woken by it (measured), and a flood still
+/// goes to the pool.
+const ITEMS_AT_ONCE_MAX: usize = 4;
 
 /// Gets the state that the threads share, or `None` where the queue was full.
 type Job = Box<dyn FnOnce(Option<&Verifier>) + Send>;
@@ -44,7 +47,10 @@ type SignResult<T> = Result<Arc<T>, String>;
 
 /// A pool of threads. Clones share it, and it ends with the last one.
 #[derive(Clone)]
-pub struct SignaturePool(Arc<JobSender<Job>>);
+pub struct SignaturePool {
+    jobs: Arc<JobSender<Job>>,
+    verifier: Arc<Verifier>,
+}
 
 impl SignaturePool {
     /// Starts the pool with at least one thread.
@@ -57,7 +63,7 @@ impl SignaturePool {
                 .name(format!("signatures-{number}"))
                 .spawn(move || jobs.for_each(|job| job(Some(&verifier))))?;
         }
-        Ok(Self(Arc::new(sender)))
+        Ok(Self { jobs: Arc::new(sender), verifier })
     }
 
     /// Encodes and signs a record of this peer.
@@ -80,7 +86,7 @@ impl SignaturePool {
             let done = done.clone();
             self.push(Box::new(move |verifier| {
                 let verdict_of = |item: &Verifiable| match verifier {
-                    Some(verifier) => catch_panic(|| verifier.verify(item)).err().unwrap_or(Verdict::Valid),
+                    Some(verifier) => verifier.judge(item),
                     None => {
                         Verdict::Untrusted("it was not verified: too many signatures are waiting".to_owned())
                     }
@@ -90,8 +96,22 @@ impl SignaturePool {
         }
     }
 
+    /// As [`Self::verify`], but a few transactions are verified on the calling thread, and `done` is called before this returns.
+    pub fn verify_soon<N: Send + 'static>(
+        &self,
+        items: Vec<(N, Verifiable)>,
+        done: impl Fn(Vec<(N, Verdict)>) + Clone + Send + 'static,
+    ) {
+        if items.len() > ITEMS_AT_ONCE_MAX
+            || !items.iter().all(|(_, item)| matches!(item, Verifiable::Envelope(_)))
+        {
+            return self.verify(items, done);
+        }
+        done(items.into_iter().map(|(number, item)| (number, self.verifier.judge(&item))).collect());
+    }
+
     fn push(&self, job: Job) {
-        if let Err(job) = self.0.send(job) {
+        if let Err(job) = self.jobs.send(job) {
             job(None);
         }
     }
@@ -145,6 +165,10 @@ struct Verifier {
 }
 
 impl Verifier {
+    fn judge(&self, item: &Verifiable) -> Verdict {
+        catch_panic(|| self.verify(item)).err().unwrap_or(Verdict::Valid)
+    }
+
     fn verify(&self, item: &Verifiable) -> Result<(), Verdict> {
         match item {
             Verifiable::Envelope(envelope) => self.verify_envelope(envelope),

@@ -3,6 +3,7 @@
 //! written together.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use sorcha_peer_core::Input;
@@ -16,6 +17,8 @@ pub struct Completions(Arc<Shared>);
 struct Shared {
     inputs: Mutex<Vec<Input>>,
     ready: Notify,
+    /// When the store answered its last group, until the driver has seen that.
+    stored_at: Mutex<Option<Instant>>,
 }
 
 impl Completions {
@@ -40,6 +43,19 @@ impl Completions {
         if !self.0.inputs.lock().is_empty() {
             self.0.ready.notify_one();
         }
+    }
+
+    /// As [`Self::wake`], for the store's thread.
+    pub(super) fn wake_after_group(&self) {
+        if !self.0.inputs.lock().is_empty() {
+            self.0.stored_at.lock().get_or_insert_with(Instant::now);
+            self.0.ready.notify_one();
+        }
+    }
+
+    /// How long the answers of a group have waited for the driver, if there are new ones.
+    pub(super) fn take_delay(&self) -> Option<Duration> {
+        self.0.stored_at.lock().take().map(|at| at.elapsed())
     }
 
     /// Waits for a wake-up, after which the queue may still be empty. Only the driver calls this.

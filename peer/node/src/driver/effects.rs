@@ -1,7 +1,7 @@
 //! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to it as inputs. The driver calls
 //! `Effects::start` for each such request, and `Effects::flush` before it waits again.
 //!
-//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool. The core
+//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool unless they are few. The core
 //! bounds how many of each are in progress.
 
 use std::time::Instant;
@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use super::completions::Completions;
 use crate::telemetry::metrics::Metrics;
 
-/// Transactions that one thread reads from one snapshot of the store (guess: with many transactions, parallel reads matter more).
+/// Transactions that one thread reads from the store (guess: with many transactions, parallel reads matter more).
 const LOADS_PER_READ: usize = 32;
 
 /// Operations that are cheaper when many of them start together.
@@ -134,7 +134,7 @@ impl Effects {
     /// Makes the store wake the driver once after each group commit, when the results of all its writes are queued.
     pub(super) fn connect_store(&self) {
         let completions = self.completions.clone();
-        self.store.after_replies(move || completions.wake());
+        self.store.after_replies(move || completions.wake_after_group());
     }
 
     /// Starts the operations of the batch, and signs the headers whose time has come.
@@ -148,7 +148,7 @@ impl Effects {
         let Batch { loads, lookups, keys, checks } = std::mem::take(&mut self.batch);
         if !checks.is_empty() {
             let completions = self.completions.clone();
-            self.signatures.verify(checks, move |verdicts| {
+            self.signatures.verify_soon(checks, move |verdicts| {
                 completions
                     .send_all(verdicts.into_iter().map(|(op, verdict)| Input::Verified { op, verdict }));
             });
@@ -211,7 +211,7 @@ fn log_failure(op: OpId, error: &StoreFault) {
     tracing::warn!(op = op.0, "an operation of the store failed: {error}");
 }
 
-/// Answers all lookups from one snapshot of the store.
+/// Answers all lookups with one read of the store.
 fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &Completions) {
     let ids: Vec<TxId> = lookups.iter().flat_map(|(_, ids)| ids).copied().collect();
     // A store that cannot be read counts as empty.
@@ -225,7 +225,7 @@ fn look_up(store: &Store, lookups: Vec<(OpId, Vec<TxId>)>, completions: &Complet
     completions.send_all(lookups.into_iter().map(answer));
 }
 
-/// Answers all lookups of idempotency keys from one snapshot of the store.
+/// Answers all lookups of idempotency keys with one read of the store.
 fn look_up_keys(store: &Store, lookups: &[(OpId, String)], completions: &Completions) {
     let keys: Vec<&str> = lookups.iter().map(|(_, key)| key.as_str()).collect();
     let found = store.find_idempotency_keys(&keys);

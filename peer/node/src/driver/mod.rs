@@ -1,7 +1,7 @@
 //! The main loop of a peer. It waits for an input, hands it to the core (the protocol's state machines, which do no I/O), and carries out
 //! the outputs: replies to API callers, events, and effects such as sending a frame or writing to the store.
 //!
-//! Nothing here blocks. Effects run on other threads, except the signing of headers, and their results come back as inputs. The loop works
+//! Nothing here blocks. Effects run on other threads, except the signing of headers and a few verifications, and their results come back as inputs. The loop works
 //! in turns: a turn handles the inputs that wait before it starts a signature or a commit, so that many transactions share one.
 
 mod completions;
@@ -18,6 +18,7 @@ use sorcha_peer_core::view::LinkView;
 use sorcha_peer_core::{Input, Output};
 use sorcha_peer_net::transport::printable;
 use sorcha_peer_system::clock::{Clock, wall_now};
+use sorcha_peer_system::processor_pressure::ProcessorPressure;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Sleep;
 use tokio_util::sync::CancellationToken;
@@ -66,6 +67,7 @@ pub struct Driver {
     effects: Effects,
     history: EventHistory,
     refusals: RefusalFilter,
+    pressure: ProcessorPressure,
     /// Reset only when the next deadline changes, because setting a timer may take a system call.
     timer: Pin<Box<Sleep>>,
     /// Inputs since the last yield to tokio.
@@ -88,6 +90,7 @@ impl Driver {
             effects,
             history,
             refusals: RefusalFilter::default(),
+            pressure: ProcessorPressure::default(),
             timer: Box::pin(tokio::time::sleep(SLEEP_MAX)),
             inputs_since_yield: 0,
             last_token: 0,
@@ -178,6 +181,10 @@ impl Driver {
             stop = &mut inputs.stop, if !has_stopped => return Some(stop.unwrap_or(Stop { leaving: false })),
             () = inputs.stop_now.cancelled() => return Some(Stop { leaving: false }),
         };
+        if let Some(delay) = self.effects.completions.take_delay() {
+            self.pressure.note_delay(delay);
+            self.effects.signer.note_processor_wait(self.pressure.wait());
+        }
         // While this guard lives the store starts no commit, so that the writes of this turn share one.
         let _one_group = self.effects.store.gather();
         let network = input.into_iter().chain(std::iter::from_fn(|| inputs.network.try_recv().ok()));

@@ -24,7 +24,7 @@ use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::{DrainView, OutboxView, QuarantineView, RegisterView, StatusView};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::reach::ReachHandle;
-use sorcha_peer_store::{CursorLagCounter, Store};
+use sorcha_peer_store::Store;
 use sorcha_proto::v1::MembersResponse;
 use sorcha_registers::trust_domain_of;
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -59,7 +59,6 @@ pub struct NodeHandle {
     submit_settings: SubmitSettings,
     reach: ReachHandle,
     history: EventHistory,
-    cursor_lag: Arc<CursorLagCounter>,
     removed_while_away: RemovedWhileAway,
     members: Arc<ArcSwap<MembersResponse>>,
     register_settings: Arc<RegisterSettings>,
@@ -84,7 +83,6 @@ impl NodeHandle {
             submit_settings,
             reach,
             history: EventHistory::new(events),
-            cursor_lag: Arc::default(),
             removed_while_away: RemovedWhileAway::default(),
             members: Arc::default(),
             register_settings: Arc::default(),
@@ -187,11 +185,6 @@ impl NodeHandle {
     /// Recent events.
     pub fn history(&self) -> &EventHistory {
         &self.history
-    }
-
-    /// The lag of cursors.
-    pub fn cursor_lag(&self) -> Arc<CursorLagCounter> {
-        Arc::clone(&self.cursor_lag)
     }
 
     /// All events from now on; a receiver that falls behind by 1,024 misses the oldest.

@@ -97,12 +97,10 @@ fn read(path: &Path) -> Option<SavedLabels> {
 /// The labels of this peer's open transactions in the store. Of too many, those are dropped that look least like a private name.
 fn search(store: &Store) -> BTreeSet<String> {
     let (started, mut found, mut is_complete) = (Instant::now(), BTreeSet::new(), true);
-    let searched = store.visit_own_open_labels(|label| {
-        if let Some(label) = label {
-            found.insert((!has_private_form(label), !label.contains('/'), label.to_owned()));
-            if found.len() > LABELS_MAX {
-                is_complete &= found.pop_last().is_some_and(|(is_plain, ..)| is_plain);
-            }
+    let searched = store.visit_own_open_registers(|label| {
+        found.insert((!has_private_form(label), !label.contains('/'), label.to_owned()));
+        if found.len() > LABELS_MAX {
+            is_complete &= found.pop_last().is_some_and(|(is_plain, ..)| is_plain);
         }
         if started.elapsed() < SEARCH_TIME_MAX {
             return ControlFlow::Continue(());

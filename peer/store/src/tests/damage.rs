@@ -1,297 +1,525 @@
-//! Damaged transactions never reach a reader: they are removed, fetched from other peers, and return to their positions.
+//! Damage to each kind of file, in each way, of a stopped or a running store: only transactions whose bytes were hit are missing, the store
+//! says which, no reader gets wrong bytes, and what another peer sends is stored again.
 
-use redb::ReadableTable;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 
-use super::super::schema::{CERTIFICATES, CURSORS, LOG, PEER_RECORDS, SEGMENTS, TREES};
-use super::repair::{edit_database, signed};
-use super::*;
-use crate::{CursorState, LogItem};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::types::bounds::{CHUNK_BYTES, PUSH_BODY_BYTES_MAX};
 
-const LARGE: usize = 300_000;
+use super::faulty_disk::{
+    Failure, FaultyDisk, Image, PAGE_BYTES, assert_intact, read_position, seeds, settings,
+    temporary_directory,
+};
+use super::{
+    TIMEOUT, Transaction, open, options, persist, persist_all, small, submit, transaction, wait_until,
+};
+use crate::directory::STORE_FOLDER;
+use crate::folder::{Call, Folder};
+use crate::log::name::{FileName, SEGMENT};
+use crate::log::scan::{Scanned, scan};
+use crate::open::Settings;
+use crate::operation::WriteOperation;
+use crate::{CursorState, LogItem, RepairReport, Store, check, repair};
 
-/// Creates a store with small transactions, and one with a large body at position 4.
-fn filled(directory: &Path) -> Vec<Transaction> {
-    let body = |number: u64| match number {
-        4 => (0..LARGE).map(|at| (at / 7) as u8).collect(),
-        _ => format!("pay {number} to Ann").into_bytes(),
-    };
-    let held: Vec<_> = (1..=8).map(|number| transaction(number, number, body(number))).collect();
-    let held = signed(&held);
-    let (store, _) = open(directory);
-    for (number, transaction) in (1..).zip(&held) {
-        assert_eq!(persist(&store, transaction.clone()), Ok(number));
+const SEGMENT_ENTRIES: usize = 12;
+/// Two sealed segments, and an open one.
+const TRANSACTIONS: u64 = 33;
+/// The position of a transaction with two chunks.
+const LARGE: u64 = 8;
+const CURSOR: u64 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Target {
+    OpenSegment,
+    SealedSegment,
+    Table,
+    Snapshot,
+    BothSnapshots,
+    Tail,
+    Lookup,
+    Format,
+    Marker,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Way {
+    ChangedBit,
+    ZeroedPage,
+    Cut,
+    Missing,
+    UnreadablePage,
+}
+
+/// What meets the damage first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Finder {
+    StartAfterKill,
+    RepairAfterStop,
+    RunningStore,
+}
+
+/// A store with transactions, idempotency keys and a cursor.
+struct Fixture {
+    /// By position.
+    transactions: BTreeMap<u64, Transaction>,
+    /// The file and the bytes of each, with its body.
+    places: BTreeMap<u64, (String, Range<usize>)>,
+    killed: Image,
+    stopped: Image,
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().expect("a name")
+}
+
+/// Where the transactions of a store lie, by position.
+fn find_places(directory: &Path) -> BTreeMap<u64, (String, Range<usize>)> {
+    let (folder, mut places) =
+        (Arc::new(Folder::new(directory.join(STORE_FOLDER), 0, None)), BTreeMap::new());
+    for (file, length) in folder.list().expect("listed") {
+        let Some(name) = FileName::parse(&file, SEGMENT) else { continue };
+        let scanned = scan(&folder, name, length, |scanned| {
+            if let Scanned::Transaction(found) = scanned {
+                let start = found.extent.offset as usize - found.record.pieces_bytes(&found.header) as usize;
+                let place = (format!("{STORE_FOLDER}/{file}"), start..found.extent.end() as usize);
+                places.insert(found.record.position, place);
+            }
+        });
+        scanned.expect("scanned");
     }
-    store.close();
-    held
+    places
 }
 
-/// Changes the last byte of `part` in a row of the log.
-fn damage_row(directory: &Path, position: u64, part: &[u8]) {
-    edit_database(directory, |txn| {
-        let mut log = txn.open_table(LOG)?;
-        let mut row = log.get(position)?.expect("there").value().to_vec();
-        let at = row.windows(part.len()).position(|window| window == part).expect("in the row");
-        row[at + part.len() - 1] ^= 4;
-        log.insert(position, row.as_slice())?;
-        Ok(())
-    });
+fn flip_bit(directory: &Path, file: &str, offset: usize) {
+    let mut bytes = std::fs::read(directory.join(file)).expect("readable");
+    bytes[offset] ^= 4;
+    std::fs::write(directory.join(file), bytes).expect("written");
 }
 
-/// Opens a store whose other peers have all these transactions.
-fn open_with_peers(directory: &Path, held: &[Transaction]) -> Store {
-    let (store, _) = open(directory);
-    let (others, to) = (held.to_vec(), store.clone());
-    store.on_damaged_transaction(move |id| {
-        let asked = others.iter().find(|(envelope, _)| envelope.id() == id).expect("one of them");
-        drop(submit(&to, asked.clone(), ""));
-    });
-    store
-}
-
-fn assert_whole(store: &Store, held: &[Transaction]) {
-    for (position, (envelope, body)) in (1..).zip(held) {
-        let id = envelope.id();
-        let stored = store.transaction(&id).expect("readable").expect("held");
-        assert_eq!((stored.position, &stored.envelope), (position, envelope));
-        assert!(store.body(&id).expect("readable").as_ref() == Some(body.bytes()), "{position}");
+impl Fixture {
+    fn new() -> Self {
+        let (disk, mut transactions) = (FaultyDisk::empty(0), BTreeMap::new());
+        let store = disk.open(&settings(SEGMENT_ENTRIES)).expect("the store opens");
+        for number in 1..=TRANSACTIONS {
+            let size = match number {
+                LARGE => CHUNK_BYTES + 1,
+                _ if number % 12 == 5 => PUSH_BODY_BYTES_MAX + 1,
+                _ => 700,
+            };
+            let one = transaction(number, number, vec![number as u8; size]);
+            let answer = submit(&store, one.clone(), &format!("key {number}")).recv_timeout(TIMEOUT);
+            assert_eq!(answer, Ok(Ok(number)));
+            transactions.insert(number, one);
+            if number == CURSOR {
+                let (name, state) =
+                    ("billing".to_owned(), CursorState { position: CURSOR, ahead: Vec::new() });
+                store
+                    .shared
+                    .write(WriteOperation::Acknowledge { name, state, filter: None })
+                    .expect("durable");
+            }
+        }
+        store.compact().expect("indexed");
+        let killed = Image::read(disk.path());
+        store.close();
+        Self { transactions, places: find_places(disk.path()), killed, stopped: Image::read(disk.path()) }
     }
-}
 
-#[test]
-fn every_reader_gets_a_damaged_transaction_as_it_was() {
-    type Damage = fn(&Path, &[Transaction]);
-    type Read = fn(&Store, &Transaction) -> bool;
-    let (small, large) = (2_usize, 4_usize);
-    let damages: [(usize, &str, Damage); 4] = [
-        (small, "body", |directory, _| damage_row(directory, 2, b"pay 2")),
-        (small, "register", |directory, _| damage_row(directory, 2, b"orders")),
-        (small, "signature", |directory, held| damage_row(directory, 2, held[1].0.signature())),
-        (large, "body", |directory, _| {
-            edit_database(directory, |txn| {
-                let mut segments = txn.open_table(SEGMENTS)?;
-                let mut part = segments.get((4, 2))?.expect("there").value().to_vec();
-                part[77] ^= 1;
-                segments.insert((4, 2), part.as_slice())?;
-                Ok(())
-            });
-        }),
-    ];
-    let reads: [(&str, Read); 5] = [
-        ("a whole body", |store, (envelope, body)| {
-            store.body(&envelope.id()).expect("readable").as_ref() == Some(body.bytes())
-        }),
-        ("parts of a body", |store, (envelope, body)| {
-            let part =
-                |start| store.body_part(&envelope.id(), start, 100_000).expect("readable").expect("held");
-            let parts = (0..LARGE as u64).step_by(100_000).flat_map(part).collect::<Vec<u8>>();
-            parts == **body.bytes()
-        }),
-        ("deliveries", |store, (envelope, _)| {
-            let arrivals = store.log_after(0, 100).expect("readable");
-            let held = arrivals.iter().filter_map(|arrival| match arrival {
-                LogItem::Transaction(stored) => Some(stored),
-                _ => None,
-            });
-            let held: Vec<_> = held.collect();
-            held.len() == 8 && held.iter().any(|stored| stored.envelope == *envelope)
-        }),
-        ("chunks for other peers", |store, (envelope, body)| {
-            // Other peers are told that it is not here until it returns.
-            durability::eventually(|| store.chunk(&envelope.id(), 0).expect("readable").is_some());
-            let (data, ..) = store.chunk(&envelope.id(), 0).expect("readable").expect("there");
-            body.bytes().starts_with(&data)
-        }),
-        ("transactions for other peers", |store, (envelope, _)| {
-            let read = || store.transactions(&[envelope.id()], 4096).expect("readable").remove(0);
-            durability::eventually(|| read().is_some());
-            read().is_some_and(|stored| stored.envelope == *envelope)
-        }),
-    ];
-    let whole = tempfile::tempdir().expect("a directory");
-    let held = filled(whole.path());
-    for (number, what, damage) in damages {
-        for (how, read) in reads {
-            let directory = tempfile::tempdir().expect("a directory");
-            std::fs::copy(whole.path().join("store.redb"), directory.path().join("store.redb"))
-                .expect("copied");
-            damage(directory.path(), &held);
-            let store = open_with_peers(directory.path(), &held);
-            assert!(read(&store, &held[number - 1]), "{how} after damage to the {what} of {number}");
-            assert_whole(&store, &held);
-            // The writer updates the statistics after a transaction has become readable.
-            store.close();
-            let stats = store.stats();
+    /// The stopped store with one changed bit in the middle of a transaction.
+    fn with_damage_at(&self, position: u64) -> Arc<FaultyDisk> {
+        let (directory, (file, bytes)) = (self.stopped.restore(), &self.places[&position]);
+        flip_bit(directory.path(), file, bytes.start.midpoint(bytes.end));
+        FaultyDisk::over(directory, 0)
+    }
+
+    /// Damages files. Returns the positions of the transactions whose bytes it has hit.
+    fn damage(&self, disk: &FaultyDisk, target: Target, way: Way, rng: &mut StdRng) -> BTreeSet<u64> {
+        let (image, mut hit) = (Image::read(disk.path()), BTreeSet::new());
+        let mut files = image.names(match target {
+            Target::OpenSegment | Target::SealedSegment => ".log",
+            Target::Table => ".index",
+            Target::Snapshot | Target::BothSnapshots => ".snapshot",
+            Target::Tail => "/tail",
+            Target::Lookup => "/lookup-",
+            Target::Format => "/format-",
+            Target::Marker => "store.redb",
+        });
+        match target {
+            Target::BothSnapshots => {}
+            Target::OpenSegment => files = files.split_off(files.len() - 1),
+            Target::SealedSegment => files = vec![files.remove(rng.random_range(0..files.len() - 1))],
+            _ => files = vec![files.remove(rng.random_range(0..files.len()))],
+        }
+        for file in files {
+            let (old, path) = (&image.0[&file], disk.path().join(&file));
+            let (mut new, offset) = (old.clone(), rng.random_range(0..old.len().max(1)));
+            let page =
+                offset / PAGE_BYTES * PAGE_BYTES..old.len().min((offset + 1).next_multiple_of(PAGE_BYTES));
+            match way {
+                Way::ChangedBit => new[offset] ^= 1 << rng.random_range(0..8),
+                Way::ZeroedPage | Way::UnreadablePage => new[page.clone()].fill(0),
+                Way::Cut => new.truncate(offset),
+                Way::Missing => new.clear(),
+            }
+            let is_hit = |(name, bytes): &(String, Range<usize>)| {
+                *name == file && new.get(bytes.clone()) != old.get(bytes.clone())
+            };
+            hit.extend(self.places.iter().filter(|(_, place)| is_hit(place)).map(|(position, _)| *position));
+            match way {
+                Way::Missing => std::fs::remove_file(path).expect("removed"),
+                Way::UnreadablePage => {
+                    let bytes = page.start as u64..page.end as u64;
+                    disk.set_failures([Failure { bytes, ..Failure::of(Call::Read, file_name(&file)) }]);
+                }
+                _ => std::fs::write(path, new).expect("written"),
+            }
+        }
+        hit
+    }
+
+    /// The original positions of the transactions that a store lacks.
+    fn find_missing(&self, store: &Store) -> BTreeSet<u64> {
+        let is_missing = |position: &u64| read_position(store, &self.transactions[position]).is_none();
+        self.transactions.keys().copied().filter(is_missing).collect()
+    }
+
+    /// Reads everything, and stores again what is missing, as other peers would send it. Returns the original positions of that.
+    fn read_and_restore(&self, store: &Store, asked: &Mutex<BTreeSet<TxId>>) -> BTreeSet<u64> {
+        let missing = self.find_missing(store);
+        for (position, one) in &self.transactions {
+            let key = store.find_idempotency_keys(&[&format!("key {position}")]).expect("readable")[0];
+            assert!(!missing.contains(position) || key.is_none(), "the key of {position} outlives its loss");
+            assert!(key.is_none_or(|id| id == one.0.id()));
+        }
+        for position in &missing {
+            let one = &self.transactions[position];
+            let answer = submit(store, one.clone(), &format!("key {position}")).recv_timeout(TIMEOUT);
+            let restored = answer.expect("an answer comes").expect("durable");
+            if asked.lock().contains(&one.0.id()) {
+                assert_eq!(restored, *position, "no reader was told of a gap");
+            } else {
+                assert!(restored > TRANSACTIONS, "position {restored} is assigned twice");
+            }
+            assert_eq!(read_position(store, one), Some(restored));
+        }
+        missing
+    }
+
+    /// Opens a store, and notes the ids for which it asks other peers.
+    fn start(disk: &Arc<FaultyDisk>, distrusts_indices: bool) -> (Store, Arc<Mutex<BTreeSet<TxId>>>) {
+        let store =
+            disk.open(&Settings { distrusts_indices, ..settings(SEGMENT_ENTRIES) }).expect("the store opens");
+        let asked = Arc::new(Mutex::new(BTreeSet::new()));
+        let noted = Arc::clone(&asked);
+        store.on_damaged_transaction(move |id| noted.lock().extend([id]));
+        (store, asked)
+    }
+
+    fn run_case(&self, (target, way, finder): (Target, Way, Finder), rng: &mut StdRng) {
+        let image = if finder == Finder::StartAfterKill { &self.killed } else { &self.stopped };
+        let disk = FaultyDisk::over(image.restore(), 0);
+        let running = (finder == Finder::RunningStore).then(|| Self::start(&disk, false));
+        if let Some((store, _)) = &running {
+            store.compact().expect("idle");
+        }
+        let hit = self.damage(&disk, target, way, rng);
+        // Only `tail` says where the log ends. The snapshots are not needed while the log has all its segments.
+        let cannot_tell = target == Target::Tail;
+
+        // The commands read the real disk, so a start stands in for them where that does not fail.
+        let is_repaired = finder == Finder::RepairAfterStop && way != Way::UnreadablePage;
+        if is_repaired {
+            assert_check_names(disk.path(), &hit);
+            let report = repair(disk.path()).expect("repaired");
             assert_eq!(
-                (stats.damaged, stats.damaged_missing, stats.transactions),
-                (1, 0, 8),
-                "{how}, {what}"
+                (lost_positions(&report), report.more_may_be_lost),
+                (hit.clone(), cannot_tell),
+                "{report:?}"
             );
+            assert_nothing_to_repair(disk.path(), TRANSACTIONS - hit.len() as u64);
+        }
+        let (store, asked) =
+            running.unwrap_or_else(|| Self::start(&disk, finder == Finder::RepairAfterStop && !is_repaired));
+        let at_start = store.stats().damaged;
+        let missing = self.read_and_restore(&store, &asked);
+        let stats = store.stats();
+        assert_eq!(stats.damaged - at_start, asked.lock().len() as u64, "other peers are asked for each");
+        if finder == Finder::RunningStore {
+            // It still reads a removed file that it has open.
+            assert!(missing.is_subset(&hit), "{missing:?} are missing, and {hit:?} were hit");
+            assert_eq!(stats.damaged, missing.len() as u64);
+        } else {
+            assert_eq!(missing, hit);
             assert_eq!(
-                check(directory.path()).expect("checked").faults,
-                [],
-                "{how} after damage to the {what}"
+                stats.damaged,
+                if is_repaired { 0 } else { (hit.len() as u64).max(cannot_tell.into()) }
             );
         }
+        assert_eq!((stats.damaged_missing, store.cursor("billing")), (0, Ok(Some(CURSOR))));
+        wait_until("a compaction succeeds", || store.compact().is_ok());
+        store.close();
+
+        disk.set_failures([]);
+        let report = repair(disk.path()).expect("repaired");
+        assert_eq!(lost_positions(&report), &hit - &missing, "{report:?}");
+        assert!(!report.more_may_be_lost || cannot_tell && finder == Finder::RunningStore, "{report:?}");
+        let (store, asked) = Self::start(&disk, false);
+        assert_eq!(self.read_and_restore(&store, &asked), lost_positions(&report));
+        assert!(persist(&store, small(100)).expect("durable") > TRANSACTIONS);
+        store.close();
+        assert_nothing_to_repair(disk.path(), TRANSACTIONS + 1);
     }
 }
 
+fn lost_positions(report: &RepairReport) -> BTreeSet<u64> {
+    report.lost.iter().map(|lost| lost.position).collect()
+}
+
+/// Asserts that a check names exactly these positions as lost, and changes nothing.
+#[track_caller]
+fn assert_check_names(directory: &Path, positions: &BTreeSet<u64>) {
+    let (before, faults) = (Image::read(directory), check(directory).expect("checked").faults);
+    let named = faults.iter().filter_map(|fault| {
+        fault.message.split_once(" is lost")?.0.rsplit_once(" at position ")?.1.parse::<u64>().ok()
+    });
+    assert_eq!(named.collect::<BTreeSet<_>>(), *positions, "{faults:?}");
+    assert!(Image::read(directory) == before, "the check has changed the store");
+}
+
+#[track_caller]
+fn assert_nothing_to_repair(directory: &Path, transactions: u64) {
+    let report = repair(directory).expect("repaired");
+    assert!(
+        !report.has_loss() && report.notes.is_empty() && report.transactions == transactions,
+        "{report:?}"
+    );
+}
+
+/// Damages these kinds of files in each way that applies to them.
+fn run_cases(targets: &[Target], ways: &[Way]) {
+    let (fixture, mut failed) = (Fixture::new(), Vec::new());
+    let finders = [Finder::StartAfterKill, Finder::RepairAfterStop, Finder::RunningStore];
+    let damages = targets.iter().flat_map(|target| ways.iter().map(|way| (*target, *way)));
+    let cases: Vec<_> =
+        damages.flat_map(|(target, way)| finders.map(|finder| (target, way, finder))).collect();
+    for seed in seeds(2) {
+        for (number, case) in (0..).zip(&cases) {
+            let (name, mut rng) =
+                (format!("seed {seed}, {case:?}"), StdRng::seed_from_u64((seed << 16) + number));
+            // The message of a panic has the name of its thread.
+            std::thread::scope(|scope| {
+                let thread = std::thread::Builder::new().name(name.clone());
+                let thread =
+                    thread.spawn_scoped(scope, || fixture.run_case(*case, &mut rng)).expect("a thread");
+                failed.extend(thread.join().is_err().then_some(name));
+            });
+        }
+    }
+    assert!(failed.is_empty(), "{failed:#?}");
+}
+
+const WAYS: [Way; 5] = [Way::ChangedBit, Way::ZeroedPage, Way::Cut, Way::Missing, Way::UnreadablePage];
+/// The ways that need no failing call.
+const CHANGES: &[Way] = WAYS.split_at(4).0;
+
 #[test]
-fn a_damaged_chunk_tree_or_a_missing_row_is_restored() {
-    type Edit = fn(&redb::WriteTransaction) -> Result<(), redb::Error>;
-    let edits: [Edit; 2] = [
-        |txn| {
-            let mut trees = txn.open_table(TREES)?;
-            let mut nodes = trees.get((4, 0, 0))?.expect("there").value().to_vec();
-            nodes[40] ^= 1;
-            trees.insert((4, 0, 0), nodes.as_slice())?;
-            Ok(())
-        },
-        |txn| {
-            txn.open_table(LOG)?.remove(4)?;
-            Ok(())
-        },
+fn a_damaged_segment_costs_only_the_transactions_that_were_hit() {
+    run_cases(&[Target::OpenSegment, Target::SealedSegment], &WAYS);
+}
+
+#[test]
+fn a_damaged_table_snapshot_or_tail_costs_no_transaction() {
+    run_cases(&[Target::Table, Target::Snapshot, Target::Tail], &WAYS);
+    run_cases(&[Target::BothSnapshots], CHANGES);
+}
+
+#[test]
+fn a_damaged_lookup_marker_or_format_file_costs_no_transaction() {
+    run_cases(&[Target::Lookup, Target::Marker], CHANGES);
+    // It is empty.
+    run_cases(&[Target::Format], &[Way::Missing]);
+}
+
+#[test]
+fn every_reader_waits_for_a_damaged_transaction_and_gets_it_at_its_position() {
+    type Read = fn(&Store, &Transaction) -> bool;
+    let reads: [(u64, Read); 5] = [
+        (2, |store, (envelope, _)| store.transaction(&envelope.id()).expect("readable").is_some()),
+        (2, |store, _| store.transactions_after(0, 100).expect("readable").len() as u64 == TRANSACTIONS),
+        (30, |store, _| {
+            let items = store.log_after(0, 100).expect("readable");
+            items.len() as u64 == TRANSACTIONS
+                && items.iter().all(|item| matches!(item, LogItem::Transaction(_)))
+        }),
+        (LARGE, |store, (envelope, body)| {
+            store.body(&envelope.id()).expect("readable").as_ref() == Some(body.bytes())
+        }),
+        (LARGE, |store, (envelope, body)| {
+            store.body_part(&envelope.id(), 10, 7).expect("readable") == Some(body.bytes().slice(10..17))
+        }),
     ];
-    for edit in edits {
-        let directory = tempfile::tempdir().expect("a directory");
-        let held = filled(directory.path());
-        edit_database(directory.path(), edit);
-        let store = open_with_peers(directory.path(), &held);
-        let part = store.body_part(&held[3].0.id(), 10, 7).expect("readable").expect("held");
-        assert!(part == held[3].1.bytes()[10..17]);
-        assert_whole(&store, &held);
+    let fixture = Fixture::new();
+    for (position, read) in reads {
+        let (disk, one) = (FaultyDisk::over(fixture.stopped.restore(), 0), &fixture.transactions[&position]);
+        let (store, (file, bytes)) = (Fixture::start(&disk, false).0, &fixture.places[&position]);
+        flip_bit(disk.path(), file, bytes.start.midpoint(bytes.end));
+        let (other_peer, sent) = (store.clone(), one.clone());
+        store.on_damaged_transaction(move |_| drop(submit(&other_peer, sent.clone(), "")));
+        assert!(read(&store, one), "position {position}");
+        assert_eq!(read_position(&store, one), Some(position));
+        store.compact().expect("compacted");
         store.close();
         assert_eq!((store.stats().damaged, store.stats().damaged_missing), (1, 0));
-        let faults = check(directory.path()).expect("checked").faults;
-        // The size of a missing row is not known.
-        assert!(faults.iter().all(|fault| fault.message.contains("the store says")), "{faults:?}");
+        assert_intact(disk.path());
     }
 }
 
 #[test]
 fn a_transaction_that_no_peer_sends_is_reported_and_returns_under_a_new_position() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let held = filled(directory.path());
-    damage_row(directory.path(), 2, b"pay 2");
-    let (store, _) = open(directory.path());
-    let id = held[1].0.id();
+    let fixture = Fixture::new();
+    let (disk, one) = (fixture.with_damage_at(2), &fixture.transactions[&2]);
+    let (store, id) = (Fixture::start(&disk, false).0, one.0.id());
     let message = store.transaction(&id).expect_err("it is missing").to_string();
     assert!(message.contains(&format!("transaction {id} was damaged on the disk of this peer")), "{message}");
-    let gone: Vec<_> = store.log_after(0, 100).expect("readable");
-    let gone = gone.iter().filter(|arrival| matches!(arrival, LogItem::Removed { from: 2, to: 2 })).count();
-    assert_eq!((gone, store.stats().damaged_missing), (1, 1));
-    assert_eq!(store.contains(&[id]), Ok(vec![false]));
-    assert_eq!(persist(&store, held[1].clone()), Ok(9), "a reader was told of a gap");
+    let items = store.log_after(0, 100).expect("readable");
+    assert!(matches!(items[1], LogItem::Removed { from: 2, to: 2 }), "{:?}", items[1]);
+    assert_eq!(store.stats().damaged_missing, 1);
+    assert_eq!(persist(&store, one.clone()), Ok(TRANSACTIONS + 1), "a reader was told of a gap");
+    store.compact().expect("compacted");
+    store.close();
     assert_eq!(store.stats().damaged_missing, 0);
-    store.close();
-    assert_eq!(check(directory.path()).expect("checked").faults, []);
+    assert_intact(disk.path());
 }
 
 #[test]
-fn a_read_is_repeated_if_a_missing_transaction_returns_after_its_snapshot() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let held = filled(directory.path());
-    damage_row(directory.path(), 2, b"pay 2");
-    let (store, _) = open(directory.path());
-    assert!(store.transactions(&[held[1].0.id()], 4096).expect("readable")[0].is_none());
-    let is_found = store.shared.read(|snapshot| {
-        assert_eq!(persist(&store, held[1].clone()), Ok(2));
-        Ok(snapshot.open_table(LOG)?.get(2)?.is_some())
-    });
-    assert_eq!(is_found, Ok(true), "a subscriber would skip the transaction");
-    store.close();
+fn a_repair_names_a_lost_only_copy_and_keeps_its_damaged_segment() {
+    let fixture = Fixture::new();
+    let disk = fixture.with_damage_at(2);
+    let damaged = std::fs::read(disk.path().join(&fixture.places[&2].0)).expect("readable");
+    let report = repair(disk.path()).expect("repaired");
+    let [lost] = report.lost.as_slice() else { panic!("{report:?}") };
+    assert_eq!((lost.position, &lost.id), (2, &Some(fixture.transactions[&2].0.id().to_string())));
+    assert!(lost.message.contains("no other peer is known to hold it"), "{}", lost.message);
+    assert!(std::fs::read(report.set_aside.expect("kept")).expect("readable") == damaged);
 }
 
 #[test]
-fn the_remains_of_a_transaction_without_other_holders_are_kept() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    let one = small(1);
-    submit(&store, one.clone(), "key").recv_timeout(TIMEOUT).expect("an answer").expect("durable");
-    store.close();
-    damage_row(directory.path(), 1, b"body");
-    let (store, recovered) = open(directory.path());
-    assert_eq!(recovered.outbox, 1);
-    assert!(store.transaction(&one.0.id()).is_err());
-    store.close();
-    let kept = std::fs::read(directory.path().join("damaged").join(one.0.id().to_string())).expect("kept");
-    assert_eq!(kept, b"bod} 1");
-}
-
-#[test]
-fn rows_without_a_checksum_are_verified_otherwise() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let held = filled(directory.path());
-    // As the first programs of this format wrote them.
-    edit_database(directory.path(), |txn| {
-        let mut log = txn.open_table(LOG)?;
-        for position in 1..=8 {
-            let row = log.get(position)?.expect("there").value().to_vec();
-            log.insert(position, &row[..row.len() - 9])?;
-        }
-        Ok(())
-    });
-    let store = open_with_peers(directory.path(), &held);
-    assert_whole(&store, &held);
-    assert_eq!(store.stats().damaged, 0);
-    store.close();
-    damage_row(directory.path(), 2, b"pay 2");
-    damage_row(directory.path(), 3, b"orders");
-    damage_row(directory.path(), 5, held[4].0.signature());
-    let store = open_with_peers(directory.path(), &held);
-    let ids: Vec<_> = held.iter().map(|(envelope, _)| envelope.id()).collect();
-    durability::eventually(|| store.transactions(&ids, 4096).expect("readable").iter().all(Option::is_some));
-    assert_whole(&store, &held);
-    assert_eq!(store.stats().damaged, 3);
-    store.close();
-}
-
-#[test]
-fn a_damaged_certificate_is_restored_from_its_copy_at_the_next_start() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let held = filled(directory.path());
-    edit_database(directory.path(), |txn| {
-        let mut certificates = txn.open_table(CERTIFICATES)?;
-        let (digest, mut der) = {
-            let first = certificates.first()?.expect("there");
-            (*first.0.value(), first.1.value().to_vec())
-        };
-        der[50] ^= 1;
-        certificates.insert(&digest, der.as_slice())?;
-        Ok(())
-    });
-    let (store, _) = open(directory.path());
-    assert_whole(&store, &held);
-    assert_eq!(store.stats().damaged, 0);
-    store.close();
-    assert_eq!(check(directory.path()).expect("checked").faults, []);
-}
-
-#[tokio::test]
-async fn a_damaged_cursor_starts_again_and_a_damaged_record_is_dropped() {
-    let directory = tempfile::tempdir().expect("a directory");
-    filled(directory.path());
-    let (store, _) = open(directory.path());
-    let state = CursorState { position: 3, ahead: vec![(5, 6)] };
-    for name in ["billing", "stock"] {
-        store.advance_cursor(name, state.clone()).await.expect("durable");
+fn a_damaged_certificate_is_read_from_its_copy() {
+    let fixture = Fixture::new();
+    for position in [1, TRANSACTIONS] {
+        let (directory, file) = (fixture.stopped.restore(), &fixture.places[&position].0);
+        let first = fixture.stopped.0[file].windows(11).position(|window| window == b"certificate");
+        flip_bit(directory.path(), file, first.expect("a certificate"));
+        let (store, _) = open(directory.path());
+        assert_eq!(fixture.find_missing(&store), BTreeSet::new());
+        store.compact().expect("compacted");
+        store.close();
+        assert_eq!(store.stats().damaged, 0);
+        assert_intact(directory.path());
     }
-    store.save_record(record("a", 1));
-    store.save_record(record("b", 1));
+}
+
+#[test]
+fn an_unreadable_page_costs_its_transaction_even_if_it_had_only_zeros() {
+    for byte in [1, 0] {
+        let all = [small(1), transaction(2, 2, vec![byte; 3 * PAGE_BYTES]), small(3)];
+        let disk = FaultyDisk::empty(0);
+        let store = disk.open(&settings(all.len())).expect("the store opens");
+        persist_all(&store, &all);
+        store.close();
+        let (file, bytes) = &find_places(disk.path())[&2];
+        let page = (bytes.start + 100).next_multiple_of(PAGE_BYTES) as u64;
+        disk.set_failures([Failure { bytes: page..page + 1, ..Failure::of(Call::Read, file_name(file)) }]);
+        let (store, _) = Fixture::start(&disk, false);
+        assert_eq!(all.each_ref().map(|one| read_position(&store, one)), [Some(1), None, Some(3)]);
+        store.compact().expect("compacted");
+        store.close();
+        assert_eq!(store.stats().damaged, 1);
+        assert_intact(disk.path());
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_read_at_all_stops_the_start_and_is_not_given_up() {
+    let fixture = Fixture::new();
+    for name in [file_name(&fixture.places[&TRANSACTIONS].0), ".snapshot"] {
+        let disk = FaultyDisk::over(fixture.killed.restore(), 0);
+        disk.set_failures([Failure::of(Call::Read, name)]);
+        for distrusts_indices in [false, true] {
+            let refusal =
+                disk.open(&Settings { distrusts_indices, ..Settings::default() }).expect_err("refused");
+            assert!(refusal.to_string().contains("check the disk and try again"), "{refusal}");
+            assert!(Image::read(disk.path()) == fixture.killed, "the store was changed");
+        }
+        assert_nothing_to_repair(disk.path(), TRANSACTIONS);
+    }
+}
+
+#[test]
+fn a_loss_at_the_end_of_the_log_after_a_kill_is_reported() {
+    // With the positions of a real start, which are far from 1.
+    let directory = temporary_directory();
+    let (store, _) = Store::open(&options(directory.path())).expect("the store opens");
+    let positions: Vec<u64> =
+        (1..=50).map(|number| persist(&store, small(number)).expect("durable")).collect();
+    let (killed, places) = (Image::read(directory.path()), find_places(directory.path()));
     store.close();
-    edit_database(directory.path(), |txn| {
-        txn.open_table(CURSORS)?.insert("billing", 7)?;
-        let mut records = txn.open_table(PEER_RECORDS)?;
-        let mut row = records.get(record("a", 1).peer.as_bytes())?.expect("there").value().to_vec();
-        let address = row.windows(4).position(|window| window == b"7450").expect("its address");
-        row[address] ^= 1;
-        records.insert(record("a", 1).peer.as_bytes(), row.as_slice())?;
-        Ok(())
-    });
-    let (store, recovered) = open(directory.path());
-    assert_eq!(recovered.records, [record("b", 1)]);
-    assert_eq!(store.cursor_state("billing"), Ok(Some(CursorState::default())), "nothing is skipped");
-    assert_eq!(store.cursor_state("stock"), Ok(Some(state)));
-    store.acknowledge("billing", 1).await.expect("durable");
-    assert_eq!(store.cursor("billing"), Ok(Some(1)));
+    let (file, last) = &places[&positions[49]];
+    for kept in [0, 25, 49] {
+        let mut image = killed.clone();
+        let bytes = image.0.get_mut(file).expect("the segment");
+        match kept {
+            0 => drop(image.0.remove(file)),
+            25 => bytes.truncate(places[&positions[25]].1.start),
+            _ => bytes[last.end - 1] ^= 1,
+        }
+        let (repaired, started) = (image.restore(), image.restore());
+        let lost: BTreeSet<u64> = positions[kept..].iter().copied().collect();
+        assert_check_names(repaired.path(), &lost);
+        let report = repair(repaired.path()).expect("repaired");
+        assert_eq!((report.transactions, lost_positions(&report)), (kept as u64, lost));
+        let (store, _) = open(started.path());
+        assert_eq!(store.stats().damaged, 50 - kept as u64);
+        assert!(
+            persist(&store, small(50)).expect("durable") > positions[49],
+            "no position is assigned twice"
+        );
+        store.close();
+    }
+}
+
+#[test]
+fn without_snapshots_and_the_first_segment_the_repair_says_that_it_cannot_tell() {
+    let fixture = Fixture::new();
+    let mut image = fixture.stopped.clone();
+    image.0.retain(|name, _| !name.ends_with(".snapshot") && *name != fixture.places[&1].0);
+    let directory = image.restore();
+    let report = repair(directory.path()).expect("repaired");
+    let kept = TRANSACTIONS - SEGMENT_ENTRIES as u64;
+    assert_eq!((report.more_may_be_lost, report.transactions), (true, kept));
+    assert_nothing_to_repair(directory.path(), kept);
+}
+
+#[test]
+fn an_interrupted_rebuild_of_the_tables_continues_where_it_stopped() {
+    let fixture = Fixture::new();
+    let mut image = fixture.stopped.clone();
+    image.0.retain(|name, _| Path::new(name).extension().is_none_or(|extension| extension != "index"));
+    let disk = FaultyDisk::over(image.restore(), 0);
+    let [first, second] = [1, 20].map(|position| file_name(&fixture.places[&position].0));
+    disk.set_failures([Failure::of(Call::Read, second)]);
+    disk.open(&settings(SEGMENT_ENTRIES)).expect_err("it stops at the second segment");
+    disk.set_failures([]);
+    disk.control(|controls| controls.files_read.clear());
+    let (store, _) = Fixture::start(&disk, false);
+    let read = disk.control(|controls| [first, second].map(|file| controls.files_read.contains(file)));
+    assert_eq!(read, [false, true]);
+    assert_eq!(fixture.find_missing(&store), BTreeSet::new());
     store.close();
 }

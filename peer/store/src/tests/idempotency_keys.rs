@@ -2,46 +2,67 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use redb::{ReadableDatabase, ReadableTableMetadata};
-
-use super::super::schema::{IDEMPOTENCY_KEY_TIMES, IDEMPOTENCY_KEYS};
 use super::*;
+
+const KEY_AGE_MS: u64 = KEY_AGE.as_millis() as u64;
+
+/// A store, and the time that its clock shows.
+fn open_with_clock(directory: &Path) -> (Store, Arc<AtomicU64>) {
+    let now = Arc::new(AtomicU64::new(1_000_000_000));
+    let shown = Arc::clone(&now);
+    let settings =
+        Settings { clock: Arc::new(move || at(shown.load(Ordering::Relaxed))), ..small_settings() };
+    (open_with(directory, &settings, None).expect("the store opens").0, now)
+}
+
+fn accept(store: &Store, number: u64, key: &str, now: &AtomicU64) {
+    let answer = submit_at(store, small(number), key, at(now.load(Ordering::Relaxed)));
+    answer.recv_timeout(TIMEOUT).expect("an answer comes").expect("durable");
+}
 
 #[test]
 fn a_key_stands_for_its_first_transaction_for_the_configured_time() {
-    let disk = FaultyDisk::default();
-    let now = Arc::new(AtomicU64::new(1_000_000_000));
-    let clock = {
-        let now = now.clone();
-        Box::new(move || WallTime::from_unix_ms(now.load(Ordering::Relaxed)))
-    };
-    let path = Path::new("disk");
-    let (store, _) = Store::open_files(Box::new(disk.clone()), path, &options(path), clock).expect("opens");
-    let ids: Vec<_> = (1..5).map(|number| small(number).0.id()).collect();
-    let keep =
-        |number, key: &str| submit(&store, small(number), key).recv().expect("answered").expect("durable");
-
-    keep(1, "order 1");
-    keep(2, "order 1");
-    assert_eq!(store.find_idempotency_key("order 1"), Ok(Some(ids[0])), "the first keeps the key");
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, now) = open_with_clock(directory.path());
+    accept(&store, 1, "order 1", &now);
+    accept(&store, 2, "order 1", &now);
+    assert_eq!(store.find_idempotency_key("order 1"), Ok(Some(small(1).0.id())), "the first keeps the key");
     assert_eq!(store.find_idempotency_key("order 2"), Ok(None));
-    now.fetch_add(KEY_AGE.as_millis() as u64 - 1, Ordering::Relaxed);
-    assert_eq!(store.find_idempotency_key("order 1"), Ok(Some(ids[0])));
+    now.fetch_add(KEY_AGE_MS - 1, Ordering::Relaxed);
+    assert_eq!(store.find_idempotency_key("order 1"), Ok(Some(small(1).0.id())));
     now.fetch_add(1, Ordering::Relaxed);
     assert_eq!(store.find_idempotency_key("order 1"), Ok(None));
-    keep(3, "order 1");
-    assert_eq!(store.find_idempotency_key("order 1"), Ok(Some(ids[2])), "an expired key is free again");
-
-    now.fetch_add(KEY_AGE.as_millis() as u64, Ordering::Relaxed);
-    keep(4, "order 3");
-    store.close();
-    assert_eq!(check_disk(&disk), Vec::<String>::new());
-    let database = redb::Database::builder().create_with_backend(disk.database_file()).expect("opens");
-    let snapshot = database.begin_read().expect("begins");
-    assert_eq!(snapshot.open_table(IDEMPOTENCY_KEYS).expect("opens").len().expect("counted"), 1, "swept");
+    accept(&store, 3, "order 1", &now);
     assert_eq!(
-        snapshot.open_table(IDEMPOTENCY_KEY_TIMES).expect("opens").len().expect("counted"),
-        1,
-        "swept"
+        store.find_idempotency_key("order 1"),
+        Ok(Some(small(3).0.id())),
+        "an expired key is free again"
     );
+    close_and_check(&store, directory.path());
+}
+
+#[test]
+fn a_key_outlives_its_transaction_and_leaves_the_disk_once_it_has_expired() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, now) = open_with_clock(directory.path());
+    for number in 1..=100 {
+        accept(&store, number, &format!("order {number}"), &now);
+    }
+    store.remove_from_outbox((1..=100).map(|number| small(number).0.key()).collect());
+    assert_eq!(retention::expire(&store, 2_000_000, u64::MAX, u64::MAX).0, 100);
+    store.compact().expect("compacted");
+    close_and_check(&store, directory.path());
+
+    let (store, now) = open_with_clock(directory.path());
+    for number in 1..=100 {
+        assert_eq!(store.find_idempotency_key(&format!("order {number}")), Ok(Some(small(number).0.id())));
+    }
+    now.fetch_add(KEY_AGE_MS, Ordering::Relaxed);
+    store.compact().expect("compacted");
+    assert_eq!(
+        files_with_extension(directory.path(), crate::log::name::SEGMENT).len(),
+        1,
+        "only the open segment"
+    );
+    close_and_check(&store, directory.path());
 }

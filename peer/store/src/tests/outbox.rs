@@ -3,7 +3,6 @@
 use sorcha_peer_core::envelope::SyncKey;
 
 use super::*;
-use crate::schema::EXPIRE_SKIPPED_MAX;
 
 /// Submits `count` transactions of clients, published at 1, 2, ... ms.
 fn submitted(store: &Store, count: u64) -> Vec<Transaction> {
@@ -28,16 +27,8 @@ fn replace(store: &Store, envelope: &Envelope, at: u64) -> Arc<Envelope> {
     again
 }
 
-pub(super) fn try_replace(
-    store: &Store,
-    envelope: &Envelope,
-    at: u64,
-) -> (Arc<Envelope>, Result<u64, StoreFault>) {
-    let (header, signed) = (envelope.header().clone(), envelope.signed().clone());
-    let again = Some(WallTime::from_unix_ms(at));
-    let certificate = Bytes::from_static(b"renewed");
-    let again = Envelope::published_again(header, signed, again, Bytes::from_static(b"again"), certificate);
-    let (again, (sender, receiver)) = (Arc::new(again), mpsc::sync_channel(1));
+fn try_replace(store: &Store, envelope: &Envelope, at: u64) -> (Arc<Envelope>, Result<u64, StoreFault>) {
+    let (again, (sender, receiver)) = (published_again(envelope, at), mpsc::sync_channel(1));
     store.replace(again.clone(), Box::new(move |result| drop(sender.send(result))));
     (again, receiver.recv_timeout(TIMEOUT).expect("an answer"))
 }
@@ -49,6 +40,7 @@ fn a_removed_transaction_is_not_replaced() {
     let (envelope, _) = transaction(1, 5, "gone");
     let (_, replaced) = try_replace(&store, &envelope, 10);
     assert!(matches!(replaced, Err(StoreFault::Refused(_))), "{replaced:?}");
+    store.close();
 }
 
 fn keys(transactions: &[Transaction]) -> Vec<SyncKey> {
@@ -73,29 +65,9 @@ fn a_transaction_is_listed_across_restarts_until_another_peer_holds_it() {
 }
 
 #[test]
-fn retention_skips_the_outbox_and_removes_a_transaction_once_another_peer_holds_it() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    let count = EXPIRE_SKIPPED_MAX + 100;
-    let all = submitted(&store, count);
-    for number in 1..=100 {
-        persist(&store, transaction(count + number, number * 50, "of another peer")).expect("durable");
-    }
-    let expire = || retention::expire(&store, 2 * count, u64::MAX, u64::MAX).0;
-    assert_eq!(expire(), 100);
-    assert_eq!(store.stats().transactions, count);
-    store.remove_from_outbox(keys(&all[10..]));
-    assert_eq!(list(&store, 99), (keys(&all[..10]), 10));
-    assert_eq!((expire(), store.stats().transactions), (1, 10), "the last one had not been skipped yet");
-    assert_eq!(expire(), 0);
-    store.close();
-    assert_eq!(check(directory.path()).expect("checked").faults, []);
-}
-
-#[test]
 fn a_transaction_published_again_has_its_new_time_and_its_old_id_and_position() {
-    let disk = FaultyDisk::default();
-    let (store, _) = open_on(&disk);
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = open_idle(directory.path());
     let all = submitted(&store, 5);
     let again = replace(&store, &all[1].0, 900);
     let holds = |store: &Store| {
@@ -110,12 +82,29 @@ fn a_transaction_published_again_has_its_new_time_and_its_old_id_and_position() 
     // The earlier version, from another peer, changes nothing.
     persist(&store, all[1].clone()).expect("durable");
     holds(&store);
-    let crashed = FaultyDisk::with_content(disk.durable());
-    store.close();
-    assert_eq!(check_disk(&disk), Vec::<String>::new());
-    let (store, _) = open_on(&crashed);
+    let crashed = copy_state(directory.path());
+    close_and_check(&store, directory.path());
+    let (store, _) = open(crashed.path());
     holds(&store);
     persist(&store, (replace(&store, &all[2].0, 950), all[2].1.clone())).expect("durable");
-    store.close();
-    assert_eq!(check_disk(&crashed), Vec::<String>::new());
+    close_and_check(&store, crashed.path());
+}
+
+#[test]
+fn retention_skips_the_outbox_and_removes_a_transaction_once_another_peer_holds_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, _) = open(directory.path());
+    let count = crate::write::retention::STEP_TRANSACTIONS_MAX as u64 + 100;
+    let all = submitted(&store, count);
+    let others: Vec<_> =
+        (1..=100).map(|number| transaction(count + number, number * 50, "of another peer")).collect();
+    persist_all(&store, &others);
+    let expire = || retention::expire(&store, 2 * count, u64::MAX, u64::MAX).0;
+    assert_eq!(expire(), 100);
+    assert_eq!(store.stats().transactions, count);
+    store.remove_from_outbox(keys(&all[10..]));
+    assert_eq!(list(&store, 99), (keys(&all[..10]), 10));
+    assert_eq!((expire(), store.stats().transactions), (count - 10, 10));
+    assert_eq!(expire(), 0);
+    close_and_check(&store, directory.path());
 }

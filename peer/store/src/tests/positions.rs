@@ -1,9 +1,7 @@
 //! Positions across restarts, new disks and restored copies: none is assigned twice, and a reader is told of every gap.
 
-use super::super::files::DATABASE_FILE;
-use super::super::queries::count_unacknowledged;
 use super::*;
-use crate::{CursorState, LogItem};
+use crate::LogItem;
 
 /// Opens a store as a peer does.
 fn start(directory: &Path) -> Store {
@@ -43,9 +41,9 @@ fn a_restart_is_no_gap_and_does_not_count_as_lag() {
     assert_eq!(read(&store, all[1]), (all[2..].to_vec(), vec![]));
     assert_eq!(read(&store, *store.head().borrow()), (vec![], vec![]));
     assert_eq!(store.position_before_oldest(), Ok(all[0] - 1));
-    let unread = |position, ahead| count_unacknowledged(&store.shared, &CursorState { position, ahead });
-    assert_eq!((unread(0, vec![]), unread(all[1], vec![]), unread(all[4], vec![])), (Ok(5), Ok(3), Ok(0)));
-    assert_eq!(unread(all[0], vec![(all[2], all[3])]), Ok(2));
+    let unread = |position, ahead| count_unacknowledged(&store, CursorState { position, ahead });
+    assert_eq!((unread(0, vec![]), unread(all[1], vec![]), unread(all[4], vec![])), (5, 3, 0));
+    assert_eq!(unread(all[0], vec![(all[2], all[3])]), 2);
     let around = store.transactions_around(all[3], 3, 9).expect("readable");
     assert_eq!(around.iter().map(|stored| stored.position).collect::<Vec<_>>(), all[1..]);
     store.close();
@@ -69,11 +67,11 @@ fn a_reader_of_an_earlier_disk_gets_a_gap_and_then_everything() {
 
 #[test]
 fn a_reader_of_a_restored_copy_misses_nothing() {
-    let (disk, copy) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let disk = tempfile::tempdir().expect("a directory");
     let store = start(disk.path());
     let early = add(&store, 1..=3);
     store.close();
-    std::fs::copy(disk.path().join(DATABASE_FILE), copy.path().join(DATABASE_FILE)).expect("copied");
+    let copy = copy_state(disk.path());
     let store = start(disk.path());
     let read_to = add(&store, 4..=6)[1];
     store.close();

@@ -1,7 +1,7 @@
 //! The queue of the writer is bounded, and every operation gets a reply.
 
-use super::super::schema::{QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
 use super::*;
+use crate::queue::{QUEUE_BYTES_MAX, QUEUE_OPS_MAX};
 
 /// A store whose writer blocks in a reply until the sender is used or dropped.
 fn blocked(directory: &Path) -> (Store, mpsc::SyncSender<()>) {

@@ -1,215 +1,145 @@
-//! The range index answers as a scan of all ids would, and reads few rows.
+//! Queries about ranges of the open transactions are answered as a scan of all ids would.
 
-use std::collections::BTreeSet;
-
-use proptest::prelude::*;
-use redb::backends::InMemoryBackend;
-use redb::{Database, ReadableDatabase};
-use sorcha_peer_core::envelope::SyncKey;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
 use sorcha_peer_core::message::{Fingerprint, SyncBound};
-use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::register::Selection;
 
-use super::super::range_index::{self, RangeIndexReader, RangeIndexWriter, TimeKey};
-use super::super::schema::{BY_TIME, RANGE_NODES};
 use super::*;
 
-type Ids = BTreeSet<(u64, [u8; 32])>;
+pub(super) const EVERYTHING: RangeQuery =
+    RangeQuery { lower: SyncBound::MIN, upper: SyncBound::MAX, ids_max: 0, parts: 4, unless: None };
 
-fn database(ids: impl IntoIterator<Item = (u64, [u8; 32])>) -> Database {
-    let database = Database::builder().create_with_backend(InMemoryBackend::new()).expect("made");
-    let txn = database.begin_write().expect("begins");
-    {
-        let keys = txn.open_table(BY_TIME).expect("opens");
-        let nodes = txn.open_table(RANGE_NODES).expect("opens");
-        let mut writer = RangeIndexWriter { keys, nodes };
-        let keys: Vec<TimeKey> = ids
-            .into_iter()
-            .map(|id| {
-                range_index::key_of(SyncKey {
-                    published: WallTime::from_unix_ms(id.0),
-                    id: TxId::from_bytes(id.1),
-                })
-            })
-            .collect();
-        // Groups of different sizes, as the store adds them.
-        let mut rest = keys.as_slice();
-        for length in (0..).map(|group: usize| group * 7 % 60 * (group % 5) + 1) {
-            let (group, later) = rest.split_at(length.min(rest.len()));
-            let mut group = group.to_vec();
-            group.sort_unstable();
-            writer.insert(&group).expect("inserted");
-            rest = later;
-            if rest.is_empty() {
-                break;
-            }
-        }
+fn scan(keys: &[SyncBound], lower: SyncBound, upper: SyncBound) -> (Fingerprint, Vec<TxId>) {
+    let inside = keys.iter().filter(|key| (lower..upper).contains(*key));
+    let ids: Vec<TxId> = inside.map(|key| TxId::from_bytes(key.id)).collect();
+    let mut fingerprint = Fingerprint::default();
+    for id in &ids {
+        fingerprint.add(id);
     }
-    txn.commit().expect("committed");
-    database
+    (fingerprint, ids)
 }
 
-/// The answer and the number of rows read.
-fn inspect(database: &Database, query: &RangeQuery) -> (RangeView, u64) {
-    let snapshot = database.begin_read().expect("begins");
-    let keys = snapshot.open_table(BY_TIME).expect("opens");
-    let reader = RangeIndexReader::new(keys, snapshot.open_table(RANGE_NODES).expect("opens"));
-    let view = reader.inspect(query).expect("readable");
-    (view, reader.rows_read())
-}
-
-fn at((published, id): (u64, [u8; 32])) -> SyncBound {
-    SyncBound::open(WallTime::from_unix_ms(published), id)
-}
-
-fn scan(ids: &Ids, lower: SyncBound, upper: SyncBound) -> (Fingerprint, Vec<TxId>) {
-    let mut print = Fingerprint::default();
-    let inside = ids
-        .iter()
-        .filter(|id| (lower..upper).contains(&at(**id)) || (upper == SyncBound::MAX && lower <= at(**id)));
-    let listed: Vec<TxId> = inside.map(|(_, id)| TxId::from_bytes(*id)).collect();
-    for id in &listed {
-        print.add(id);
-    }
-    (print, listed)
-}
-
-fn check_view(ids: &Ids, query: &RangeQuery, view: &RangeView) {
-    let (print, listed) = scan(ids, query.lower, query.upper);
-    assert_eq!(view.fingerprint, print);
+/// Compares an answer with a scan of `keys`, which are sorted. No bound in it may name a register outside the selection.
+pub(super) fn check_view(
+    keys: &[SyncBound],
+    selection: Option<&Selection>,
+    query: &RangeQuery,
+    view: &RangeView,
+) {
+    let (fingerprint, ids) = scan(keys, query.lower, query.upper);
+    assert_eq!(view.fingerprint, fingerprint, "{query:?}");
+    let is_selected = |bound: &SyncBound| {
+        selection.is_none_or(|selection| selection.registers.iter().any(|(id, _)| *id == bound.register))
+    };
     match &view.detail {
         RangeDetail::Ids(found) => {
-            assert!(listed.len() <= query.ids_max as usize);
-            assert_eq!(*found, listed);
+            assert!(ids.len() <= query.ids_max as usize);
+            assert_eq!(*found, ids);
         }
         RangeDetail::First { ids: found, until } => {
-            let (first, rest) = listed.split_at(query.ids_max as usize);
-            assert_eq!((query.parts, found.as_slice()), (0, first));
-            assert!(query.lower <= *until && *until < query.upper);
-            assert_eq!(scan(ids, *until, query.upper).1, rest);
+            assert_eq!((query.parts, found.as_slice()), (0, &ids[..query.ids_max as usize]));
+            assert!(
+                query.lower <= *until && *until < query.upper && is_selected(until),
+                "{until:?} of {query:?}"
+            );
+            assert_eq!(scan(keys, query.lower, *until).1, *found);
         }
         RangeDetail::Parts(parts) => {
-            assert!(listed.len() > query.ids_max as usize);
-            assert!(!parts.is_empty() && parts.len() <= query.parts as usize);
-            assert_eq!(parts.last().expect("not empty").0, query.upper);
-            let mut lower = query.lower;
-            let even = listed.len() as u64 / parts.len() as u64;
-            for (upper, print) in parts {
-                assert!(lower < *upper);
-                assert_eq!(*print, scan(ids, lower, *upper).0);
-                assert!(print.count <= 2 * even + 2, "a part of {} where {even} is even", print.count);
+            assert!(ids.len() > query.ids_max as usize);
+            assert_eq!(parts.len(), ids.len().min(query.parts as usize));
+            let (mut lower, even) = (query.lower, (ids.len() / parts.len()) as u64);
+            for (upper, part) in parts {
+                assert!(lower < *upper && (*upper == query.upper || is_selected(upper)));
+                assert_eq!(*part, scan(keys, lower, *upper).0);
+                assert!(
+                    (1..=2 * even + 2).contains(&part.count),
+                    "a part of {} where {even} is even",
+                    part.count
+                );
                 lower = *upper;
             }
+            assert_eq!(lower, query.upper);
         }
     }
 }
 
-/// Publication times and ids, with and without collisions and common prefixes.
-fn an_id() -> impl Strategy<Value = (u64, [u8; 32])> {
-    let published = prop_oneof![0..5_u64, 1_000_000..1_000_050_u64, any::<u64>()];
-    let id = prop_oneof![
-        any::<[u8; 32]>(),
-        (0..3_u8, any::<u8>()).prop_map(|(first, last)| {
-            let mut id = [first; 32];
-            id[31] = last;
-            id
-        })
-    ];
-    (published, id)
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn a_range_is_answered_as_by_a_scan_of_all_ids(
-        ids in prop::collection::btree_set(an_id(), 0..900),
-        shuffle in any::<u64>(),
-        bounds in prop::collection::vec((an_id(), an_id(), any::<bool>()), 1..12),
-        ids_max in 0..40_u32,
-        parts in 0..20_u32,
-    ) {
-        let mut arrivals: Vec<_> = ids.iter().copied().collect();
-        arrivals.sort_by_key(|(published, id)| {
-            published.wrapping_mul(shuffle | 1) ^ TxId::from_bytes(*id).prefix().wrapping_mul(shuffle | 1)
-        });
-        let database = database(arrivals);
-        let mut queries = vec![(SyncBound::MIN, SyncBound::MAX)];
-        for (a, b, open) in bounds {
-            queries.push((at(a), if open { SyncBound::MAX } else { at(b) }));
-        }
-        for (lower, upper) in queries {
-            let query = RangeQuery { lower, upper, ids_max, parts, unless: None };
-            let (view, rows) = inspect(&database, &query);
-            check_view(&ids, &query, &view);
-            let print = view.fingerprint;
-            let (known, fewer) = inspect(&database, &RangeQuery { unless: Some(print), ..query });
-            assert_eq!((known.fingerprint, known.detail), (print, RangeDetail::Parts(Vec::new())));
-            assert!(fewer <= rows);
-        }
+/// Compares `count` random queries with a scan of `keys`, which are sorted.
+pub(super) fn compare_queries(
+    store: &Store,
+    keys: &[SyncBound],
+    selection: Option<&Selection>,
+    count: usize,
+    rng: &mut StdRng,
+) {
+    let inspect = |query| store.inspect_ranges(&[query], selection).expect("readable").remove(0);
+    for round in 0..count {
+        let mut bound = |end: SyncBound| {
+            if round == 0 || keys.is_empty() || rng.random_bool(0.2) {
+                return end;
+            }
+            let key = keys[rng.random_range(0..keys.len())];
+            SyncBound { id: [key.id, [0; 32], rng.random()][rng.random_range(0..3)], ..key }
+        };
+        // The lower bound may be above the upper one.
+        let (lower, upper) = (bound(SyncBound::MIN), bound(SyncBound::MAX));
+        let (ids_max, parts) = (rng.random_range(0..40), rng.random_range(0..24_u32).saturating_sub(4));
+        let query = RangeQuery { lower, upper, ids_max, parts, unless: None };
+        let view = inspect(query);
+        check_view(keys, selection, &query, &view);
+        let known = inspect(RangeQuery { unless: Some(view.fingerprint), ..query });
+        assert_eq!((known.fingerprint, known.detail), (view.fingerprint, RangeDetail::Parts(Vec::new())));
     }
 }
 
-fn spread(number: u64) -> (u64, [u8; 32]) {
-    let mut id = [0; 32];
-    for (index, part) in (0_u64..).zip(id.chunks_mut(8)) {
-        let mixed = (number * 4 + index).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        part.copy_from_slice(&(mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9).to_be_bytes());
-    }
-    // Ten per millisecond, in bursts of a thousand with pauses between them.
-    (1_700_000_000_000 + number / 10 + number / 1000 * 60_000, id)
+fn compare(store: &Store, held: &[Transaction], rng: &mut StdRng) {
+    let bound =
+        |(envelope, _): &Transaction| SyncBound::open(envelope.key().published, *envelope.id().as_bytes());
+    let mut keys: Vec<SyncBound> = held.iter().map(bound).collect();
+    keys.sort_unstable();
+    compare_queries(store, &keys, None, 60, rng);
 }
 
 #[test]
-fn keys_return_to_a_range_whose_nodes_were_emptied() {
-    // Enough for two nodes of level 1; the second begins within the range that is emptied.
-    let ids: Ids = (0..15_000).map(spread).collect();
-    let database = database(ids.iter().copied());
-    let txn = database.begin_write().expect("begins");
-    {
-        let keys = txn.open_table(BY_TIME).expect("opens");
-        let mut writer = RangeIndexWriter { keys, nodes: txn.open_table(RANGE_NODES).expect("opens") };
-        let emptied: Vec<TimeKey> =
-            ids.iter().skip(11_000).take(3000).map(|id| range_index::from_bound(at(*id))).collect();
-        for key in &emptied {
-            assert!(writer.remove(key).expect("removed"));
+fn a_range_is_answered_as_by_a_scan_of_all_ids() {
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        let (mut rng, mut held) = (StdRng::seed_from_u64(36), Vec::new());
+        for count in [0, 1, 2, 50, 1200] {
+            let before = held.len();
+            for number in before as u64..count {
+                // Many share their time, and some are as late as a header allows.
+                let times = [
+                    rng.random_range(0..5),
+                    rng.random_range(1_000_000..1_000_050),
+                    rng.random_range(0..1 << 62),
+                ];
+                held.push(transaction(number + 1, times[rng.random_range(0..3)], "body"));
+            }
+            persist_in_groups(&store, &held[before..]);
+            compare(&store, &held, &mut rng);
         }
-        writer.insert(&emptied).expect("inserted");
-    }
-    txn.commit().expect("committed");
-    let query =
-        RangeQuery { lower: SyncBound::MIN, upper: SyncBound::MAX, ids_max: 0, parts: 16, unless: None };
-    check_view(&ids, &query, &inspect(&database, &query).0);
-}
-
-fn rows_at_most(count: u64, rows_max: u64) {
-    let database = database((0..count).map(spread));
-    for (lower, upper) in [(0, count), (1, count - 1), (count / 3 + 7, count / 2 + 77), (5, 2000)] {
-        for parts in [1, 16] {
-            let upper = if upper == count { SyncBound::MAX } else { at(spread(upper)) };
-            let lower = if lower == 0 { SyncBound::MIN } else { at(spread(lower)) };
-            let query = RangeQuery { lower, upper, ids_max: 64, parts, unless: None };
-            let started = std::time::Instant::now();
-            let (view, rows) = inspect(&database, &query);
-            let took = started.elapsed();
-            let RangeDetail::Parts(found) = view.detail else { panic!("the range has more than 64 ids") };
-            assert_eq!(found.len(), parts as usize);
-            assert!(rows <= rows_max, "{rows} rows of {count} ids for {parts} parts");
-            report(&format!(
-                "{count} ids, {} in range, {parts} parts: {rows} rows, {took:?}",
-                view.fingerprint.count
-            ));
-        }
+        close_and_check(&store, directory.path());
+        let (store, _) = open(directory.path());
+        compare(&store, &held, &mut rng);
+        store.close();
     }
 }
 
 #[test]
-fn a_hundred_thousand_ids_need_few_rows() {
-    rows_at_most(100_000, 4000);
-}
-
-#[test]
-#[ignore = "takes a minute without optimisation"]
-fn a_million_ids_need_few_rows() {
-    rows_at_most(1_000_000, 4000);
+fn transactions_return_to_a_range_that_retention_has_emptied() {
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        let mut rng = StdRng::seed_from_u64(35);
+        let all: Vec<_> = (1..=600).map(|number| transaction(number, number / 10, "body")).collect();
+        persist_in_groups(&store, &all);
+        assert_eq!(retention::expire(&store, 25, u64::MAX, u64::MAX).0, 249);
+        compare(&store, &all[249..], &mut rng);
+        persist_in_groups(&store, &all[100..249]);
+        compare(&store, &all[100..], &mut rng);
+        close_and_check(&store, directory.path());
+    }
 }

@@ -78,38 +78,42 @@ fn positions_continue_after_a_restart_and_a_duplicate_keeps_its_first() {
 
 #[test]
 fn bodies_of_every_size_are_read_back_whole_and_in_chunks() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    let segment = super::super::schema::SEGMENT_BYTES;
-    let sizes = [
-        0,
-        1,
-        4096,
-        4097,
-        CHUNK_BYTES,
-        CHUNK_BYTES + 1,
-        segment - 1,
-        segment,
-        segment + 1,
-        5 * segment,
-        10 * 1024 * 1024,
-    ];
-    for (number, size) in (1..).zip(sizes) {
-        let bytes: Vec<u8> = (0..size).map(|at| (at * 31 / 7) as u8).collect();
-        let (envelope, body) = transaction(number, 1, bytes);
-        persist(&store, (envelope.clone(), body.clone())).expect("stored");
-        let id = envelope.id();
-        store.shared.apply_backlog().expect("small bodies reach the database");
-        assert!(store.body(&id).expect("readable").as_ref() == Some(body.bytes()), "{size} bytes");
-        let count = tree::chunk_count(size as u64);
-        for index in (0..count).step_by(7).chain([count - 1]) {
-            let (data, proof, _) = store.chunk(&id, index as u32).expect("readable").expect("there");
-            let root = envelope.header().body_root;
-            assert!(tree::verify(tree::leaf(&data), index, count, &proof, &root), "{index} of {size} bytes");
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        let piece = 64 * 1024;
+        let sizes = [
+            0,
+            1,
+            4096,
+            4097,
+            CHUNK_BYTES,
+            CHUNK_BYTES + 1,
+            piece - 1,
+            piece,
+            piece + 1,
+            5 * piece,
+            10 * 1024 * 1024,
+        ];
+        for (number, size) in (1..).zip(sizes) {
+            let bytes: Vec<u8> = (0..size).map(|at| (at * 31 / 7) as u8).collect();
+            let (envelope, body) = transaction(number, 1, bytes);
+            persist(&store, (envelope.clone(), body.clone())).expect("stored");
+            let id = envelope.id();
+            assert!(store.body(&id).expect("readable").as_ref() == Some(body.bytes()), "{size} bytes");
+            let count = tree::chunk_count(size as u64);
+            for index in (0..count).step_by(7).chain([count - 1]) {
+                let (data, proof, _) = store.chunk(&id, index as u32).expect("readable").expect("there");
+                let root = envelope.header().body_root;
+                assert!(
+                    tree::verify(tree::leaf(&data), index, count, &proof, &root),
+                    "{index} of {size} bytes"
+                );
+            }
+            assert_eq!(store.chunk(&id, count as u32), Ok(None));
         }
-        assert_eq!(store.chunk(&id, count as u32), Ok(None));
+        store.close();
     }
-    store.close();
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The end of the log in memory says what the database says, or nothing.
+//! The end of the log in memory says what the disk says, or nothing.
 
 use super::retention::expire;
 use super::*;
@@ -26,7 +26,8 @@ fn served_from_memory(store: &Store) -> Vec<u64> {
 
 #[test]
 fn subscribers_get_new_transactions_from_memory_until_one_is_removed() {
-    let (store, _) = open_on(&FaultyDisk::default());
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = open_idle(directory.path());
     assert_eq!(persist(&store, small(1)), Ok(1));
     assert_eq!(served_from_memory(&store), [0; 0], "there is no subscriber");
     let _subscriber = store.head();

@@ -2,17 +2,12 @@
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use sha2::{Digest as _, Sha256};
-use sorcha_peer_core::event::{RangeDetail, RangeQuery, RetentionLimits, RetentionStep};
+use sorcha_peer_core::event::{RangeDetail, RangeQuery, RetentionStep};
 use sorcha_peer_core::message::{Fingerprint, SyncBound};
 
-use super::super::schema::{CERTIFICATE_SWEEP_MAX, CERTIFICATE_TIMES, CERTIFICATES, EXPIRE_MAX};
 use super::*;
 use crate::LogItem;
-
-fn at(ms: u64) -> WallTime {
-    WallTime::from_unix_ms(ms)
-}
+use crate::write::retention::STEP_TRANSACTIONS_MAX;
 
 /// Runs one step.
 pub(super) fn step(
@@ -48,73 +43,81 @@ pub(super) fn expire(store: &Store, before: u64, bytes_max: u64, keep_from: u64)
 const NO_BOUND: u64 = u64::MAX;
 
 #[test]
-fn older_transactions_are_removed_from_every_table() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    let mut rng = StdRng::seed_from_u64(7);
-    let mut held = Vec::new();
-    for number in 1..=600_u64 {
-        let size = [10, 4096, 5000, 70_000][rng.random_range(0..4)];
-        let transaction = transaction(number, 1_000 + rng.random_range(0..500), vec![number as u8; size]);
-        submit(&store, transaction.clone(), &format!("key {number}"));
-        held.push(transaction);
-    }
-    persist(&store, small(9_999)).expect("durable");
-    assert_eq!(expire(&store, 1_500, NO_BOUND, 1_000), (0, 1_000, 1));
-    store.remove_from_outbox(held.iter().map(|(envelope, _)| envelope.key()).collect());
-    for floor in [1_100, 1_101, 1_350, 1_500] {
-        let (removed, found, _) = expire(&store, floor, NO_BOUND, NO_BOUND);
-        let published = |(envelope, _): &(Arc<Envelope>, Arc<Body>)| envelope.header().published.as_unix_ms();
-        let (gone, kept): (Vec<_>, Vec<_>) = held.into_iter().partition(|it| published(it) < floor);
-        assert_eq!((removed, found), (gone.len() as u64, floor));
-        for (envelope, _) in &gone {
-            assert!(store.transaction(&envelope.id()).expect("readable").is_none());
-            assert!(store.body(&envelope.id()).expect("readable").is_none());
+fn older_transactions_are_removed_from_every_index() {
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        let mut rng = StdRng::seed_from_u64(7);
+        let mut held = Vec::new();
+        for number in 1..=600_u64 {
+            let size = [10, 4096, 5000, 70_000][rng.random_range(0..4)];
+            let transaction = transaction(number, 1_000 + rng.random_range(0..500), vec![number as u8; size]);
+            let answer = submit(&store, transaction.clone(), &format!("key {number}"));
+            if number.is_multiple_of(16) {
+                answer.recv_timeout(TIMEOUT).expect("an answer").expect("durable");
+            }
+            held.push(transaction);
         }
-        let mut sum = Fingerprint::default();
-        sum.add(&small(9_999).0.id());
-        for (envelope, body) in &kept {
-            assert!(store.body(&envelope.id()).expect("readable").as_ref() == Some(body.bytes()));
-            sum.add(&envelope.id());
+        persist(&store, small(9_999)).expect("durable");
+        assert_eq!(expire(&store, 1_500, NO_BOUND, 1_000), (0, 1_000, 1));
+        store.remove_from_outbox(held.iter().map(|(envelope, _)| envelope.key()).collect());
+        for floor in [1_100, 1_101, 1_350, 1_500] {
+            let (removed, found, _) = expire(&store, floor, NO_BOUND, NO_BOUND);
+            let published =
+                |(envelope, _): &(Arc<Envelope>, Arc<Body>)| envelope.header().published.as_unix_ms();
+            let (gone, kept): (Vec<_>, Vec<_>) = held.into_iter().partition(|it| published(it) < floor);
+            assert_eq!((removed, found), (gone.len() as u64, floor));
+            for (envelope, _) in &gone {
+                assert!(store.transaction(&envelope.id()).expect("readable").is_none());
+                assert!(store.body(&envelope.id()).expect("readable").is_none());
+            }
+            let mut sum = Fingerprint::default();
+            sum.add(&small(9_999).0.id());
+            for (envelope, body) in &kept {
+                assert!(store.body(&envelope.id()).expect("readable").as_ref() == Some(body.bytes()));
+                sum.add(&envelope.id());
+            }
+            let all = RangeQuery {
+                lower: SyncBound::MIN,
+                upper: SyncBound::MAX,
+                ids_max: 10_000,
+                parts: 2,
+                unless: None,
+            };
+            let view = store.inspect_ranges(&[all], None).expect("readable").remove(0);
+            assert_eq!(view.fingerprint, sum, "the range index matches the remaining transactions");
+            let RangeDetail::Ids(ids) = view.detail else { panic!("they are listed") };
+            assert_eq!(ids.len(), kept.len() + 1);
+            assert_eq!(store.stats().transactions, kept.len() as u64 + 1);
+            held = kept;
         }
-        let all = RangeQuery {
-            lower: SyncBound::MIN,
-            upper: SyncBound::MAX,
-            ids_max: 10_000,
-            parts: 2,
-            unless: None,
-        };
-        let view = store.inspect_ranges(&[all], None).expect("readable").remove(0);
-        assert_eq!(view.fingerprint, sum, "the range index matches the remaining transactions");
-        let RangeDetail::Ids(ids) = view.detail else { panic!("they are listed") };
-        assert_eq!(ids.len(), kept.len() + 1);
-        assert_eq!(store.stats().transactions, kept.len() as u64 + 1);
-        held = kept;
+        store.close();
+        assert_eq!(check(directory.path()).expect("checked").faults, []);
+        let (store, recovered) = open(directory.path());
+        assert_eq!((recovered.transactions, recovered.floor), (1, at(1_500)), "the floor is durable");
+        store.close();
     }
-    store.close();
-    assert_eq!(check(directory.path()).expect("checked").faults, []);
-    let (store, recovered) = open(directory.path());
-    assert_eq!((recovered.transactions, recovered.floor), (1, at(1_500)), "the floor is durable");
-    store.close();
 }
 
 #[test]
 fn steps_are_bounded_and_other_operations_run_between_them() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    let answers: Vec<_> =
-        (1..=2_000).map(|number| submit(&store, transaction(number, number, "body"), "")).collect();
-    for answer in answers {
-        answer.recv_timeout(TIMEOUT).expect("an answer").expect("durable");
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        let (step_max, count) = (STEP_TRANSACTIONS_MAX as u64, 2 * STEP_TRANSACTIONS_MAX as u64 + 100);
+        persist_in_groups(
+            &store,
+            &(1..=count).map(|number| transaction(number, number, "body")).collect::<Vec<_>>(),
+        );
+        let first = step(&store, 10_000, NO_BOUND, NO_BOUND).expect("durable");
+        assert_eq!(first, RetentionStep { floor: at(10_000), removed: step_max, more: true });
+        assert_eq!(persist(&store, transaction(20_000, 20_000, "body")), Ok(count + 1));
+        let (removed, _, steps) = expire(&store, 10_000, NO_BOUND, NO_BOUND);
+        assert_eq!((removed, steps), (count - step_max, 2));
+        assert_eq!(store.stats().removed, count);
+        store.close();
+        assert_eq!(check(directory.path()).expect("checked").faults, []);
     }
-    let first = step(&store, 10_000, NO_BOUND, NO_BOUND).expect("durable");
-    assert_eq!(first, RetentionStep { floor: at(10_000), removed: EXPIRE_MAX, more: true });
-    assert_eq!(persist(&store, transaction(20_000, 20_000, "body")), Ok(2_001));
-    let (removed, _, steps) = expire(&store, 10_000, NO_BOUND, NO_BOUND);
-    assert_eq!((removed, steps), (2_000 - EXPIRE_MAX, 3));
-    assert_eq!(store.stats().removed, 2_000);
-    store.close();
-    assert_eq!(check(directory.path()).expect("checked").faults, []);
 }
 
 #[test]
@@ -132,18 +135,20 @@ fn transactions_from_keep_from_on_are_kept() {
 
 #[test]
 fn the_limit_of_bytes_removes_the_oldest_whole_milliseconds() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    for number in 1..=100 {
-        persist(&store, transaction(number, number / 10, vec![number as u8; 10_000])).expect("durable");
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (store, _) = open(directory.path());
+        for number in 1..=100 {
+            persist(&store, transaction(number, number / 10, vec![number as u8; 10_000])).expect("durable");
+        }
+        let full = store.stats().live_bytes;
+        assert!((1_000_000..1_200_000).contains(&full), "{full}");
+        let (removed, floor, _) = expire(&store, 0, full / 2, NO_BOUND);
+        assert_eq!((removed, floor), (59, 6), "nine of the first millisecond and ten of each later one");
+        assert!(store.stats().live_bytes <= full / 2);
+        store.close();
+        assert_eq!(check(directory.path()).expect("checked").faults, []);
     }
-    let full = store.stats().live_bytes;
-    assert!((1_000_000..1_200_000).contains(&full), "{full}");
-    let (removed, floor, _) = expire(&store, 0, full / 2, NO_BOUND);
-    assert_eq!((removed, floor), (59, 6), "nine of the first millisecond and ten of each later one");
-    assert!(store.stats().live_bytes <= full / 2);
-    store.close();
-    assert_eq!(check(directory.path()).expect("checked").faults, []);
 }
 
 #[test]
@@ -189,43 +194,10 @@ fn a_certificate_is_removed_with_its_last_transaction() {
         persist(&store, transaction(number, (number % 3 + 1) * day, "body")).expect("durable");
     }
     expire(&store, 2 * day, NO_BOUND, NO_BOUND);
-    let report = |directory: &Path| check(directory).expect("checked");
+    store.compact().expect("compacted");
     store.close();
-    let found = report(directory.path());
-    assert_eq!((found.transactions, found.certificates, found.faults), (6, 2, vec![]));
-}
-
-#[test]
-fn a_sweep_of_certificates_continues_where_the_last_one_ended() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let (store, _) = open(directory.path());
-    let day = 86_400_000;
-    for number in 1..=3 {
-        // All share one certificate.
-        persist(&store, transaction(number * 3, number * day, "body")).expect("durable");
-    }
-    store.close();
-    let numbers = (0..CERTIFICATE_SWEEP_MAX + 100).map(usize::to_be_bytes);
-    let mut archive: Vec<([u8; 32], _)> =
-        numbers.map(|number| (Sha256::digest(number).into(), number)).collect();
-    archive.sort_unstable();
-    repair::edit_database(directory.path(), |txn| {
-        let mut times = txn.open_table(CERTIFICATE_TIMES)?;
-        let mut certificates = txn.open_table(CERTIFICATES)?;
-        for (place, (digest, der)) in archive.iter().enumerate() {
-            // The last hundred were used long ago.
-            times.insert(digest, if place < CERTIFICATE_SWEEP_MAX { 9 * day } else { 0 })?;
-            certificates.insert(digest, der.as_slice())?;
-        }
-        Ok(())
-    });
-    for last in 1..=2 {
-        let (store, _) = open(directory.path());
-        assert_eq!(expire(&store, last * day + 1, NO_BOUND, NO_BOUND).0, 1);
-        store.close();
-    }
     let found = check(directory.path()).expect("checked");
-    assert_eq!((found.certificates, found.faults), (CERTIFICATE_SWEEP_MAX as u64 + 1, vec![]));
+    assert_eq!((found.transactions, found.certificates, found.faults), (6, 2, vec![]));
 }
 
 #[test]
@@ -243,5 +215,20 @@ fn the_floor_moves_back_after_the_clock_was_ahead() {
     assert_eq!(expire(9_000, u64::MAX), 9_000);
     assert_eq!(expire(10, u64::MAX), 9_000, "it does not move back by itself");
     assert_eq!(expire(10, 500), 500);
-    assert_eq!(expire(0, 1_000), 500, "durably");
+    assert_eq!(expire(0, 1_000), 500, "it does not rise by itself");
+    store.close();
+    let (store, recovered) = open(directory.path());
+    assert_eq!(recovered.floor, at(500));
+    store.close();
+}
+
+#[test]
+fn the_oldest_time_is_that_of_the_next_transaction_after_all_were_removed() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let store = open_idle(directory.path());
+    persist(&store, transaction(1, 10, "body")).expect("durable");
+    assert_eq!((expire(&store, 20, NO_BOUND, NO_BOUND).0, store.stats().oldest), (1, None));
+    persist(&store, transaction(2, 30, "body")).expect("durable");
+    assert_eq!(store.stats().oldest, Some(at(30)));
+    store.close();
 }

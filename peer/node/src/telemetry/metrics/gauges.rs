@@ -101,7 +101,7 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(f64::from(snapshot.status?.store_fault.is_none()))),
     ("store_transactions", "Transactions in the store.",
         |snapshot| Some(snapshot.store.transactions as f64)),
-    ("store_size_bytes", "Size of the store's database on the disk.",
+    ("store_size_bytes", "Size of the store's files on the disk.",
         |snapshot| Some(snapshot.store.bytes as f64)),
     ("store_live_bytes", "Bytes that the transactions take, with an estimate for the indices; `retention.bytes` limits these.",
         |snapshot| Some(snapshot.store.live_bytes as f64)),

@@ -1,0 +1,114 @@
+//! The commands for the store of a stopped peer: `sorcha-peer store check`, `stats`, `repair` and `import`.
+
+use std::fs::File;
+use std::path::Path;
+
+use crate::directory::{STORE_FOLDER, lock_directory};
+use crate::error::OpenError;
+use crate::folder::{Folder, inherit_owner_of_tree};
+use crate::import::inspect::inspect;
+use crate::import::old::schema::{DATABASE_FILE, JOURNAL_FILE};
+use crate::import::via::Detour;
+use crate::import::{self, ImportProgress, has_store};
+use crate::open::{Settings, open_folder};
+use crate::report::{CheckReport, RepairReport, StatsReport};
+use crate::verify::{read_folder_stats, verify_folder};
+
+fn lock(directory: &Path) -> Result<File, OpenError> {
+    if has_store(directory) {
+        lock_directory(directory)
+    } else {
+        Err(OpenError::Missing(directory.to_owned()))
+    }
+}
+
+/// Runs `read` on the folder of the store.
+fn read_folder<T>(directory: &Path, read: fn(&Path, &Path) -> Result<T, OpenError>) -> Result<T, OpenError> {
+    let folder = directory.join(STORE_FOLDER);
+    if folder.exists() {
+        return read(&folder, directory);
+    }
+    Err(OpenError::Unusable(format!(
+        "the store {} is missing, though a peer has run here: restore it from a backup, or start the peer, which fetches from other peers what they hold",
+        folder.display()
+    )))
+}
+
+/// Checks the store of a state directory that no peer uses. Reads all of it, and changes nothing but the lock file.
+pub fn check(directory: &Path) -> Result<CheckReport, OpenError> {
+    let _lock = lock(directory)?;
+    import::open_old(directory)?
+        .map_or_else(|| read_folder(directory, verify_folder), |old| Ok(inspect(old)?.0))
+}
+
+/// Reads the statistics of the store in a state directory. Changes nothing but the lock file.
+pub fn read_stats(directory: &Path) -> Result<StatsReport, OpenError> {
+    let _lock = lock(directory)?;
+    import::open_old(directory)?
+        .map_or_else(|| read_folder(directory, read_folder_stats), |old| Ok(inspect(old)?.1))
+}
+
+/// Repairs the store of a state directory that no peer uses: reads all of it, makes its indices anew, and rewrites the segments that have
+/// damage or removed transactions. Needs free space for one segment. Imports a store of an earlier format.
+pub fn repair(directory: &Path) -> Result<RepairReport, OpenError> {
+    let settings = Settings { distrusts_indices: true, ..Settings::default() };
+    open_and_compact(directory, lock(directory)?, &settings, &mut |_| ())
+}
+
+/// Imports a store of an earlier format, as the first start of a peer does. With `via` its files are first moved to that folder, so that
+/// the disk need not hold both stores. Does nothing to a store of this format.
+pub fn import(
+    directory: &Path,
+    via: Option<&Path>,
+    progress: &mut dyn FnMut(ImportProgress),
+) -> Result<RepairReport, OpenError> {
+    let lock = lock(directory)?;
+    let detour = via.map(|via| Detour::new(directory, via)).transpose()?;
+    if let Some(detour) = &detour
+        && import::open_old(directory)?.is_some()
+    {
+        detour.move_old_files()?;
+    }
+    let report = open_and_compact(directory, lock, &Settings::default(), progress)?;
+    detour.inspect(Detour::remove_old_files);
+    Ok(report)
+}
+
+fn open_and_compact(
+    directory: &Path,
+    lock: File,
+    settings: &Settings,
+    progress: &mut dyn FnMut(ImportProgress),
+) -> Result<RepairReport, OpenError> {
+    let folder = Folder::new(directory.join(STORE_FOLDER), settings.cache_bytes / 2, None);
+    let old_bytes = || {
+        [DATABASE_FILE, JOURNAL_FILE]
+            .iter()
+            .filter_map(|file| Some(directory.join(file).metadata().ok()?.len()))
+            .sum()
+    };
+    let bytes_before = if folder.path().exists() { folder.disk_bytes() } else { old_bytes() };
+    let mut findings = import::prepare(directory, settings, progress)?;
+    let (shared, later) = open_folder(folder, settings, Some(lock))?;
+    findings.extend(later);
+    if let Err(fault) = shared.tasks.run(|requests| requests.compacts_all = true) {
+        findings.notes.push(format!("not all unused space could be freed: {fault}"));
+    }
+    inherit_owner_of_tree(shared.folder.path());
+    inherit_owner_of_tree(&directory.join(DATABASE_FILE));
+    let stats = shared.stats();
+    shared.close();
+    let (lost, [set_aside, journal_set_aside]) = (findings.list_lost(), std::mem::take(&mut findings.kept));
+    Ok(RepairReport {
+        file: shared.folder.path().to_owned(),
+        bytes_before,
+        bytes: stats.bytes,
+        transactions: stats.transactions,
+        lost_unlisted: findings.lost.len() - lost.len() as u64,
+        lost,
+        more_may_be_lost: findings.more_may_be_lost || stats.damaged > 0,
+        notes: findings.faults.into_iter().map(|fault| fault.message).chain(findings.notes).collect(),
+        set_aside,
+        journal_set_aside,
+    })
+}

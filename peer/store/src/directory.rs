@@ -1,0 +1,72 @@
+//! The state directory around a store: its lock, and the creation of the store's folder.
+
+use std::fs::{DirBuilder, File, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+use crate::error::OpenError;
+use crate::folder::{ignore_missing, inherit_owner_of_tree, open_or_create, sync_directory};
+use crate::log::tail::{TAIL_FILE, Tail};
+use crate::recovery::listing::{FORMAT, FORMAT_PREFIX};
+
+/// The folder of the store in a state directory.
+pub(crate) const STORE_FOLDER: &str = "store";
+/// A store that is being created or imported. It gets its final name once it is complete.
+pub(crate) const NEW_STORE_FOLDER: &str = "store.new";
+/// Locked while a store is open; contains the id of the process that has locked it.
+const LOCK_FILE: &str = "store.lock";
+
+/// Creates the state directory where it is missing.
+pub(crate) fn create_directory(directory: &Path) -> Result<(), OpenError> {
+    let missing = directory.ancestors().take_while(|part| !part.exists()).count();
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+    // A new directory is durable once its parent is synced.
+    let synced =
+        created.and_then(|()| directory.ancestors().skip(1).take(missing).try_for_each(sync_directory));
+    synced.map_err(|error| OpenError::of_directory(directory, &error))
+}
+
+/// Locks the state directory. The error names the process that has locked it.
+pub(crate) fn lock_directory(directory: &Path) -> Result<File, OpenError> {
+    let opened = open_or_create(&directory.join(LOCK_FILE), false);
+    let mut file = opened.map_err(|error| OpenError::of_directory(directory, &error))?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            let mut text = String::new();
+            let read = Read::by_ref(&mut file).take(20).read_to_string(&mut text);
+            let process = read.ok().and_then(|_| text.trim().parse::<u32>().ok());
+            let holder = process.map_or("another process".to_owned(), |id| format!("process {id}"));
+            return Err(OpenError::in_use(directory, &holder));
+        }
+        Err(TryLockError::Error(error)) => return Err(OpenError::of_directory(directory, &error)),
+    }
+    // The process id is for people: on a full disk the lock works without it.
+    let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+    Ok(file)
+}
+
+/// Creates an empty store in a folder, in place of what is there.
+pub(crate) fn create_store(folder: &Path) -> io::Result<()> {
+    ignore_missing(std::fs::remove_dir_all(folder))?;
+    DirBuilder::new().mode(0o700).create(folder)?;
+    inherit_owner_of_tree(folder);
+    open_or_create(&folder.join(format!("{FORMAT_PREFIX}{FORMAT}")), true)?;
+    let tail = Tail { store: sorcha_peer_system::random::number(), ..Tail::default() };
+    write_synced(&folder.join(TAIL_FILE), &tail.encode())
+}
+
+/// Gives the new store of a state directory its final name.
+pub(crate) fn install_store(directory: &Path) -> io::Result<()> {
+    std::fs::rename(directory.join(NEW_STORE_FOLDER), directory.join(STORE_FOLDER))?;
+    sync_directory(directory)
+}
+
+/// Writes a small file, and makes it and its name durable.
+pub(crate) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = open_or_create(path, true)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    path.parent().map_or(Ok(()), sync_directory)
+}

@@ -1,0 +1,306 @@
+//! The folder of a store. Log, snapshots and index tables reach the disk only through it, so that tests can make any call fail, and cut the
+//! power between any two.
+
+use std::collections::BTreeMap;
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use sorcha_pki::files::inherit_owner;
+
+use crate::error::StoreError;
+
+/// Ends the name of a file until it is complete.
+pub(crate) const UNFINISHED_SUFFIX: &str = ".new";
+/// Files that stay open for reading; others are opened on demand (guess: an eighth of the usual limit of a process).
+const OPEN_FILES_MAX: usize = 128;
+/// Memory that the cache needs for a block beside its bytes (guess).
+const BLOCK_OVERHEAD_BYTES: u64 = 96;
+/// The usual size of a cached block: a page of an index table.
+const BLOCK_BYTES_USUAL: u64 = 4096;
+
+/// The space on the file system that holds a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// Size of the file system.
+    pub size_bytes: u64,
+    /// Free for this user.
+    pub free_bytes: u64,
+}
+
+impl DiskSpace {
+    /// The space on the file system of an existing path; `None` where the system does not say. Blocks the thread.
+    pub fn at(path: &Path) -> Option<Self> {
+        let stat = rustix::fs::statvfs(path).ok()?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
+        Some(Self { size_bytes: bytes(stat.f_blocks), free_bytes: bytes(stat.f_bavail) })
+    }
+}
+
+/// A call to the file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Call {
+    Create,
+    Read,
+    Write,
+    Truncate,
+    Sync,
+    /// Gives an unfinished file its final name.
+    Finish,
+    Remove,
+    SyncFolder,
+}
+
+/// Sees every call before it is made. Tests use it to inject faults.
+pub(crate) trait Interceptor: Send + Sync {
+    /// An error is returned in place of the call. `bytes` are those of the file that the call concerns.
+    fn before(&self, call: Call, name: &str, bytes: Range<u64>) -> io::Result<()>;
+    /// Replaces the space that the file system reports.
+    fn space(&self) -> Option<DiskSpace>;
+}
+
+#[derive(Clone)]
+struct BlockWeight;
+
+impl Weighter<(u64, u64), Bytes> for BlockWeight {
+    fn weight(&self, _: &(u64, u64), block: &Bytes) -> u64 {
+        block.len() as u64 + BLOCK_OVERHEAD_BYTES
+    }
+}
+
+pub(crate) struct Folder {
+    path: PathBuf,
+    is_read_only: bool,
+    interceptor: Option<Arc<dyn Interceptor>>,
+    /// By the id of their [`FileReader`].
+    open_files: Cache<u64, Arc<File>>,
+    /// Verified parts of files, by the id of their reader and their offset.
+    blocks: Cache<(u64, u64), Bytes, BlockWeight>,
+    next_reader_id: AtomicU64,
+}
+
+impl Folder {
+    pub(crate) fn new(path: PathBuf, cache_bytes: u64, interceptor: Option<Arc<dyn Interceptor>>) -> Self {
+        // The cache allocates its table in advance, and grows beyond it.
+        let blocks_expected = (cache_bytes / BLOCK_BYTES_USUAL).min(4096) as usize;
+        Self {
+            path,
+            is_read_only: false,
+            interceptor,
+            open_files: Cache::new(OPEN_FILES_MAX),
+            blocks: Cache::with_weighter(blocks_expected, cache_bytes, BlockWeight),
+            next_reader_id: AtomicU64::new(0),
+        }
+    }
+
+    /// Makes every change fail.
+    pub(crate) fn read_only(self) -> Self {
+        Self { is_read_only: true, ..self }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn call<T>(
+        &self,
+        call: Call,
+        name: &str,
+        bytes: Range<u64>,
+        work: impl FnOnce() -> io::Result<T>,
+    ) -> Result<T, StoreError> {
+        let allowed = match &self.interceptor {
+            _ if self.is_read_only && call != Call::Read => Err(ErrorKind::ReadOnlyFilesystem.into()),
+            Some(interceptor) => interceptor.before(call, name, bytes),
+            None => Ok(()),
+        };
+        allowed.and_then(|()| work()).map_err(|error| StoreError::io(&self.path.join(name), error))
+    }
+
+    /// The names in the folder, each with the length of its file.
+    pub(crate) fn list(&self) -> Result<BTreeMap<String, u64>, StoreError> {
+        let list = || {
+            let mut names = BTreeMap::new();
+            for entry in std::fs::read_dir(&self.path)? {
+                let entry = entry?;
+                // A link to a file on another disk counts as that file.
+                let length = std::fs::metadata(entry.path()).map_or(0, |metadata| metadata.len());
+                names.extend(entry.file_name().into_string().map(|name| (name, length)));
+            }
+            Ok(names)
+        };
+        list().map_err(|error| StoreError::io(&self.path, error))
+    }
+
+    /// Creates an empty file, in place of any that has this name.
+    pub(crate) fn create(self: &Arc<Self>, name: &str) -> Result<FileWriter, StoreError> {
+        let file = self.call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), true))?;
+        Ok(FileWriter { folder: Arc::clone(self), name: name.to_owned(), file })
+    }
+
+    /// Opens a file for writing, and creates it where it is missing.
+    pub(crate) fn open_writer(self: &Arc<Self>, name: &str) -> Result<FileWriter, StoreError> {
+        let file = self.call(Call::Create, name, 0..0, || open_or_create(&self.path.join(name), false))?;
+        Ok(FileWriter { folder: Arc::clone(self), name: name.to_owned(), file })
+    }
+
+    /// A reader that opens its file when it is used.
+    pub(crate) fn reader(self: &Arc<Self>, name: String) -> FileReader {
+        FileReader { folder: Arc::clone(self), name, id: self.next_reader_id.fetch_add(1, Ordering::Relaxed) }
+    }
+
+    pub(crate) fn read_file(&self, name: &str) -> Result<Vec<u8>, StoreError> {
+        self.call(Call::Read, name, 0..u64::MAX, || std::fs::read(self.path.join(name)))
+    }
+
+    /// Writes a file that has this name only once it is complete. The name is durable after [`Self::sync`].
+    pub(crate) fn write_file(self: &Arc<Self>, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        let unfinished = format!("{name}{UNFINISHED_SUFFIX}");
+        let file = self.create(&unfinished)?;
+        let written = file.write(0, bytes).and_then(|()| file.sync()).and_then(|()| self.finish(name));
+        // Where this fails too, the next start removes the file.
+        written.inspect_err(|_| drop(self.remove(&unfinished)))
+    }
+
+    /// Gives the unfinished file of this name its final name.
+    pub(crate) fn finish(&self, name: &str) -> Result<(), StoreError> {
+        let unfinished = self.path.join(format!("{name}{UNFINISHED_SUFFIX}"));
+        self.call(Call::Finish, name, 0..0, || std::fs::rename(unfinished, self.path.join(name)))
+    }
+
+    /// Removes a file, if it exists.
+    pub(crate) fn remove(&self, name: &str) -> Result<(), StoreError> {
+        self.call(Call::Remove, name, 0..0, || ignore_missing(std::fs::remove_file(self.path.join(name))))
+    }
+
+    /// Makes new and removed names durable.
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        self.call(Call::SyncFolder, "", 0..0, || sync_directory(&self.path))
+    }
+
+    pub(crate) fn space(&self) -> Option<DiskSpace> {
+        let injected = self.interceptor.as_ref().and_then(|interceptor| interceptor.space());
+        injected.or_else(|| DiskSpace::at(&self.path))
+    }
+
+    /// The space that the folder's files take on the disk.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let mut bytes = 0;
+        visit_tree(&self.path, &mut |_, metadata| bytes += metadata.blocks() * 512);
+        bytes
+    }
+}
+
+/// A file that is open for writing.
+pub(crate) struct FileWriter {
+    folder: Arc<Folder>,
+    name: String,
+    file: File,
+}
+
+impl FileWriter {
+    pub(crate) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        let range = offset..offset + bytes.len() as u64;
+        self.folder.call(Call::Write, &self.name, range, || self.file.write_all_at(bytes, offset))
+    }
+
+    pub(crate) fn truncate(&self, length: u64) -> Result<(), StoreError> {
+        self.folder.call(Call::Truncate, &self.name, length..u64::MAX, || self.file.set_len(length))
+    }
+
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        self.folder.call(Call::Sync, &self.name, 0..0, || self.file.sync_data())
+    }
+}
+
+/// Reads one file at any offset, from any thread.
+pub(crate) struct FileReader {
+    folder: Arc<Folder>,
+    name: String,
+    id: u64,
+}
+
+impl FileReader {
+    pub(crate) fn path(&self) -> PathBuf {
+        self.folder.path.join(&self.name)
+    }
+
+    /// Reads exactly `length` bytes.
+    pub(crate) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, StoreError> {
+        self.folder.call(Call::Read, &self.name, offset..offset + length as u64, || {
+            let open = || File::open(self.path()).map(Arc::new);
+            let file = self.folder.open_files.get_or_insert_with(&self.id, open)?;
+            let mut bytes = vec![0; length];
+            file.read_exact_at(&mut bytes, offset)?;
+            Ok(bytes)
+        })
+    }
+
+    /// The cached block at an offset. `load` reads and verifies it where the cache lacks it.
+    pub(crate) fn cached(
+        &self,
+        offset: u64,
+        load: impl FnOnce() -> Result<Bytes, StoreError>,
+    ) -> Result<Bytes, StoreError> {
+        if let Some(block) = self.folder.blocks.get(&(self.id, offset)) {
+            return Ok(block);
+        }
+        load().inspect(|block| self.folder.blocks.insert((self.id, offset), block.clone()))
+    }
+}
+
+impl Drop for FileReader {
+    // A removed file takes space until it is closed.
+    fn drop(&mut self) {
+        self.folder.open_files.remove(&self.id);
+    }
+}
+
+/// Opens a file for one user alone, and creates it where it is missing. Under `sudo` that user is the owner of the directory.
+pub(crate) fn open_or_create(path: &Path, truncate: bool) -> io::Result<File> {
+    let file =
+        OpenOptions::new().read(true).write(true).create(true).truncate(truncate).mode(0o600).open(path)?;
+    inherit_owner(&file, path);
+    Ok(file)
+}
+
+pub(crate) fn sync_directory(directory: &Path) -> io::Result<()> {
+    let is_current = directory.as_os_str().is_empty();
+    File::open(if is_current { Path::new(".") } else { directory })?.sync_all()
+}
+
+/// The result of a removal, for which a missing file is a success.
+pub(crate) fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
+    removed.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Under `sudo`, gives a folder and all that it holds to the owner of the directory above it.
+pub(crate) fn inherit_owner_of_tree(path: &Path) {
+    if rustix::process::geteuid().is_root() {
+        visit_tree(path, &mut |path, metadata| {
+            if (metadata.is_file() || metadata.is_dir())
+                && let Ok(file) = File::open(path)
+            {
+                inherit_owner(&file, path);
+            }
+        });
+    }
+}
+
+/// Visits a path, and then everything below it that can be read. Follows no link.
+fn visit_tree(path: &Path, visit: &mut impl FnMut(&Path, &std::fs::Metadata)) {
+    let Ok(metadata) = std::fs::symlink_metadata(path) else { return };
+    visit(path, &metadata);
+    if metadata.is_dir() {
+        for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
+            visit_tree(&entry.path(), visit);
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Copies an old store into a new one that is open, through its writer: first the transactions at their old positions, then the rest of the
+//! database, and last the groups of the journal, which the writer applies as a released peer would have.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::event::StoreFault;
+
+use super::old::OldStore;
+use super::old::log_entry::OldTransaction;
+use crate::error::{OpenError, StoreError};
+use crate::log::change::{Change, RemovedLabel, Summary};
+use crate::log::record::{Record, Transaction};
+use crate::log::register_record::RegisterRecord;
+use crate::operation::{Outcome, WriteOperation};
+use crate::queue::GROUP_BYTES_MAX;
+use crate::shared::Shared;
+use crate::state::cursors::read_state;
+
+/// Records in one group.
+const GROUP_RECORDS: usize = 2048;
+/// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start sets the real lifetime.
+const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
+
+/// Hands operations to the writer, and reads on while it writes.
+pub(super) struct Copier<'a> {
+    shared: &'a Shared,
+    directory: &'a Path,
+    records: Vec<Record>,
+    bytes: usize,
+    in_flight: Vec<Box<dyn FnOnce() -> Result<Outcome, StoreFault>>>,
+}
+
+impl<'a> Copier<'a> {
+    pub(super) fn new(shared: &'a Shared, directory: &'a Path) -> Self {
+        Self { shared, directory, records: Vec::new(), bytes: 0, in_flight: Vec::new() }
+    }
+
+    /// Waits for the operations that the writer has. It refuses in the journal only what the released peer has refused too.
+    fn wait(&mut self) -> Result<(), OpenError> {
+        let failure = self
+            .in_flight
+            .drain(..)
+            .filter_map(|outcome| outcome().err())
+            .find(|fault| !matches!(fault, StoreFault::Refused(_)));
+        failure.map_or(Ok(()), |fault| Err(StoreError::Refused(fault).to_open_error(self.directory)))
+    }
+
+    fn send(&mut self, operations: impl IntoIterator<Item = WriteOperation>) -> Result<(), OpenError> {
+        self.wait()?;
+        for operation in operations {
+            if self.in_flight.len() == GROUP_RECORDS {
+                self.wait()?;
+            }
+            self.in_flight.push(Box::new(self.shared.push_for_thread(operation)));
+        }
+        Ok(())
+    }
+
+    fn send_records(&mut self) -> Result<(), OpenError> {
+        let records = std::mem::take(&mut self.records);
+        self.bytes = 0;
+        self.send([WriteOperation::Append(records)])
+    }
+
+    fn add(&mut self, record: Record, bytes: usize) -> Result<(), OpenError> {
+        self.records.push(record);
+        self.bytes += bytes;
+        if self.records.len() >= GROUP_RECORDS || self.bytes >= GROUP_BYTES_MAX {
+            self.send_records()
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Writes a change after all earlier records, and waits for it.
+    fn write(&mut self, change: Change) -> Result<(), OpenError> {
+        self.records.push(Record::Change(change));
+        self.send_records()?;
+        self.wait()
+    }
+
+    /// Copies the transactions that the new store lacks, and the idempotency keys. May be repeated after a kill. `on_transaction` gets
+    /// the number copied so far, and whether damage has been found.
+    pub(super) fn copy_transactions(
+        &mut self,
+        old: &mut OldStore,
+        mut on_transaction: impl FnMut(u64, bool) -> Result<(), OpenError>,
+    ) -> Result<(), OpenError> {
+        self.write(Change::Restore(Box::new(Summary { key_age_ms: KEY_AGE_MS, ..Summary::default() })))?;
+        let copied = self.shared.contents.lock().state.positions.kept();
+        let mut count = copied.len();
+        old.visit_transactions((copied.max().unwrap_or(0), count), |transaction, placement, has_damage| {
+            let OldTransaction { position, envelope, body, received } = transaction;
+            count += 1;
+            on_transaction(count, has_damage)?;
+            if placement.moved_from.is_some() {
+                self.send_records()?;
+            }
+            let bytes = body.bytes().len();
+            self.add(
+                Record::Transaction(Transaction {
+                    position,
+                    envelope,
+                    received,
+                    body: body.into(),
+                    placement,
+                    key: None,
+                }),
+                bytes,
+            )
+        })?;
+        self.write(Change::Lose((&old.findings.lost).into()))?;
+        // The key of a lost transaction is dropped, so that a retry submits it again.
+        let has_loss = old.findings.lost_count() > 0;
+        old.visit_keys(|key| {
+            let is_lost = has_loss
+                && !self.shared.read(|| self.shared.find(&key.id, true)).is_ok_and(|found| found.is_some());
+            if is_lost { Ok(()) } else { self.add(Record::IdempotencyKey(key), 0) }
+        })
+    }
+
+    /// Copies the rest of the database, and applies the journal.
+    pub(super) fn copy_state(&mut self, old: &mut OldStore) -> Result<(), OpenError> {
+        let (state, kept) =
+            (std::mem::take(&mut old.state), self.shared.contents.lock().state.positions.kept());
+        let mut summary = state.summary;
+        // The repair of a released peer may have taken other rows for starts.
+        summary.starts.retain(|head, last| *last < *head && kept.range_cardinality(*last + 1..=*head) == 0);
+        self.write(Change::Restore(Box::new(summary)))?;
+        self.send(state.cursors.into_iter().map(|cursor| WriteOperation::Acknowledge {
+            state: read_state(&cursor),
+            name: cursor.name,
+            filter: cursor.filter,
+        }))?;
+        self.send(state.peers.into_iter().map(|record| WriteOperation::SaveRecord(Arc::new(record))))?;
+        // This also sets aside what a raw page has brought back.
+        let updates = state.registers.iter().filter_map(RegisterRecord::to_update);
+        self.send(
+            updates.map(|update| WriteOperation::SaveRegister { update: Arc::new(update), own: None }),
+        )?;
+        for group in std::mem::take(&mut old.journal) {
+            self.wait()?;
+            if let Some(head) = group.head.filter(|head| *head > self.head()) {
+                self.skip_to(head)?;
+            }
+            let mut intact = Vec::new();
+            for operation in group.operations {
+                if let Some(operation) = operation {
+                    intact.push(operation);
+                    continue;
+                }
+                self.send(std::mem::take(&mut intact))?;
+                self.wait()?;
+                let position = self.head() + 1;
+                old.findings.add_unreadable(position, None);
+                self.write(Change::Lose((&RoaringTreemap::from_iter([position])).into()))?;
+            }
+            self.send(intact)?;
+        }
+        self.wait()
+    }
+
+    fn head(&self) -> u64 {
+        *self.shared.head.borrow()
+    }
+
+    /// Continues after positions whose groups are missing in the journal.
+    fn skip_to(&mut self, head: u64) -> Result<(), OpenError> {
+        let removed_labels = vec![RemovedLabel { position: head, ..RemovedLabel::default() }];
+        self.write(Change::Restore(Box::new(Summary { head, removed_labels, ..Summary::default() })))
+    }
+}

@@ -1,0 +1,259 @@
+//! Imports a store of formats 3 to 6. This is the only module that knows redb.
+//!
+//! The new store is written beside the old one, verified, and renamed; only then is the old one deleted. A kill leaves one of these states,
+//! and the next start continues from each:
+//!
+//! | in the state directory | next step |
+//! |---|---|
+//! | `store.new` with the file `copying` | copy the remaining transactions |
+//! | `store.new` with the file `copied` | verify it, and rename it |
+//! | `store.new` with neither | begin again |
+//! | `store` with the file `copied` | replace the old files by the `marker` |
+//!
+//! Both files name the old store as it was. If a released peer has run since, the import begins again.
+
+mod copy;
+pub(crate) mod inspect;
+mod marker;
+pub(crate) mod old;
+pub(crate) mod via;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use self::copy::Copier;
+use self::old::OldStore;
+use self::old::schema::{DATABASE_FILE, JOURNAL_FILE};
+use crate::directory::{NEW_STORE_FOLDER, STORE_FOLDER, create_store, install_store, write_synced};
+use crate::error::OpenError;
+use crate::folder::{DiskSpace, Folder, ignore_missing, sync_directory};
+use crate::open::{Settings, open_folder};
+use crate::recovery::findings::Findings;
+use crate::report::FaultKind;
+use crate::shared::Shared;
+use crate::verify::verify_folder;
+
+const COPYING_FILE: &str = "copying";
+const COPIED_FILE: &str = "copied";
+/// Free space that an import needs beside the size of the transactions. The operator and the Debian package check for the same.
+const ROOM_MARGIN_BYTES: u64 = 16 * 1024 * 1024;
+/// Transactions between two reports of progress.
+const PROGRESS_INTERVAL: u64 = 4096;
+
+/// How far an import is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ImportProgress {
+    /// So many transactions are copied, of all that the old store is known to have.
+    Copied(u64, Option<u64>),
+    /// The new store is being read back.
+    Verifying,
+}
+
+/// Whether a state directory has a store of any format.
+pub fn has_store(directory: &Path) -> bool {
+    directory.join(STORE_FOLDER).is_dir() || directory.join(DATABASE_FILE).is_file()
+}
+
+/// The old store of a state directory, unless that has a store of this format.
+pub(crate) fn open_old(directory: &Path) -> Result<Option<OldStore>, OpenError> {
+    let has_old =
+        !directory.join(STORE_FOLDER).exists() && directory.join(DATABASE_FILE).symlink_metadata().is_ok();
+    if has_old { OldStore::open(directory) } else { Ok(None) }
+}
+
+/// Makes sure that a locked state directory has a store of this format: imports an old one, or creates an empty one. Returns the damage
+/// that it has found.
+pub(crate) fn prepare(
+    directory: &Path,
+    settings: &Settings,
+    progress: &mut dyn FnMut(ImportProgress),
+) -> Result<Findings, OpenError> {
+    let (store, failed) = (directory.join(STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
+    let has_database = directory.join(DATABASE_FILE).symlink_metadata().is_ok();
+    if store.exists() && marker::exists(directory) {
+        // A kill may have come between the marker and these.
+        return if store.join(COPIED_FILE).exists() { remove_old(directory).map_err(failed) } else { Ok(()) }
+            .map(|()| Findings::default());
+    }
+    // Without a journal, a file beside the store that cannot be read is the marker: damaged, or restored by root.
+    let may_be_marker = store.exists() && !directory.join(JOURNAL_FILE).exists();
+    let old = match has_database.then(|| OldStore::open(directory)) {
+        Some(Err(OpenError::Foreign { .. })) if may_be_marker => None,
+        Some(Err(_)) if may_be_marker && std::fs::File::open(directory.join(DATABASE_FILE)).is_err() => None,
+        old => old.transpose()?.flatten(),
+    };
+    let mut findings = Findings::default();
+    match old {
+        Some(old) if !store.exists() => return import(directory, old, settings, progress),
+        Some(old) if store.join(COPIED_FILE).exists() => {
+            // No peer has run on the new store, and a released one may have run on the old.
+            let _earlier = std::fs::remove_dir_all(directory.join(NEW_STORE_FOLDER));
+            std::fs::rename(&store, directory.join(NEW_STORE_FOLDER)).map_err(failed)?;
+            return import(directory, old, settings, progress);
+        }
+        Some(old) if old.state.summary.head > 0 || !old.journal.is_empty() => {
+            return Err(OpenError::Unusable(format!(
+                "{} has two stores, the folder {STORE_FOLDER} and {DATABASE_FILE} with {JOURNAL_FILE} of sorcha-peer 0.1.0: move away the one that the peer is not to use; it fetches the other's transactions from other peers",
+                directory.display()
+            )));
+        }
+        // The marker is missing or damaged.
+        _ if store.exists() => {}
+        _ => {
+            if has_database {
+                findings.add_unknown_loss(
+                    FaultKind::Database,
+                    "the folder of the store is missing: the peer starts with an empty one".to_owned(),
+                );
+            }
+            create_store(&directory.join(NEW_STORE_FOLDER))
+                .and_then(|()| install_store(directory))
+                .map_err(failed)?;
+        }
+    }
+    if let Err(error) = marker::write(directory) {
+        tracing::warn!(%error, "{DATABASE_FILE} cannot be written: sorcha-peer 0.1.0 would start here with an empty store");
+    }
+    Ok(findings)
+}
+
+fn import(
+    directory: &Path,
+    mut old: OldStore,
+    settings: &Settings,
+    progress: &mut dyn FnMut(ImportProgress),
+) -> Result<Findings, OpenError> {
+    let (new, failed) =
+        (directory.join(NEW_STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
+    let fingerprint = old.fingerprint();
+    let is_of_old =
+        |file| std::fs::read(new.join(file)).is_ok_and(|content| content == fingerprint.as_bytes());
+    if !is_of_old(COPIED_FILE) {
+        let needed_bytes =
+            ROOM_MARGIN_BYTES + if old.state.live_bytes > 0 { old.state.live_bytes } else { old.bytes };
+        let shared = match is_of_old(COPYING_FILE).then(|| resume(&new, settings)).flatten() {
+            Some(shared) => shared,
+            None => begin(directory, (needed_bytes, &fingerprint), settings)?,
+        };
+        let copied = copy(&shared, directory, &mut old, progress);
+        shared.close();
+        if copied.is_err()
+            && DiskSpace::at(directory).is_some_and(|space| space.free_bytes < ROOM_MARGIN_BYTES)
+        {
+            // The released peer may have to run again, and needs the room.
+            let _removed = std::fs::remove_dir_all(&new);
+            return Err(lack_of_room(directory, needed_bytes.max(old.bytes)));
+        }
+        copied?;
+        // After damage the next start finds it again, and reports it.
+        let content = if old.findings.has_damage() { "" } else { &fingerprint };
+        write_synced(&new.join(COPIED_FILE), content.as_bytes()).map_err(failed)?;
+    }
+    progress(ImportProgress::Verifying);
+    if let Some(fault) = verify_folder(&new, directory)?.faults.first() {
+        let _removed = std::fs::remove_dir_all(&new);
+        let detail = format_args!(
+            "its copy does not read back as it was written ({}), and the old store is unchanged: check the disk",
+            fault.message
+        );
+        return Err(OpenError::failed(directory, &detail));
+    }
+    let mut findings = std::mem::take(&mut old.findings);
+    drop(old);
+    install_store(directory).map_err(failed)?;
+    if findings.has_damage() {
+        findings.kept = keep_damaged(directory).map_err(failed)?;
+    }
+    marker::write(directory).and_then(|()| remove_old(directory)).map_err(failed)?;
+    Ok(findings)
+}
+
+fn lack_of_room(directory: &Path, needed_bytes: u64) -> OpenError {
+    const MIB: u64 = 1024 * 1024;
+    let free = DiskSpace::at(directory).map_or(0, |space| space.free_bytes) / MIB;
+    let (directory, needed) = (directory.display(), needed_bytes.div_ceil(MIB));
+    OpenError::Unusable(format!(
+        "the import of the store in {directory} needs {needed} MiB of free space, and its disk has {free} MiB: make room, or run `sorcha-peer store import {directory} --via FOLDER` with a folder on another disk; the store is unchanged"
+    ))
+}
+
+/// Creates and opens an empty store, if the disk has room for the import.
+fn begin(
+    directory: &Path,
+    (needed_bytes, fingerprint): (u64, &str),
+    settings: &Settings,
+) -> Result<Arc<Shared>, OpenError> {
+    let (new, failed) =
+        (directory.join(NEW_STORE_FOLDER), |error| OpenError::of_directory(directory, &error));
+    ignore_missing(std::fs::remove_dir_all(&new)).map_err(failed)?;
+    if DiskSpace::at(directory).is_some_and(|space| space.free_bytes < needed_bytes) {
+        return Err(lack_of_room(directory, needed_bytes));
+    }
+    create_store(&new)
+        .and_then(|()| write_synced(&new.join(COPYING_FILE), fingerprint.as_bytes()))
+        .map_err(failed)?;
+    Ok(open_folder(Folder::new(new, settings.cache_bytes / 2, None), settings, None)?.0)
+}
+
+/// Opens the store of an interrupted import, unless it lacks a transaction before its last one.
+fn resume(new: &Path, settings: &Settings) -> Option<Arc<Shared>> {
+    let (shared, findings) =
+        open_folder(Folder::new(new.to_owned(), settings.cache_bytes / 2, None), settings, None).ok()?;
+    let contents = shared.contents.lock();
+    let is_whole = !findings.has_damage()
+        && contents.state.positions.vacated.is_subset(&contents.state.positions.set_aside);
+    drop(contents);
+    if !is_whole {
+        shared.close();
+    }
+    is_whole.then_some(shared)
+}
+
+fn copy(
+    shared: &Shared,
+    directory: &Path,
+    old: &mut OldStore,
+    progress: &mut dyn FnMut(ImportProgress),
+) -> Result<(), OpenError> {
+    let (new, total, mut may_resume) = (directory.join(NEW_STORE_FOLDER), old.state.transactions, true);
+    let mut forbid_resuming = || {
+        let removed = std::mem::take(&mut may_resume)
+            .then(|| std::fs::remove_file(new.join(COPYING_FILE)).and_then(|()| sync_directory(&new)));
+        removed.unwrap_or(Ok(())).map_err(|error| OpenError::of_directory(directory, &error))
+    };
+    let mut copier = Copier::new(shared, directory);
+    progress(ImportProgress::Copied(0, total));
+    copier.copy_transactions(old, |count, has_damage| {
+        if count % PROGRESS_INTERVAL == 0 {
+            progress(ImportProgress::Copied(count, total));
+        }
+        if has_damage { forbid_resuming() } else { Ok(()) }
+    })?;
+    forbid_resuming()?;
+    copier.copy_state(old)?;
+    // So that the next start finds every table and run written.
+    shared.tasks.run(|_| ()).map_err(|fault| OpenError::failed(directory, &fault))
+}
+
+/// Ends an import whose marker is written.
+fn remove_old(directory: &Path) -> io::Result<()> {
+    ignore_missing(std::fs::remove_file(directory.join(JOURNAL_FILE)))?;
+    sync_directory(directory)?;
+    std::fs::remove_file(directory.join(STORE_FOLDER).join(COPIED_FILE))?;
+    sync_directory(&directory.join(STORE_FOLDER))
+}
+
+/// Gives the damaged database and its journal second names, with the first number that is free. Returns those.
+fn keep_damaged(directory: &Path) -> io::Result<[Option<PathBuf>; 2]> {
+    let path_of = |file: &str, number: u32| directory.join(format!("{file}.damaged-{number}"));
+    let is_free = |number: &u32| {
+        [DATABASE_FILE, JOURNAL_FILE].iter().all(|file| path_of(file, *number).symlink_metadata().is_err())
+    };
+    let number = (1..=u32::MAX).find(is_free).unwrap_or(0);
+    let keep = |file: &str| match std::fs::hard_link(directory.join(file), path_of(file, number)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        linked => linked.map(|()| Some(path_of(file, number))),
+    };
+    Ok([keep(DATABASE_FILE)?, keep(JOURNAL_FILE)?])
+}

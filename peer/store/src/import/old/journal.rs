@@ -1,0 +1,133 @@
+//! Reads the journal of formats 3 to 6: the groups of operations that were acknowledged before the database had synced them.
+//!
+//! Each group has a frame: a checksum of what follows without the padding (XXH3, 128 bits), the number of the store (8 bytes), the number of
+//! the group (8) and the length of the payload (8), all little-endian; the payload, a [`GroupRecord`]; and zeros up to a multiple of
+//! 4 KiB. Blocks of the file were reused, so frames are ordered by their numbers and not by offset.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+use sorcha_peer_identity::verify::{SignatureCache, check_signature};
+use twox_hash::XxHash3_128;
+
+use super::journal_record::{GroupRecord, read_operations};
+use crate::operation::WriteOperation;
+
+/// Frames begin at multiples of this.
+const PAGE_BYTES: usize = 4096;
+const FRAME_HEADER_BYTES: usize = 40;
+const CHECKSUM_BYTES: usize = 16;
+/// No frame is longer, and no journal shorter.
+pub(super) const JOURNAL_BLOCK_BYTES: u64 = 1024 * 1024;
+
+/// The frame of a group.
+struct Frame {
+    number: u64,
+    payload: Bytes,
+    /// Where the next frame begins.
+    end: usize,
+    /// Whether the frame matches its checksum. Otherwise it has a plausible length, which may be wrong.
+    is_intact: bool,
+}
+
+/// The frames of all groups after `applied`, by number. A damaged frame is listed where no intact one has its number.
+fn frames_after(bytes: &Bytes, store: u64, applied: u64) -> BTreeMap<u64, Frame> {
+    let (mut frames, mut at) = (BTreeMap::<u64, Frame>::new(), 0);
+    while at < bytes.len() {
+        let frame = frame_at(bytes, at, store);
+        at = frame.as_ref().filter(|frame| frame.is_intact).map_or(at + PAGE_BYTES, |frame| frame.end);
+        if let Some(frame) = frame
+            && frame.number > applied
+            && frames.get(&frame.number).is_none_or(|known| !known.is_intact)
+        {
+            frames.insert(frame.number, frame);
+        }
+    }
+    frames
+}
+
+/// A group of the journal.
+pub(crate) struct JournalGroup {
+    pub(crate) number: u64,
+    /// The last position assigned before the group, where the frame says.
+    pub(crate) head: Option<u64>,
+    /// `None` in the place of an operation that is damaged, and may have been a transaction.
+    pub(crate) operations: Vec<Option<WriteOperation>>,
+    /// Whether the frame matches its checksum.
+    pub(crate) is_intact: bool,
+}
+
+/// All groups after `applied` that are left in a journal, in order, whatever is missing between them. `store` is the number of the store,
+/// where it is known.
+pub(super) fn read_groups(bytes: &Bytes, store: Option<u64>, applied: u64) -> Vec<JournalGroup> {
+    let store = store.or_else(|| {
+        // Without the database, the store is that of the last intact frame.
+        let intact = (0..bytes.len()).step_by(PAGE_BYTES).filter_map(|at| {
+            let store = number_at(bytes, at + 16)?;
+            frame_at(bytes, at, store).filter(|frame| frame.is_intact).map(|frame| (frame.number, store))
+        });
+        intact.max().map(|(_, store)| store)
+    });
+    let Some(store) = store else { return Vec::new() };
+    let signatures = SignatureCache::default();
+    // Of a damaged frame only transactions can be verified. The other operations are repeated by their callers or by other peers.
+    let verify = |operation| match operation {
+        Some(WriteOperation::Persist { ref envelope, ref body, .. }) => {
+            let is_intact =
+                body.root() == envelope.header().body_root && check_signature(&signatures, envelope).is_ok();
+            Some(operation.filter(|_| is_intact))
+        }
+        Some(_) => None,
+        None => Some(None),
+    };
+    let decode = |mut frame: Frame| {
+        let mut record = GroupRecord::default();
+        // Everything after the first unreadable field is lost.
+        let is_intact = record.merge(&mut frame.payload).is_ok() && frame.is_intact;
+        let mut operations = read_operations(record.operations);
+        if !is_intact {
+            operations = operations.into_iter().filter_map(verify).collect();
+        }
+        JournalGroup { number: frame.number, head: record.head.filter(|_| is_intact), operations, is_intact }
+    };
+    frames_after(bytes, store, applied).into_values().map(decode).collect()
+}
+
+fn number_at(bytes: &Bytes, at: usize) -> Option<u64> {
+    Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?))
+}
+
+/// Reads the frame of this store that begins at `at`.
+fn frame_at(bytes: &Bytes, at: usize, store: u64) -> Option<Frame> {
+    if number_at(bytes, at + 16)? != store {
+        return None;
+    }
+    // No group has the highest number, because none could follow it.
+    let number = number_at(bytes, at + 24).filter(|number| *number < u64::MAX)?;
+    let length = usize::try_from(number_at(bytes, at + 32)?).ok()?;
+    let begin = at + FRAME_HEADER_BYTES;
+    let end = begin.checked_add(length).filter(|end| *end <= bytes.len())?;
+    let (expected, content) = bytes[at..end].split_at(CHECKSUM_BYTES);
+    // Release 780105f wrote the beginning of a SHA-256 digest instead.
+    let is_intact = checksum(content) == expected || Sha256::digest(content)[..CHECKSUM_BYTES] == *expected;
+    let is_plausible = (1..=JOURNAL_BLOCK_BYTES).contains(&(length as u64));
+    let (payload, end) = (bytes.slice(begin..end), end.next_multiple_of(PAGE_BYTES));
+    (is_intact || is_plausible).then_some(Frame { number, payload, end, is_intact })
+}
+
+/// The frame of a group, as a released peer wrote it.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) fn encode_frame(store: u64, number: u64, payload: &[u8]) -> Vec<u8> {
+    let content =
+        [&store.to_le_bytes()[..], &number.to_le_bytes(), &(payload.len() as u64).to_le_bytes(), payload]
+            .concat();
+    let mut frame = [&checksum(&content)[..], &content].concat();
+    frame.resize(frame.len().next_multiple_of(PAGE_BYTES), 0);
+    frame
+}
+
+fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    XxHash3_128::oneshot(bytes).to_le_bytes()
+}

@@ -1,0 +1,265 @@
+//! Reads a store of formats 3 to 6: a redb database and its journal. Nothing here changes either file.
+//!
+//! Rows are read through the database's tables. Where those are damaged, `page_scan` looks for the rows in the raw pages.
+
+mod checksum;
+pub(crate) mod journal;
+mod journal_record;
+pub(crate) mod log_entry;
+mod overlay;
+mod page_scan;
+pub(crate) mod schema;
+pub(crate) mod tables;
+mod transactions;
+
+use std::fs::File;
+use std::io::{self, BufReader, ErrorKind, Read as _};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use redb::{Builder, Database, ReadTransaction, ReadableDatabase as _, TableHandle as _};
+use sorcha_peer_core::types::{TxId, WallTime};
+
+use self::journal::{JOURNAL_BLOCK_BYTES, JournalGroup};
+use self::log_entry::OldTransaction;
+use self::overlay::OverlayFile;
+use self::page_scan::PageScan;
+use self::schema::{
+    DATABASE_FILE, FORMAT_MAX, FORMAT_MIN, IDEMPOTENCY_KEYS, JOURNAL_FILE, META, META_FORMAT,
+};
+use self::tables::{OldState, attempt};
+use crate::error::{OpenError, catch_panic, is_unreadable};
+use crate::log::record::{IdempotencyKey, Placement, digest_key};
+use crate::recovery::findings::Findings;
+use crate::recovery::listing::FORMAT;
+use crate::report::FaultKind;
+
+/// Page cache of a database that is read once.
+const CACHE_BYTES: usize = 32 * 1024 * 1024;
+/// The byte of redb's header with its flags, and the flag that is set while a database is open (redb's `docs/design.md`, "god byte").
+const FLAGS_OFFSET: usize = 9;
+const RECOVERY_REQUIRED: u8 = 2;
+
+/// A database that may be damaged. Closing one reads its pages too, and redb may panic on them.
+struct SuspectDatabase(Option<(ReadTransaction, Database)>);
+
+impl Drop for SuspectDatabase {
+    fn drop(&mut self) {
+        // Its writes stayed in memory, so a failure loses nothing.
+        let _closed = catch_panic(|| drop(self.0.take()));
+    }
+}
+
+pub(crate) struct OldStore {
+    pub(crate) file: PathBuf,
+    /// Of both files.
+    pub(crate) bytes: u64,
+    pub(crate) format: u64,
+    pub(crate) state: OldState,
+    /// The groups that the database lacks.
+    pub(crate) journal: Vec<JournalGroup>,
+    pub(crate) findings: Findings,
+    database: SuspectDatabase,
+    /// Read at once if the tables cannot be.
+    pages: Option<PageScan>,
+}
+
+impl OldStore {
+    /// Opens the database of a state directory. `None`: it is the marker of a store of this format.
+    pub(crate) fn open(directory: &Path) -> Result<Option<Self>, OpenError> {
+        let (file, mut findings) = (directory.join(DATABASE_FILE), Findings::default());
+        let failed = |error| refuse_file(&file, &error);
+        let metadata = std::fs::metadata(&file).map_err(failed)?;
+        if !metadata.is_file() {
+            return Err(OpenError::Foreign { file, detail: "it is not a regular file".to_owned() });
+        }
+        let journal = match std::fs::read(directory.join(JOURNAL_FILE)) {
+            Ok(bytes) => Bytes::from(bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => Bytes::new(),
+            Err(error) => return Err(refuse_file(&directory.join(JOURNAL_FILE), &error)),
+        };
+        let (database, format, state, pages) = match open_tables(&file, &mut findings)? {
+            Ok((_, FORMAT, _)) => return Ok(None),
+            Ok((database, format, state)) => (database, format, state, None),
+            Err(detail) => {
+                let pages = File::open(&file).and_then(PageScan::read).map_err(failed)?;
+                if pages.is_empty()
+                    && journal::read_groups(&journal, None, 0).is_empty()
+                    && !has_only_zeros(&file).map_err(failed)?
+                {
+                    return Err(OpenError::Foreign { file, detail });
+                }
+                findings
+                    .add_unknown_loss(FaultKind::Database, format!("the database does not open: {detail}"));
+                (SuspectDatabase(None), FORMAT_MAX, OldState::from_pages(&pages), Some(pages))
+            }
+        };
+        if (journal.len() as u64) < JOURNAL_BLOCK_BYTES && was_open(&file) {
+            let message = "the journal is missing or cut short, and the peer did not stop in order: its last transactions may be lost";
+            findings.add_unknown_loss(FaultKind::Journal, message.to_owned());
+        }
+        let (bytes, journal) =
+            (metadata.len() + journal.len() as u64, journal::read_groups(&journal, state.store, state.group));
+        // Without the database the journal's first group may be any.
+        let first = if state.group == 0 && pages.is_some() {
+            journal.first().map_or(1, |group| group.number)
+        } else {
+            state.group + 1
+        };
+        let mut expected = first;
+        for JournalGroup { number, is_intact, .. } in &journal {
+            if *number != expected {
+                findings.add_unknown_loss(
+                    FaultKind::Journal,
+                    format!("the groups {expected} to {} of the journal are missing", number - 1),
+                );
+            }
+            if !is_intact {
+                findings.add_unknown_loss(
+                    FaultKind::Journal,
+                    format!("group {number} of the journal is damaged"),
+                );
+            }
+            expected = number + 1;
+        }
+        Ok(Some(Self { file, bytes, format, state, journal, findings, database, pages }))
+    }
+
+    /// Changes whenever a released peer has run on the store.
+    pub(crate) fn fingerprint(&self) -> String {
+        let OldState { store, group, summary, .. } = &self.state;
+        format!("{store:?} {group} {} {} {}", summary.incarnation, summary.head, self.journal.len())
+    }
+
+    /// Calls `visit` for the intact transactions after a position, ascending, and notes the others in `findings`. Its last argument tells
+    /// whether damage has been found so far. `skipped` is the number of transactions up to `after`.
+    pub(crate) fn visit_transactions(
+        &mut self,
+        (after, skipped): (u64, u64),
+        mut visit: impl FnMut(OldTransaction, Placement, bool) -> Result<(), OpenError>,
+    ) -> Result<(), OpenError> {
+        let Self { file, state, findings, database, pages, .. } = self;
+        let tables = database.0.as_ref().map(|(snapshot, _)| snapshot);
+        let mut reader = transactions::Reader::new(tables, state, findings);
+        let Some(damaged_from) = reader.visit_intact((after, skipped), &mut visit)? else { return Ok(()) };
+        let pages = match pages {
+            Some(pages) => pages,
+            None => pages.insert(
+                File::open(&*file).and_then(PageScan::read).map_err(|error| refuse_file(file, &error))?,
+            ),
+        };
+        reader.visit_damaged(damaged_from, pages, &mut visit)
+    }
+
+    /// Calls `visit` for each idempotency key.
+    pub(crate) fn visit_keys(
+        &mut self,
+        mut visit: impl FnMut(IdempotencyKey) -> Result<(), OpenError>,
+    ) -> Result<(), OpenError> {
+        let mut visit = |key: &str, accepted, id| {
+            visit(IdempotencyKey {
+                digest: digest_key(key),
+                accepted: WallTime::from_unix_ms(accepted),
+                id,
+                position: 0,
+            })
+        };
+        let Some((snapshot, _)) = &self.database.0 else {
+            let mut keys = self.pages.iter().flat_map(|pages| &pages.idempotency_keys);
+            return keys.try_for_each(|(key, (accepted, id))| visit(key, *accepted, *id));
+        };
+        let visited = attempt(|| {
+            for row in redb::ReadableTable::iter(&snapshot.open_table(IDEMPOTENCY_KEYS)?)? {
+                let (key, value) = row?;
+                if let Err(error) = visit(key.value(), value.value().0, TxId::from_bytes(*value.value().1)) {
+                    return Ok(Err(error));
+                }
+            }
+            Ok(Ok(()))
+        });
+        visited.unwrap_or_else(|detail| {
+            self.findings.add_fault(
+                FaultKind::Database,
+                format!("the idempotency keys could be kept only in part: {detail}"),
+            );
+            Ok(())
+        })
+    }
+}
+
+fn refuse_file(file: &Path, error: &io::Error) -> OpenError {
+    match error.kind() {
+        _ if is_unreadable(error) => OpenError::unreadable(file, error),
+        ErrorKind::PermissionDenied => OpenError::of_directory(file.parent().unwrap_or(file), error),
+        _ => OpenError::failed(file, error),
+    }
+}
+
+/// Opens a database without changing its file, and reads its format and its state. The inner error is damage, the outer one a refusal.
+fn open_tables(
+    file: &Path,
+    findings: &mut Findings,
+) -> Result<Result<(SuspectDatabase, u64, OldState), String>, OpenError> {
+    let overlay = File::open(file).and_then(OverlayFile::new).map_err(|error| refuse_file(file, &error))?;
+    if redb::StorageBackend::len(&overlay).is_ok_and(|length| length == 0) {
+        return Ok(Err("it is empty".to_owned()));
+    }
+    let opened = catch_panic(|| {
+        let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(overlay)?;
+        Ok::<_, redb::Error>(SuspectDatabase(Some((database.begin_read()?, database))))
+    });
+    let foreign = |detail: String| OpenError::Foreign { file: file.to_owned(), detail };
+    let database = match opened {
+        Ok(Ok(database)) => database,
+        Ok(Err(redb::Error::Io(error))) if is_unreadable(&error) => return Err(refuse_file(file, &error)),
+        Ok(Err(redb::Error::UpgradeRequired(version))) => {
+            return Err(foreign(format!(
+                "its file format is version {version}, which only older programs read"
+            )));
+        }
+        Ok(Err(error)) => return Ok(Err(error.to_string())),
+        Err(panic) => return Ok(Err(panic)),
+    };
+    let (snapshot, _) = database.0.as_ref().expect("it was just opened");
+    let format = attempt(|| {
+        match snapshot
+            .list_tables()?
+            .any(|table| table.name() == META.name())
+            .then(|| snapshot.open_table(META))
+        {
+            None | Some(Err(redb::TableError::TableTypeMismatch { .. })) => Ok(0),
+            Some(meta) => Ok(meta?.get(META_FORMAT)?.map_or(0, |format| format.value())),
+        }
+    });
+    let refuse = |found, advice: &str| {
+        let file = file.display();
+        OpenError::Unusable(format!(
+            "the store {file} has format {found}, this program reads formats {advice}, or start with an empty state directory"
+        ))
+    };
+    match format {
+        Err(detail) => Ok(Err(detail)),
+        Ok(0) => Err(foreign("it is a database of another program".to_owned())),
+        Ok(found) if found > FORMAT => {
+            Err(refuse(found, &format!("up to {FORMAT}: run the newer sorcha-peer that wrote it")))
+        }
+        Ok(found) if found < FORMAT_MIN => Err(refuse(
+            found,
+            &format!("{FORMAT_MIN} to {FORMAT}: run sorcha-peer 0.1.0 on it once, which migrates it"),
+        )),
+        Ok(FORMAT) => Ok(Ok((database, FORMAT, OldState::default()))),
+        Ok(found) => Ok(OldState::from_tables(snapshot, findings).map(|state| (database, found, state))),
+    }
+}
+
+/// Whether the peer of a database was killed, or the header cannot be read.
+fn was_open(file: &Path) -> bool {
+    let mut header = [0; FLAGS_OFFSET + 1];
+    File::open(file).and_then(|mut file| file.read_exact(&mut header)).is_err()
+        || header[FLAGS_OFFSET] & RECOVERY_REQUIRED != 0
+}
+
+fn has_only_zeros(file: &Path) -> io::Result<bool> {
+    let first_other = BufReader::new(File::open(file)?).bytes().find(|byte| !matches!(byte, Ok(0)));
+    Ok(first_other.transpose()?.is_none())
+}

@@ -1,0 +1,256 @@
+//! For a damaged store of formats 3 to 6: finds rows by scanning the raw pages of a database file whose B-trees are unusable, because the file was cut off or a
+//! branch page is damaged. It reads the leaf pages of redb's file format 4 (redb's `docs/design.md` § "Leaf page") and keeps rows that
+//! match a checksum, digest, signature or root. A page does not name its table, so each page is tried with the key and value widths of each
+//! table. The file may also contain older versions of pages, so a row may be found several times.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
+
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use sorcha_peer_core::envelope::certificate_digest;
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_identity::verify::SignatureCache;
+
+use super::checksum;
+use super::log_entry::{LogEntry, OldTransaction};
+use super::schema::{
+    META_FLOOR, META_FORMAT, META_GROUP, META_HEAD, META_INCARNATION, META_STORE, SEGMENT_BYTES,
+};
+use crate::log::register_record::RegisterRecord;
+
+/// Pages begin at multiples of this.
+const PAGE_BYTES: u64 = 4096;
+/// First byte of a leaf page.
+const LEAF: u8 = 1;
+/// Longest leaf that is read: twice that of the longest value.
+const LEAF_BYTES_MAX: usize = 256 * 1024;
+/// All log positions are below this, so that JSON numbers represent them exactly.
+const POSITIONS_END: u64 = 1 << 53;
+
+/// Where a value lies in the file.
+type ValueLocation = Range<u64>;
+
+/// The rows that were found.
+pub(super) struct PageScan {
+    file: File,
+    /// Log entries, sorted by position.
+    log: Vec<(u64, ValueLocation)>,
+    segments: BTreeMap<(u64, u32), Vec<ValueLocation>>,
+    certificates: BTreeMap<[u8; 32], Bytes>,
+    /// The highest value found for each entry of the `meta` table.
+    meta: BTreeMap<&'static str, u64>,
+    /// What looks like rows of the `starts` table. Any leaf with two numbers does.
+    pub(super) starts: BTreeMap<u64, u64>,
+    /// The highest position of each cursor: cursors only move forward.
+    pub(super) cursors: BTreeMap<String, u64>,
+    /// When each idempotency key was last accepted, and for which transaction.
+    pub(super) idempotency_keys: BTreeMap<String, (u64, TxId)>,
+    /// The latest row of each private register, by its id.
+    pub(super) registers: BTreeMap<Vec<u8>, RegisterRecord>,
+}
+
+/// Keys and values of a leaf page, if it can be one of a table with these widths; `None`: of variable width.
+fn leaf_rows(
+    page: &[u8],
+    key_width: Option<usize>,
+    value_width: Option<usize>,
+) -> Option<Vec<(Range<usize>, Range<usize>)>> {
+    let count = usize::from(u16::from_le_bytes([*page.get(2)?, *page.get(3)?]));
+    if *page.first()? != LEAF || count == 0 {
+        return None;
+    }
+    // A table of end offsets for the keys, another one for the values, each only where the width varies.
+    let mut next = 4;
+    let mut read_ends = |width: Option<usize>| {
+        if width.is_some() {
+            return Some(Vec::new());
+        }
+        let table = page.get(next..next + 4 * count)?;
+        next += 4 * count;
+        Some(table.as_chunks().0.iter().map(|end| u32::from_le_bytes(*end) as usize).collect())
+    };
+    let (key_ends, value_ends): (Vec<usize>, Vec<usize>) = (read_ends(key_width)?, read_ends(value_width)?);
+    let mut begin = next;
+    let mut ranges = |width: Option<usize>, ends: Vec<usize>| {
+        let ends = width.map_or(ends, |width| (1..=count).map(|index| begin + width * index).collect());
+        let split = ends.into_iter().map(|end| {
+            let range = (begin <= end && end <= page.len()).then_some(begin..end);
+            begin = end;
+            range
+        });
+        split.collect::<Option<Vec<_>>>()
+    };
+    let keys = ranges(key_width, key_ends)?;
+    Some(keys.into_iter().zip(ranges(value_width, value_ends)?).collect())
+}
+
+/// Decodes the row of a register; `None`: it is damaged.
+pub(super) fn read_register(key: &[u8], row: &[u8]) -> Option<RegisterRecord> {
+    let record = RegisterRecord::decode(row).ok().filter(|record| record.id[..] == *key);
+    record.filter(|_| checksum::verify(row, 0) == Some(true))
+}
+
+fn number(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(bytes.try_into().ok()?))
+}
+
+impl PageScan {
+    /// Reads all pages of a file. Pages that the disk cannot read are skipped.
+    pub(super) fn read(file: File) -> io::Result<Self> {
+        let length = file.metadata()?.len();
+        let mut scan = Self {
+            file,
+            log: Vec::new(),
+            segments: BTreeMap::new(),
+            certificates: BTreeMap::new(),
+            meta: BTreeMap::new(),
+            starts: BTreeMap::new(),
+            cursors: BTreeMap::new(),
+            idempotency_keys: BTreeMap::new(),
+            registers: BTreeMap::new(),
+        };
+        let mut page = vec![0; LEAF_BYTES_MAX];
+        for offset in (0..length).step_by(PAGE_BYTES as usize) {
+            let first = (length - offset).min(PAGE_BYTES) as usize;
+            if scan.file.read_exact_at(&mut page[..first], offset).is_err() || page[0] != LEAF {
+                continue;
+            }
+            let all = (length - offset).min(LEAF_BYTES_MAX as u64) as usize;
+            let read = if scan.file.read_exact_at(&mut page[..all], offset).is_ok() { all } else { first };
+            scan.add_page(offset, &page[..read]);
+        }
+        scan.log.sort_by_key(|(position, _)| *position);
+        Ok(scan)
+    }
+
+    /// Tries a page as a leaf of each table.
+    fn add_page(&mut self, offset: u64, page: &[u8]) {
+        let location = |value: &Range<usize>| offset + value.start as u64..offset + value.end as u64;
+        let rows = |key, value| leaf_rows(page, key, value).unwrap_or_default();
+        for (key, value) in rows(Some(8), None) {
+            let Some(position) = number(&page[key]) else { continue };
+            if LogEntry::read(position, &page[value.clone()]).is_some() {
+                self.log.push((position, location(&value)));
+            }
+        }
+        for (key, value) in rows(Some(12), None) {
+            let (position, segment) = page[key].split_at(8);
+            if let (Some(position), Ok(segment)) = (number(position), segment.try_into())
+                && (1..=SEGMENT_BYTES).contains(&value.len())
+            {
+                let segment = u32::from_le_bytes(segment);
+                self.segments.entry((position, segment)).or_default().push(location(&value));
+            }
+        }
+        for (key, value) in rows(Some(32), None) {
+            let digest = certificate_digest(&page[value.clone()]);
+            if digest.as_bytes() == &page[key] {
+                self.certificates.insert(*digest.as_bytes(), Bytes::copy_from_slice(&page[value]));
+            }
+        }
+        for (key, value) in rows(Some(16), None) {
+            let key = &page[key];
+            if let Some(record) = read_register(key, &page[value])
+                && self.registers.get(key).is_none_or(|known| known.revision < record.revision)
+            {
+                self.registers.insert(key.to_vec(), record);
+            }
+        }
+        for (key, value) in rows(Some(8), Some(8)) {
+            // A row of `starts`: the first position of a start is derived from the clock, and lies far above the last position before it.
+            if let (Some(begin), Some(last)) = (number(&page[key]), number(&page[value]))
+                && last < begin
+                && (1 << 50..POSITIONS_END).contains(&begin)
+            {
+                self.starts.insert(begin, last);
+            }
+        }
+        for (key, value) in rows(None, Some(40)) {
+            let (accepted, id) = page[value].split_at(8);
+            if let (Ok(key), Some(accepted), Some(id)) =
+                (str::from_utf8(&page[key]), number(accepted), TxId::from_slice(id))
+            {
+                let latest = self.idempotency_keys.entry(key.to_owned()).or_insert((accepted, id));
+                *latest = (*latest).max((accepted, id));
+            }
+        }
+        let numbers = rows(None, Some(8)).into_iter();
+        let numbers =
+            numbers.map(|(key, value)| Some((str::from_utf8(&page[key]).ok()?, number(&page[value])?)));
+        self.add_numbers(&numbers.collect::<Option<Vec<_>>>().unwrap_or_default());
+    }
+
+    /// Adds a page that maps names to numbers: of the `meta` table, recognised by its `META_FORMAT` entry, or of the cursors.
+    fn add_numbers(&mut self, numbers: &[(&str, u64)]) {
+        if numbers.iter().any(|(name, _)| *name == META_FORMAT) {
+            for known in [META_INCARNATION, META_HEAD, META_FLOOR, META_STORE, META_GROUP] {
+                let Some((_, number)) = numbers.iter().find(|(name, _)| *name == known) else { continue };
+                let highest = self.meta.entry(known).or_default();
+                *highest = (*highest).max(*number);
+            }
+            return;
+        }
+        let is_cursor = |name: &str| {
+            (1..=63).contains(&name.len())
+                && name.bytes().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || b"._-".contains(&c))
+        };
+        if numbers.iter().all(|(name, position)| is_cursor(name) && *position < POSITIONS_END) {
+            for (name, position) in numbers {
+                let highest = self.cursors.entry((*name).to_owned()).or_default();
+                *highest = (*highest).max(*position);
+            }
+        }
+    }
+
+    /// Whether no page of a store was found.
+    pub(super) fn is_empty(&self) -> bool {
+        self.log.is_empty() && self.meta.is_empty()
+    }
+
+    /// An entry of the `meta` table.
+    pub(super) fn number(&self, name: &'static str) -> Option<u64> {
+        self.meta.get(name).copied()
+    }
+
+    /// The positions of all log entries.
+    pub(super) fn positions(&self) -> impl Iterator<Item = u64> {
+        self.log.iter().map(|(position, _)| *position)
+    }
+
+    fn read_value(&self, location: &ValueLocation) -> Option<Vec<u8>> {
+        let mut value = vec![0; (location.end - location.start) as usize];
+        self.file.read_exact_at(&mut value, location.start).ok()?;
+        Some(value)
+    }
+
+    /// The transaction at a position, if an intact version was found: the one that was published last.
+    pub(super) fn transaction(&self, position: u64, signatures: &SignatureCache) -> Option<OldTransaction> {
+        let read = |(_, location): &(u64, ValueLocation)| {
+            let (entry, header) = LogEntry::read(position, &self.read_value(location)?)?;
+            let certificate = self.certificates.get(&entry.certificate[..])?.clone();
+            let body = entry.body.clone().or_else(|| self.read_segments(position, header.body_bytes))?;
+            entry.verify((position, header), (certificate, body), signatures)
+        };
+        let versions = self.log[self.log.partition_point(|(other, _)| *other < position)..].iter();
+        versions
+            .take_while(|(other, _)| *other == position)
+            .filter_map(read)
+            .max_by_key(|version| version.envelope.key())
+    }
+
+    /// A body in segments. Positions are not assigned twice, so all versions of a segment are the same.
+    fn read_segments(&self, position: u64, length: u64) -> Option<Bytes> {
+        let mut body = BytesMut::new();
+        for segment in 0..length.div_ceil(SEGMENT_BYTES as u64) {
+            let expected = (length - body.len() as u64).min(SEGMENT_BYTES as u64);
+            let versions = self.segments.get(&(position, segment as u32))?;
+            let location = versions.iter().find(|location| location.end - location.start == expected)?;
+            body.extend_from_slice(&self.read_value(location)?);
+        }
+        Some(body.freeze())
+    }
+}

@@ -1,0 +1,219 @@
+//! Reads the transactions of a store of formats 3 to 6 in the order of their positions.
+//!
+//! An intact store is read along its `log` table. From the first damage on, each position that the tables, the index of ids or the raw
+//! pages know is tried by itself, so that an unreadable page costs only what is on it.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::{Bytes, BytesMut};
+use redb::{ReadTransaction, ReadableTable as _};
+use roaring::RoaringTreemap;
+use sorcha_peer_core::envelope::certificate_digest;
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_identity::verify::SignatureCache;
+
+use super::log_entry::{LogEntry, OldTransaction};
+use super::page_scan::PageScan;
+use super::schema::{
+    CERTIFICATE_COPIES, CERTIFICATES, IDS, LOG, NEW_IDS, SEGMENTS, SET_ASIDE_LOG, open_if_exists,
+};
+use super::tables::{OldState, attempt};
+use crate::error::OpenError;
+use crate::log::record::Placement;
+use crate::recovery::findings::Findings;
+use crate::report::FaultKind;
+use crate::state::positions;
+
+/// Rows that are read from the log at a time.
+const BATCH_ROWS: usize = 1024;
+/// Certificates that stay in memory (guess: those of a large network for some days).
+const CERTIFICATES_CACHED_MAX: usize = 16_384;
+
+type Visit<'v> = dyn FnMut(OldTransaction, Placement, bool) -> Result<(), OpenError> + 'v;
+
+pub(super) struct Reader<'a> {
+    tables: Option<&'a ReadTransaction>,
+    state: &'a OldState,
+    findings: &'a mut Findings,
+    signatures: SignatureCache,
+    certificates: HashMap<Bytes, Bytes>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(
+        tables: Option<&'a ReadTransaction>,
+        state: &'a OldState,
+        findings: &'a mut Findings,
+    ) -> Self {
+        Self { tables, state, findings, signatures: SignatureCache::default(), certificates: HashMap::new() }
+    }
+
+    /// Visits the transactions after a position, up to which there are `count`. Returns the position after which it has met damage.
+    pub(super) fn visit_intact(
+        &mut self,
+        (mut after, mut count): (u64, u64),
+        visit: &mut Visit<'_>,
+    ) -> Result<Option<u64>, OpenError> {
+        let Some(tables) = self.tables else { return Ok(Some(after)) };
+        loop {
+            let Ok(rows) = attempt(|| read_batch(tables, after)) else { return Ok(Some(after)) };
+            if rows.is_empty() {
+                if self.state.transactions != Some(count) {
+                    let message = format!(
+                        "the log has {count} transactions, which is not the number that the database has noted"
+                    );
+                    self.findings.add_unknown_loss(FaultKind::Database, message);
+                }
+                return Ok(None);
+            }
+            for (position, row) in rows {
+                let found = Some(position)
+                    .filter(|position| *position > after)
+                    .and_then(|_| self.read_row(tables, position, &row));
+                let Some(transaction) = found else { return Ok(Some(after)) };
+                let placement = self.placement(&transaction);
+                visit(transaction, placement, self.findings.has_damage())?;
+                (after, count) = (position, count + 1);
+            }
+        }
+    }
+
+    /// Visits the transactions after a position in a damaged store.
+    pub(super) fn visit_damaged(
+        &mut self,
+        after: u64,
+        pages: &PageScan,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), OpenError> {
+        let (mut indexed, mut unreadable) = (RoaringTreemap::new(), RoaringTreemap::new());
+        let has_ids = self.visit_ids(|_, position| indexed.extend([position]));
+        if self.tables.is_some() {
+            let message = format!("the log cannot be read in full after position {after}");
+            self.findings.add_fault(FaultKind::Database, message);
+        }
+        let candidates = pages.positions().collect::<RoaringTreemap>() | &indexed | &self.state.set_aside;
+        // A private transaction that was set aside and restored has old pages at its earlier positions.
+        let mut private_positions: HashMap<TxId, u64> = HashMap::new();
+        for position in positions::after(&candidates, after) {
+            let row = self.tables.map(|tables| (tables, attempt(|| read_one(tables, position))));
+            let from_tables = match &row {
+                Some((_, Ok(None))) => continue,
+                Some((tables, Ok(Some(row)))) => self.read_row(tables, position, row),
+                _ => None,
+            };
+            // An old page may also show a transaction that retention has removed since.
+            let is_known = matches!(row, Some((_, Ok(_))))
+                || indexed.contains(position)
+                || self.state.set_aside.contains(position);
+            if !is_known && has_ids {
+                continue;
+            }
+            let Some(transaction) = from_tables.or_else(|| pages.transaction(position, &self.signatures))
+            else {
+                unreadable.insert(position);
+                continue;
+            };
+            let (envelope, mut placement) = (&transaction.envelope, self.placement(&transaction));
+            if envelope.header().private.is_some() {
+                placement.moved_from = private_positions.insert(envelope.id(), position);
+            } else if !is_known && envelope.key().published.as_unix_ms() < self.state.summary.floor_unix_ms {
+                continue;
+            }
+            visit(transaction, placement, true)?;
+        }
+        self.findings.more_may_be_lost |= !has_ids;
+        let mut ids = BTreeMap::new();
+        self.visit_ids(|id, position| ids.extend(unreadable.contains(position).then_some((position, id))));
+        unreadable
+            .iter()
+            .for_each(|position| self.findings.add_unreadable(position, ids.get(&position).copied()));
+        Ok(())
+    }
+
+    /// Calls `visit` for each id in the index, with its position. Returns whether all could be read.
+    fn visit_ids(&self, mut visit: impl FnMut(TxId, u64)) -> bool {
+        let Some(tables) = self.tables else { return false };
+        let visited = attempt(|| {
+            for row in tables.open_table(IDS)?.iter()? {
+                let (id, position) = row?;
+                visit(TxId::from_bytes(*id.value()), position.value());
+            }
+            let Some(new_ids) = open_if_exists(tables, NEW_IDS)? else { return Ok(()) };
+            for row in new_ids.iter()? {
+                let (first, ids) = row?;
+                (first.value().0..=u64::MAX)
+                    .zip(ids.value().as_chunks().0)
+                    .for_each(|(position, id)| visit(TxId::from_bytes(*id), position));
+            }
+            Ok(())
+        });
+        visited.is_ok()
+    }
+
+    fn placement(&self, transaction: &OldTransaction) -> Placement {
+        Placement {
+            enters_outbox: self.state.outbox.contains(&transaction.envelope.id()),
+            is_set_aside: self.state.set_aside.contains(transaction.position),
+            moved_from: None,
+        }
+    }
+
+    /// The transaction of a row; `None`: the row, its certificate or its body is damaged.
+    fn read_row(&mut self, tables: &ReadTransaction, position: u64, row: &[u8]) -> Option<OldTransaction> {
+        let (entry, header) = LogEntry::read(position, row)?;
+        let certificate = self.read_certificate(tables, &entry.certificate)?;
+        let body = entry.body.clone().or_else(|| attempt(|| read_body(tables, position)).ok())?;
+        entry.verify((position, header), (certificate, body), &self.signatures)
+    }
+
+    fn read_certificate(&mut self, tables: &ReadTransaction, digest: &[u8]) -> Option<Bytes> {
+        if let Some(certificate) = self.certificates.get(digest) {
+            return Some(certificate.clone());
+        }
+        let key: &[u8; 32] = digest.try_into().ok()?;
+        let read = |table| {
+            attempt(|| Ok(tables.open_table(table)?.get(key)?.map(|row| Bytes::copy_from_slice(row.value()))))
+                .ok()?
+        };
+        let certificate = [CERTIFICATES, CERTIFICATE_COPIES]
+            .into_iter()
+            .filter_map(read)
+            .find(|found| certificate_digest(found).as_bytes() == key)?;
+        if self.certificates.len() == CERTIFICATES_CACHED_MAX {
+            self.certificates.clear();
+        }
+        self.certificates.insert(Bytes::copy_from_slice(digest), certificate.clone());
+        Some(certificate)
+    }
+}
+
+/// The first rows after a position, of the log and of the transactions that are set aside.
+fn read_batch(tables: &ReadTransaction, after: u64) -> Result<Vec<(u64, Vec<u8>)>, redb::Error> {
+    let mut rows = Vec::new();
+    for table in [Some(tables.open_table(LOG)?), open_if_exists(tables, SET_ASIDE_LOG)?].into_iter().flatten()
+    {
+        for row in table.range(after.saturating_add(1)..)?.take(BATCH_ROWS) {
+            let (position, row) = row?;
+            rows.push((position.value(), row.value().to_vec()));
+        }
+    }
+    rows.sort_by_key(|(position, _)| *position);
+    rows.truncate(BATCH_ROWS);
+    Ok(rows)
+}
+
+fn read_one(tables: &ReadTransaction, position: u64) -> Result<Option<Vec<u8>>, redb::Error> {
+    let row = match (tables.open_table(LOG)?.get(position)?, open_if_exists(tables, SET_ASIDE_LOG)?) {
+        (None, Some(set_aside)) => set_aside.get(position)?,
+        (row, _) => row,
+    };
+    Ok(row.map(|row| row.value().to_vec()))
+}
+
+fn read_body(tables: &ReadTransaction, position: u64) -> Result<Bytes, redb::Error> {
+    let mut body = BytesMut::new();
+    for row in tables.open_table(SEGMENTS)?.range((position, 0)..=(position, u32::MAX))? {
+        body.extend_from_slice(row?.1.value());
+    }
+    Ok(body.freeze())
+}

@@ -1,0 +1,119 @@
+//! Makes room for an import on a disk that cannot hold both stores: the old files move to a folder on another disk, and links take their
+//! place. Each file is replaced in one step after its copy was compared, so that a released peer can run at any point.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use twox_hash::XxHash3_64;
+
+use super::old::schema::{DATABASE_FILE, JOURNAL_FILE};
+use crate::error::OpenError;
+use crate::folder::{DiskSpace, UNFINISHED_SUFFIX, ignore_missing, open_or_create, sync_directory};
+
+const COMPARED_BYTES: u64 = 1024 * 1024;
+
+/// Where the old files of a state directory go. Several peers may use one folder.
+pub(crate) struct Detour {
+    directory: PathBuf,
+    folder: PathBuf,
+}
+
+impl Detour {
+    pub(crate) fn new(directory: &Path, via: &Path) -> Result<Self, OpenError> {
+        let directory =
+            directory.canonicalize().map_err(|error| OpenError::of_directory(directory, &error))?;
+        let via = via.canonicalize().map_err(|error| {
+            OpenError::Unusable(format!(
+                "--via {} cannot be used ({error}): name a folder that exists on another disk",
+                via.display()
+            ))
+        })?;
+        let folder =
+            via.join(format!("sorcha-import-{:016x}", XxHash3_64::oneshot(directory.as_os_str().as_bytes())));
+        Ok(Self { directory, folder })
+    }
+
+    /// Moves the files that are not links yet.
+    pub(crate) fn move_old_files(&self) -> Result<(), OpenError> {
+        let via = self.folder.parent().unwrap_or(&self.folder);
+        let length = |file: &str| {
+            self.directory
+                .join(file)
+                .symlink_metadata()
+                .ok()
+                .filter(std::fs::Metadata::is_file)
+                .map(|file| file.len())
+        };
+        let files: Vec<(&str, u64)> = [DATABASE_FILE, JOURNAL_FILE]
+            .into_iter()
+            .filter_map(|file| Some((file, length(file)?)))
+            .collect();
+        let refuse = |detail: &dyn std::fmt::Display| {
+            OpenError::Unusable(format!(
+                "the store cannot be moved to {} ({detail}): name a folder on another disk; nothing is lost",
+                via.display()
+            ))
+        };
+        for (file, length) in files {
+            ignore_missing(std::fs::remove_file(self.folder.join(file))).map_err(|error| refuse(&error))?;
+            if let Some(DiskSpace { free_bytes, .. }) =
+                DiskSpace::at(via).filter(|space| space.free_bytes < length)
+            {
+                return Err(refuse(&format_args!(
+                    "it needs {} MiB, and {} MiB are free",
+                    length.div_ceil(1 << 20),
+                    free_bytes >> 20
+                )));
+            }
+            self.move_file(file).map_err(|error| refuse(&error))?;
+        }
+        Ok(())
+    }
+
+    fn move_file(&self, file: &str) -> io::Result<()> {
+        let (original, copy) = (self.directory.join(file), self.folder.join(file));
+        sorcha_pki::files::make_directory(&self.folder).map_err(io::Error::other)?;
+        let mut written = open_or_create(&copy, true)?;
+        io::copy(&mut File::open(&original)?, &mut written)?;
+        written.sync_all()?;
+        sync_directory(&self.folder)?;
+        // Only advice: where the system ignores it, the comparison reads its cache.
+        let _dropped = rustix::fs::fadvise(&written, 0, None, rustix::fs::Advice::DontNeed);
+        if !have_same_content(&File::open(&original)?, &File::open(&copy)?)? {
+            return Err(io::Error::other("the copy differs from the original"));
+        }
+        let link = self.directory.join(format!("{file}{UNFINISHED_SUFFIX}"));
+        ignore_missing(std::fs::remove_file(&link))?;
+        std::os::unix::fs::symlink(copy, &link)?;
+        std::fs::rename(link, original)?;
+        sync_directory(&self.directory)
+    }
+
+    /// Deletes the moved files, unless a link in the state directory still leads to one, as that of a damaged store does.
+    pub(crate) fn remove_old_files(&self) {
+        let mut links = std::fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|entry| entry.path().read_link().ok());
+        if !links.any(|target| target.starts_with(&self.folder)) {
+            let _stays = std::fs::remove_dir_all(&self.folder);
+        }
+    }
+}
+
+fn have_same_content(one: &File, other: &File) -> io::Result<bool> {
+    let read = |file: &File| {
+        let mut bytes = Vec::new();
+        file.take(COMPARED_BYTES).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    loop {
+        match (read(one)?, read(other)?) {
+            (one, other) if one != other => return Ok(false),
+            (end, _) if end.is_empty() => return Ok(true),
+            _ => {}
+        }
+    }
+}

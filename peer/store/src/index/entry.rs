@@ -1,0 +1,239 @@
+//! What the indices know of a transaction, and of the records of a segment.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use sorcha_peer_core::delivery::is_reconciled;
+use sorcha_peer_core::envelope::{Header, SyncKey};
+use sorcha_peer_core::register::{RegisterId, TransactionNumber};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use twox_hash::XxHash3_64;
+
+use crate::log::frame::Kind;
+use crate::log::record::{IdempotencyKey, Transaction, counted_bytes};
+use crate::log::scan::{ScanResult, Scanned, ScannedTransaction};
+use crate::log::segment::Extent;
+
+/// An open or a private register. The two never mix: a remote peer chooses the ids of its open registers, and could name a private one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct RegisterKey {
+    pub(crate) is_private: bool,
+    pub(crate) id: RegisterId,
+}
+
+impl RegisterKey {
+    pub(crate) fn private(id: RegisterId) -> Self {
+        Self { is_private: true, id }
+    }
+}
+
+/// What the transactions have in common that one run of an origin (the publishing peer) has published in one register.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Label {
+    pub(crate) register: RegisterKey,
+    pub(crate) origin: PeerId,
+    pub(crate) incarnation: u64,
+    /// Of the register.
+    pub(crate) name: String,
+}
+
+/// What is particular to one transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Row {
+    pub(crate) position: u64,
+    pub(crate) key: SyncKey,
+    pub(crate) sequence: u64,
+    pub(crate) extent: Extent,
+    /// See [`counted_bytes`].
+    pub(crate) bytes: u32,
+    /// It arrived long after its publication.
+    pub(crate) is_reconciled: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Entry {
+    pub(crate) row: Row,
+    pub(crate) label: Arc<Label>,
+}
+
+impl Entry {
+    pub(crate) fn private_register(&self) -> Option<RegisterId> {
+        self.label.register.is_private.then_some(self.label.register.id)
+    }
+
+    pub(crate) fn number(&self) -> TransactionNumber {
+        TransactionNumber { incarnation: self.label.incarnation, sequence: self.row.sequence }
+    }
+}
+
+type LabelsByName = HashMap<String, Arc<Label>>;
+
+/// Makes the entries of one segment, so that they share their labels.
+#[derive(Default)]
+pub(crate) struct EntryMaker(HashMap<(PeerId, u64, Option<RegisterId>), LabelsByName>);
+
+impl EntryMaker {
+    /// The entry of a transaction that was written at `extent`.
+    pub(crate) fn written(&mut self, transaction: &Transaction, extent: Extent) -> Entry {
+        let (envelope, header) = (&transaction.envelope, transaction.envelope.header());
+        let row = Row {
+            position: transaction.position,
+            key: envelope.key(),
+            sequence: header.sequence,
+            extent,
+            bytes: counted_bytes(envelope.signed().len(), envelope.signature().len(), header.body_bytes),
+            is_reconciled: is_reconciled(header, transaction.received),
+        };
+        Entry { row, label: self.label(header) }
+    }
+
+    /// The entry of a record. Its bytes lack those of a shared end of the signature.
+    fn scanned(&mut self, ScannedTransaction { record, header, extent, .. }: &ScannedTransaction) -> Entry {
+        let row = Row {
+            position: record.position,
+            key: SyncKey {
+                published: record.again().unwrap_or(header.published),
+                id: TxId::of_header(&record.signed),
+            },
+            sequence: header.sequence,
+            extent: *extent,
+            bytes: counted_bytes(record.signed.len(), record.signature.len(), header.body_bytes),
+            is_reconciled: is_reconciled(header, WallTime::from_unix_ms(record.received_unix_ms)),
+        };
+        Entry { row, label: self.label(header) }
+    }
+
+    fn label(&mut self, header: &Header) -> Arc<Label> {
+        let by_name = self.0.entry((header.origin, header.incarnation, header.private)).or_default();
+        if let Some(label) = by_name.get(&header.register) {
+            return Arc::clone(label);
+        }
+        let label = Arc::new(Label {
+            register: RegisterKey { is_private: header.private.is_some(), id: header.register_id() },
+            origin: header.origin,
+            incarnation: header.incarnation,
+            name: header.register.clone(),
+        });
+        by_name.insert(header.register.clone(), Arc::clone(&label));
+        label
+    }
+}
+
+/// The records of a segment, or of a part of it.
+#[derive(Clone, Default)]
+pub(crate) struct Entries {
+    /// By position. Of several records for one position, the last.
+    pub(crate) transactions: Vec<Entry>,
+    pub(crate) keys: Vec<IdempotencyKey>,
+    /// The counted bytes of all transactions, also of those that a later record has replaced.
+    pub(crate) transaction_bytes: u64,
+    /// Bytes of the changes, which no snapshot needs.
+    pub(crate) change_bytes: u64,
+    /// A hash of each certificate, to count them.
+    pub(crate) certificates: BTreeSet<u64>,
+}
+
+impl Entries {
+    /// Adds a transaction. A position below the last one takes time for each entry after it.
+    pub(crate) fn insert(&mut self, entry: Entry) {
+        self.transaction_bytes += u64::from(entry.row.bytes);
+        match self.find(entry.row.position) {
+            Ok(at) => self.transactions[at] = entry,
+            Err(at) => self.transactions.insert(at, entry),
+        }
+    }
+
+    /// The index of the entry at a position, or where it would be.
+    pub(crate) fn find(&self, position: u64) -> Result<usize, usize> {
+        self.transactions.binary_search_by_key(&position, |entry| entry.row.position)
+    }
+
+    pub(crate) fn add_certificate(&mut self, certificate: &[u8]) {
+        self.certificates.insert(XxHash3_64::oneshot(certificate));
+    }
+
+    /// Joins the parts of a segment, given in the order of the log.
+    pub(crate) fn join<'a>(parts: impl Iterator<Item = &'a Self>) -> Self {
+        let mut all = Self::default();
+        for part in parts {
+            all.transactions.extend_from_slice(&part.transactions);
+            all.keys.extend_from_slice(&part.keys);
+            all.transaction_bytes += part.transaction_bytes;
+            all.change_bytes += part.change_bytes;
+            all.certificates.extend(&part.certificates);
+        }
+        all.sort();
+        all
+    }
+
+    /// Sorts transactions that are in the order of the log.
+    fn sort(&mut self) {
+        self.transactions.sort_by_key(|entry| entry.row.position);
+        self.transactions.reverse();
+        self.transactions.dedup_by_key(|entry| entry.row.position);
+        self.transactions.reverse();
+    }
+}
+
+/// A scanned transaction. Whether it is whole is known only at the end of the scan: the intact copy of a shared frame may come later.
+struct Candidate {
+    entry: Entry,
+    key: Option<IdempotencyKey>,
+    has_body: bool,
+    certificate: u32,
+    signature_end: Option<u32>,
+}
+
+/// Collects the entries of a segment during its scan.
+#[derive(Default)]
+pub(crate) struct EntryCollector {
+    maker: EntryMaker,
+    candidates: Vec<Candidate>,
+    entries: Entries,
+}
+
+impl EntryCollector {
+    pub(crate) fn add(&mut self, scanned: &Scanned) {
+        match scanned {
+            Scanned::Transaction(found) => {
+                let (entry, record) = (self.maker.scanned(found), &found.record);
+                let (accepted, id) = (WallTime::from_unix_ms(record.received_unix_ms), entry.row.key.id);
+                let key = record.key_digest[..].try_into().ok();
+                self.candidates.push(Candidate {
+                    entry,
+                    key: key.map(|digest| IdempotencyKey { digest, accepted, id, position: record.position }),
+                    has_body: found.has_body,
+                    certificate: record.certificate,
+                    signature_end: record.signature_end,
+                });
+            }
+            Scanned::IdempotencyKey(key) => self.entries.keys.push(*key),
+            Scanned::Change(_, extent) => self.entries.change_bytes += u64::from(extent.bytes),
+            Scanned::GroupBegin(_) | Scanned::Damage(_) => {}
+        }
+    }
+
+    /// The entries of the whole transactions, and the rows of those whose body, certificate or signature is damaged.
+    pub(crate) fn finish(self, scan: &ScanResult) -> (Entries, Vec<Row>) {
+        let (mut entries, mut incomplete) = (self.entries, Vec::new());
+        let shared_bytes =
+            |name, kind| Some(scan.shared.get(&name).filter(|frame| frame.kind == kind)?.content.len());
+        for Candidate { mut entry, key, has_body, certificate, signature_end } in self.candidates {
+            let end_bytes = signature_end.map_or(Some(0), |name| shared_bytes(name, Kind::SignatureEnd));
+            match end_bytes.filter(|_| has_body && shared_bytes(certificate, Kind::Certificate).is_some()) {
+                Some(end_bytes) => {
+                    entry.row.bytes += end_bytes as u32;
+                    entries.transaction_bytes += u64::from(entry.row.bytes);
+                    entries.transactions.push(entry);
+                    entries.keys.extend(key);
+                }
+                None => incomplete.push(entry.row),
+            }
+        }
+        for frame in scan.shared.values().filter(|frame| frame.kind == Kind::Certificate) {
+            entries.add_certificate(&frame.content);
+        }
+        entries.sort();
+        (entries, incomplete)
+    }
+}

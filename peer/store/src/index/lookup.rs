@@ -1,0 +1,360 @@
+//! Finds a transaction by its id, and an idempotency key by its digest.
+//!
+//! Both are random, so every segment has some of every range. New ones are collected in memory. Those of sealed segments are written as one
+//! sorted run into an LSM tree, which merges its runs in the background and has a filter for each.
+//!
+//! A position from here is a hint: the caller checks it against the row at that position. So nothing is ever deleted. A merge drops what
+//! has become stale.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use lsm_tree::compaction::filter::Context;
+use lsm_tree::compaction::{CompactionFilter, Factory, ItemAccessor, Leveled, Verdict};
+use lsm_tree::config::PinningPolicy;
+use lsm_tree::{
+    AbstractTree as _, AnyTree, Cache, Config, DescriptorTable, Guard as _, SeqNo, SequenceNumberCounter,
+};
+use parking_lot::Mutex;
+use roaring::RoaringTreemap;
+use sorcha_peer_core::types::{TxId, WallTime};
+
+use crate::error::{StoreError, Suspect, catch_panic, is_unreadable};
+use crate::folder::{inherit_owner_of_tree, sync_directory};
+use crate::log::record::{IdempotencyKey, KeyDigest};
+
+/// The first byte of a key of the tree. The beginning of an id leads to a position.
+const ID: u8 = b'i';
+/// A digest leads to the rest of an [`IdempotencyKey`].
+const KEY: u8 = b'k';
+/// The only key of its kind. It leads to the number of the store, and of the last segment that the tree covers.
+const COVERED: &[u8] = b"s";
+
+/// Runs that wait for their first merge. A lookup asks the filter of each.
+const UNMERGED_RUNS: u8 = 8;
+/// Small tables make each merge small, so that the writes of merging are spread evenly (measured: about 45 MB in one step).
+const TABLE_BYTES: u64 = 4 * 1024 * 1024;
+const OPEN_FILES_MAX: usize = 128;
+
+/// The beginning of an id. Nobody can make a transaction whose id begins like a given one.
+type ShortId = [u8; 16];
+
+fn shorten(id: &TxId) -> ShortId {
+    *id.as_bytes().first_chunk().expect("an id has 32 bytes")
+}
+
+fn tree_key(kind: u8, rest: &[u8]) -> Vec<u8> {
+    [&[kind], rest].concat()
+}
+
+/// What a merge keeps.
+#[derive(Default)]
+pub(crate) struct Needed {
+    pub(crate) positions: RoaringTreemap,
+    /// Idempotency keys that were accepted before this time have expired.
+    pub(crate) keys_from: WallTime,
+    /// Ends the merge.
+    pub(crate) is_cancelled: Arc<AtomicBool>,
+}
+
+struct StaleFilter(Arc<Needed>);
+
+impl CompactionFilter for StaleFilter {
+    fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
+        if self.0.is_cancelled.load(Ordering::Relaxed) {
+            return Err(std::io::Error::from(std::io::ErrorKind::Interrupted).into());
+        }
+        let is_needed = match item.key().split_first() {
+            Some((&ID, _)) => {
+                read_number(&item.value()?).is_some_and(|position| self.0.positions.contains(position))
+            }
+            Some((&KEY, _)) => read_number(&item.value()?) >= Some(self.0.keys_from.as_unix_ms()),
+            _ => true,
+        };
+        // An earlier value that this uncovers is stale too.
+        Ok(if is_needed { Verdict::Keep } else { Verdict::Destroy })
+    }
+}
+
+/// Hands the filter of the next merge to the tree.
+#[derive(Default)]
+struct StaleFilterFactory(std::sync::RwLock<Arc<Needed>>);
+
+impl StaleFilterFactory {
+    fn set(&self, needed: Needed) {
+        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = Arc::new(needed);
+    }
+}
+
+impl Factory for StaleFilterFactory {
+    fn name(&self) -> &'static str {
+        "stale"
+    }
+
+    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
+        Box::new(StaleFilter(Arc::clone(&self.0.read().unwrap_or_else(std::sync::PoisonError::into_inner))))
+    }
+}
+
+fn read_number(bytes: &[u8]) -> Option<u64> {
+    bytes.first_chunk().copied().map(u64::from_le_bytes)
+}
+
+/// The LSM tree in a folder.
+struct Tree {
+    path: PathBuf,
+    tables: AnyTree,
+    filter: Arc<StaleFilterFactory>,
+}
+
+impl Tree {
+    /// Opens the tree, or creates it.
+    fn open(path: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
+        let (next, visible) = (SequenceNumberCounter::default(), SequenceNumberCounter::default());
+        let filter = Arc::new(StaleFilterFactory::default());
+        // Filters and block indices are read in small parts through the cache, so that memory does not grow with the store.
+        let config = Config::new(&path, next.clone(), visible.clone())
+            .use_cache(Arc::new(Cache::with_capacity_bytes(cache_bytes)))
+            .use_descriptor_table(Some(Arc::new(DescriptorTable::new(OPEN_FILES_MAX))))
+            .filter_block_partitioning_policy(PinningPolicy::all(true))
+            .index_block_partitioning_policy(PinningPolicy::all(true))
+            .with_compaction_filter_factory(Some(Arc::clone(&filter) as Arc<dyn Factory>));
+        let tables = call(&path, || config.open())?;
+        let highest = tables.get_highest_seqno().map_or(1, |highest| highest + 1);
+        next.set(highest);
+        visible.set(highest);
+        inherit_owner_of_tree(&path);
+        Ok(Self { path, tables, filter })
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<lsm_tree::Slice>, StoreError> {
+        call(&self.path, || self.tables.get(key, SeqNo::MAX))
+    }
+}
+
+/// Calls the tree's library. What it cannot read counts as damage.
+fn call<T>(path: &std::path::Path, work: impl FnOnce() -> lsm_tree::Result<T>) -> Result<T, StoreError> {
+    use std::io::ErrorKind::{InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
+    match catch_panic(work) {
+        Ok(Ok(result)) => Ok(result),
+        Ok(Err(lsm_tree::Error::Io(error)))
+            if !is_unreadable(&error)
+                && !matches!(error.kind(), InvalidData | InvalidInput | NotFound | Other | UnexpectedEof) =>
+        {
+            Err(StoreError::io(path, error))
+        }
+        Ok(Err(error)) => Err(StoreError::damaged(Suspect::Lookup, path, error)),
+        Err(panic) => Err(StoreError::damaged(Suspect::Lookup, path, panic)),
+    }
+}
+
+/// What the tree does not cover yet, each with the number of its segment. Bounded by `Limits::run_entries` and one segment.
+#[derive(Default)]
+struct Recent {
+    ids: HashMap<ShortId, (u64, u64)>,
+    keys: HashMap<KeyDigest, (IdempotencyKey, u64)>,
+    /// `None` until the first run: a small store needs no tree.
+    tree: Option<Arc<Tree>>,
+    /// The last segment that the tree covers.
+    covered: u64,
+}
+
+pub(crate) struct Lookup {
+    store: u64,
+    path: PathBuf,
+    cache_bytes: u64,
+    recent: Mutex<Recent>,
+}
+
+impl Lookup {
+    /// Opens the tree in a folder, if that exists. One of another store counts as damaged.
+    pub(crate) fn open(store: u64, path: PathBuf, cache_bytes: u64) -> Result<Self, StoreError> {
+        let mut recent = Recent::default();
+        if path.exists() {
+            let tree = Tree::open(path.clone(), cache_bytes)?;
+            match tree
+                .get(COVERED)?
+                .as_deref()
+                .and_then(|value| value.strip_prefix(&store.to_le_bytes()))
+                .and_then(read_number)
+            {
+                Some(covered) => (recent.tree, recent.covered) = (Some(Arc::new(tree)), covered),
+                None => {
+                    return Err(StoreError::damaged(
+                        Suspect::Lookup,
+                        &path,
+                        "it is incomplete, or of another store",
+                    ));
+                }
+            }
+        }
+        Ok(Self { store, path, cache_bytes, recent: Mutex::new(recent) })
+    }
+
+    /// An empty lookup of the same store, for a folder that does not exist yet.
+    pub(crate) fn empty_copy(&self, path: PathBuf) -> Self {
+        Self { path, recent: Mutex::default(), ..*self }
+    }
+
+    pub(crate) fn path(&self) -> &std::path::Path {
+        &self.path
+    }
+
+    /// The last segment that need not be added after a start.
+    pub(crate) fn covered(&self) -> u64 {
+        self.recent.lock().covered
+    }
+
+    /// The ids and keys that are in memory.
+    pub(crate) fn recent_len(&self) -> usize {
+        let recent = self.recent.lock();
+        recent.ids.len() + recent.keys.len()
+    }
+
+    /// The entries of the tree, also stale ones.
+    pub(crate) fn tree_len(&self) -> u64 {
+        self.recent.lock().tree.as_ref().map_or(0, |tree| tree.tables.approximate_len() as u64)
+    }
+
+    /// Adds ids with their positions, and idempotency keys, that lie in a segment.
+    pub(crate) fn add(
+        &self,
+        segment: u64,
+        ids: impl Iterator<Item = (TxId, u64)>,
+        keys: impl Iterator<Item = IdempotencyKey>,
+    ) {
+        let mut recent = self.recent.lock();
+        recent.ids.extend(ids.map(|(id, position)| (shorten(&id), (position, segment))));
+        recent.keys.extend(keys.map(|key| (key.digest, (key, segment))));
+    }
+
+    /// Adds what another lookup has of the segments after `segment`.
+    pub(crate) fn add_later(&self, other: &Self, segment: u64) {
+        let (other, mut recent) = (other.recent.lock(), self.recent.lock());
+        recent.ids.extend(other.ids.iter().filter(|(_, (_, number))| *number > segment));
+        recent.keys.extend(other.keys.iter().filter(|(_, (_, number))| *number > segment));
+    }
+
+    /// Where a transaction probably is. Without `in_tree` only the segments after [`Self::covered`] are asked.
+    pub(crate) fn position_of(&self, id: &TxId, in_tree: bool) -> Result<Option<u64>, StoreError> {
+        let (short, recent) = (shorten(id), self.recent.lock());
+        if let Some((position, _)) = recent.ids.get(&short) {
+            return Ok(Some(*position));
+        }
+        let Some(tree) = recent.tree.as_ref().filter(|_| in_tree).cloned() else { return Ok(None) };
+        drop(recent);
+        Ok(tree.get(&tree_key(ID, &short))?.as_deref().and_then(read_number))
+    }
+
+    /// Calls `visit` with the probable position of each id that begins with a prefix, until it returns `false`.
+    pub(crate) fn visit_prefix(
+        &self,
+        prefix: &[u8],
+        mut visit: impl FnMut(u64) -> Result<bool, StoreError>,
+    ) -> Result<(), StoreError> {
+        let (prefix, recent) = (&prefix[..prefix.len().min(size_of::<ShortId>())], self.recent.lock());
+        let matching = recent.ids.iter().filter(|(id, _)| id.starts_with(prefix));
+        let (positions, tree): (Vec<u64>, _) =
+            (matching.map(|(_, (position, _))| *position).collect(), recent.tree.clone());
+        drop(recent);
+        for position in positions {
+            if !visit(position)? {
+                return Ok(());
+            }
+        }
+        let Some(tree) = tree else { return Ok(()) };
+        let mut items = call(&tree.path, || Ok(tree.tables.prefix(tree_key(ID, prefix), SeqNo::MAX, None)))?;
+        while let Some(value) =
+            call(&tree.path, || items.next().map(lsm_tree::IterGuardImpl::value).transpose())?
+        {
+            if !read_number(&value).map_or(Ok(true), &mut visit)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The last key with this digest, which may have expired. Without `in_tree` only the recent ones are asked.
+    pub(crate) fn find_key(
+        &self,
+        digest: &KeyDigest,
+        in_tree: bool,
+    ) -> Result<Option<IdempotencyKey>, StoreError> {
+        let recent = self.recent.lock();
+        if let Some((key, _)) = recent.keys.get(digest) {
+            return Ok(Some(*key));
+        }
+        let Some(tree) = recent.tree.as_ref().filter(|_| in_tree).cloned() else { return Ok(None) };
+        drop(recent);
+        let rest = tree.get(&tree_key(KEY, digest))?;
+        Ok(rest.and_then(|rest| IdempotencyKey::from_bytes(&[&digest[..], &rest].concat())))
+    }
+
+    /// Moves what is in memory of the segments up to `segment` into the tree. One thread at a time may call this and [`Self::merge`].
+    pub(crate) fn write_run(&self, segment: u64, needed: &Needed) -> Result<(), StoreError> {
+        let recent = self.recent.lock();
+        let ids = recent.ids.iter().filter(|(_, (_, number))| *number <= segment);
+        let mut ids: Vec<(ShortId, u64)> = ids.map(|(id, (position, _))| (*id, *position)).collect();
+        let keys = recent
+            .keys
+            .values()
+            .filter(|(key, number)| *number <= segment && key.accepted >= needed.keys_from);
+        let (mut keys, tree): (Vec<IdempotencyKey>, _) =
+            (keys.map(|(key, _)| *key).collect(), recent.tree.clone());
+        drop(recent);
+        ids.retain(|(_, position)| needed.positions.contains(*position));
+        ids.sort_unstable_by_key(|(id, _)| u128::from_be_bytes(*id));
+        keys.sort_unstable();
+
+        let tree = match tree {
+            Some(tree) => tree,
+            None => Arc::new(Tree::open(self.path.clone(), self.cache_bytes)?),
+        };
+        call(&self.path, || {
+            let mut run = tree.tables.ingestion()?;
+            for (id, position) in ids {
+                run.write(tree_key(ID, &id), position.to_le_bytes())?;
+            }
+            for key in keys {
+                run.write(tree_key(KEY, &key.digest), &key.to_bytes()[size_of::<KeyDigest>()..])?;
+            }
+            run.write(COVERED, [self.store.to_le_bytes(), segment.to_le_bytes()].concat())?;
+            run.finish()?;
+            Ok(self.path.parent().map_or(Ok(()), sync_directory)?)
+        })?;
+        inherit_owner_of_tree(&self.path);
+
+        let mut recent = self.recent.lock();
+        recent.ids.retain(|_, (_, number)| *number > segment);
+        recent.keys.retain(|_, (_, number)| *number > segment);
+        (recent.tree, recent.covered) = (Some(tree), segment);
+        Ok(())
+    }
+
+    /// Merges the tables that need it most, or with `is_full` all of them. One step for each run keeps up with the runs.
+    pub(crate) fn merge(&self, needed: Needed, is_full: bool) -> Result<(), StoreError> {
+        let Some(tree) = self.recent.lock().tree.clone() else { return Ok(()) };
+        tree.filter.set(needed);
+        let merged = call(&self.path, || {
+            if is_full {
+                return tree.tables.major_compact(TABLE_BYTES, SeqNo::MAX);
+            }
+            let strategy = Arc::new(
+                Leveled::default().with_l0_threshold(UNMERGED_RUNS).with_table_target_size(TABLE_BYTES),
+            );
+            let is_behind = tree.tables.l0_run_count() > usize::from(UNMERGED_RUNS) * 3 / 2;
+            (0..if is_behind { 3 } else { 1 })
+                .try_for_each(|_| tree.tables.compact(Arc::clone(&strategy) as _, SeqNo::MAX))
+        });
+        tree.filter.set(Needed::default());
+        inherit_owner_of_tree(&self.path);
+        merged
+    }
+
+    /// The space that the tree takes. A merge needs as much again at most.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        self.recent.lock().tree.as_ref().map_or(0, |tree| tree.tables.disk_space())
+    }
+}

@@ -1,0 +1,18 @@
+//! The indices of the log. All of them are computed from the segments, and can be thrown away.
+//!
+//! Each sealed segment has a `table`: a file that lists its transactions by position, by publication time and by register, with the sums
+//! that reconciliation compares. It never changes, and is deleted with its segment. The open segment's `entry`s are in memory. Either is
+//! a `part`, which also knows the transactions that are still in the store, and a `view` is all parts at one moment. `ranges` and
+//! `matching` answer queries over a view. Ids and idempotency keys have no order that segments share, so `lookup` merges them.
+
+pub(crate) mod entry;
+pub(crate) mod lookup;
+pub(crate) mod matching;
+mod pages;
+pub(crate) mod part;
+pub(crate) mod private_totals;
+pub(crate) mod ranges;
+pub(crate) mod table;
+mod table_builder;
+pub(crate) mod table_format;
+pub(crate) mod view;

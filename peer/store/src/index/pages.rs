@@ -1,0 +1,128 @@
+//! The bytes of an index table: in memory, or in a file of pages that each have a checksum.
+//!
+//! The content begins with a hash of the rest, its id, which seeds the checksums. So pages of another table never verify, not even those of
+//! an earlier table of the same segment.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use twox_hash::XxHash3_64;
+
+use crate::error::{StoreError, Suspect};
+use crate::folder::{FileReader, Folder};
+use crate::log::name::{FileName, TABLE};
+
+const PAGE_BYTES: usize = 4096;
+const CHECKSUM_BYTES: usize = 8;
+const PAGE_CONTENT_BYTES: usize = PAGE_BYTES - CHECKSUM_BYTES;
+pub(super) const ID_BYTES: usize = 8;
+
+pub(super) enum Pages {
+    Memory(Bytes),
+    File(PageFile),
+}
+
+pub(super) struct PageFile {
+    file: FileReader,
+    name: FileName,
+    id: u64,
+}
+
+impl Pages {
+    /// Takes content whose first [`ID_BYTES`] are free for its id.
+    pub(super) fn new(mut content: Vec<u8>) -> Self {
+        let id = XxHash3_64::oneshot(&content[ID_BYTES..]);
+        content[..ID_BYTES].copy_from_slice(&id.to_le_bytes());
+        Self::Memory(content.into())
+    }
+
+    /// Opens the table of a segment. The first read verifies it.
+    pub(super) fn open(folder: &Arc<Folder>, name: FileName) -> Result<Self, StoreError> {
+        let file = folder.reader(name.with_extension(TABLE));
+        let id = file
+            .read(CHECKSUM_BYTES as u64, ID_BYTES)
+            .map_err(|error| error.blame(Suspect::Segment(name.number)))?;
+        Ok(Self::File(PageFile { file, name, id: read_id(&id) }))
+    }
+
+    /// Equal for tables with the same content.
+    pub(super) fn id(&self) -> u64 {
+        match self {
+            Self::Memory(content) => read_id(content),
+            Self::File(file) => file.id,
+        }
+    }
+
+    /// Writes the first `length` bytes as the table of a segment, and returns that.
+    pub(super) fn write(
+        &self,
+        folder: &Arc<Folder>,
+        name: FileName,
+        length: usize,
+    ) -> Result<Self, StoreError> {
+        let written = PageFile { file: folder.reader(name.with_extension(TABLE)), name, id: self.id() };
+        let mut bytes = Vec::with_capacity(length.div_ceil(PAGE_CONTENT_BYTES) * PAGE_BYTES);
+        for (number, content) in self.read(0..length)?.chunks(PAGE_CONTENT_BYTES).enumerate() {
+            let start = bytes.len();
+            bytes.extend([0; CHECKSUM_BYTES]);
+            bytes.extend_from_slice(content);
+            bytes.resize(start + PAGE_BYTES, 0);
+            let (checksum, content) = bytes[start..].split_at_mut(CHECKSUM_BYTES);
+            checksum.copy_from_slice(&written.checksum(number, content));
+        }
+        folder.write_file(&name.with_extension(TABLE), &bytes)?;
+        Ok(Self::File(written))
+    }
+
+    /// Reads a range of the content. A long one bypasses the cache, so that a scan does not empty that.
+    pub(super) fn read(&self, range: Range<usize>) -> Result<Bytes, StoreError> {
+        let file = match self {
+            _ if range.is_empty() => return Ok(Bytes::new()),
+            Self::Memory(content) => return Ok(content.slice(range)),
+            Self::File(file) => file,
+        };
+        let (first, last) = (range.start / PAGE_CONTENT_BYTES, (range.end - 1) / PAGE_CONTENT_BYTES);
+        let skipped = range.start % PAGE_CONTENT_BYTES;
+        Ok(match last - first {
+            0 => file.page(first)?.slice(skipped..skipped + range.len()),
+            1 => [&file.page(first)?[skipped..], &file.page(last)?[..range.end - last * PAGE_CONTENT_BYTES]]
+                .concat()
+                .into(),
+            _ => file.read_pages(first..last + 1)?.slice(skipped..skipped + range.len()),
+        })
+    }
+}
+
+fn read_id(content: &[u8]) -> u64 {
+    u64::from_le_bytes(*content.first_chunk().expect("a table begins with its id"))
+}
+
+impl PageFile {
+    fn page(&self, number: usize) -> Result<Bytes, StoreError> {
+        self.file.cached(number as u64, || self.read_pages(number..number + 1))
+    }
+
+    /// The verified content of consecutive pages.
+    fn read_pages(&self, numbers: Range<usize>) -> Result<Bytes, StoreError> {
+        let suspect = Suspect::Segment(self.name.number);
+        let read = self.file.read((numbers.start * PAGE_BYTES) as u64, numbers.len() * PAGE_BYTES);
+        let mut bytes = read.map_err(|error| error.blame(suspect))?;
+        for (index, number) in numbers.clone().enumerate() {
+            let content = index * PAGE_BYTES + CHECKSUM_BYTES..(index + 1) * PAGE_BYTES;
+            if bytes[index * PAGE_BYTES..content.start] != self.checksum(number, &bytes[content.clone()]) {
+                let detail = format!("page {number} is not as it was written");
+                return Err(StoreError::damaged(suspect, &self.file.path(), detail));
+            }
+            bytes.copy_within(content, index * PAGE_CONTENT_BYTES);
+        }
+        bytes.truncate(numbers.len() * PAGE_CONTENT_BYTES);
+        Ok(bytes.into())
+    }
+
+    fn checksum(&self, number: usize, content: &[u8]) -> [u8; CHECKSUM_BYTES] {
+        let numbers =
+            [self.id, self.name.store, self.name.number, number as u64, XxHash3_64::oneshot(content)];
+        XxHash3_64::oneshot(numbers.map(u64::to_le_bytes).as_flattened()).to_le_bytes()
+    }
+}

@@ -1,0 +1,341 @@
+//! A part of the index: the transactions of a sealed segment or of a stretch of the open one, and which of them are still in the store.
+//!
+//! A position has its current record in exactly one part. A part is changed only while no reader shares it, and is copied otherwise.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry as MapEntry;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::envelope::SyncKey;
+use sorcha_peer_core::message::Fingerprint;
+use sorcha_peer_core::types::{TxId, WallTime};
+
+use super::entry::{Entries, Entry, Label, RegisterKey, Row};
+use super::table::{Order, SegmentFacts, Table};
+use super::table_format::{LabelRow, SUM_INTERVAL, Times, Totals};
+use crate::error::StoreError;
+use crate::log::segment::Segment;
+
+/// Entries in memory. Their table is built when a query first needs an order.
+#[derive(Default)]
+struct MemoryRows {
+    entries: Entries,
+    table: OnceLock<Table>,
+}
+
+impl Clone for MemoryRows {
+    // A copy is made in order to be changed.
+    fn clone(&self) -> Self {
+        Self { entries: self.entries.clone(), table: OnceLock::new() }
+    }
+}
+
+#[derive(Clone)]
+enum Rows {
+    Memory(Arc<MemoryRows>),
+    Sealed(Arc<Table>),
+}
+
+#[derive(Clone)]
+pub(crate) struct Part {
+    pub(crate) segment: Arc<Segment>,
+    rows: Rows,
+    /// The positions whose transactions readers get from here.
+    pub(crate) held: RoaringTreemap,
+    pub(crate) set_aside: RoaringTreemap,
+    /// Of both.
+    pub(crate) totals: Totals,
+    /// Bounds that removals do not narrow, except `oldest_open`.
+    pub(crate) times: Times,
+    /// The lowest and highest position of its rows.
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    /// In place of the table's sums once a transaction has left: those of `held`, by [`Order`].
+    held_sums: [OnceLock<Arc<[Fingerprint]>>; 2],
+}
+
+/// The lowest key of a publication time.
+pub(crate) fn first_key_at(published: WallTime) -> SyncKey {
+    SyncKey { published, id: TxId::default() }
+}
+
+impl Part {
+    /// A part of the open segment, without entries.
+    pub(super) fn empty(segment: Arc<Segment>) -> Self {
+        Self {
+            segment,
+            rows: Rows::Memory(Arc::default()),
+            held: RoaringTreemap::new(),
+            set_aside: RoaringTreemap::new(),
+            totals: Totals::default(),
+            times: Times::EMPTY,
+            first: u64::MAX,
+            last: 0,
+            held_sums: Default::default(),
+        }
+    }
+
+    /// The open segment as a start has read it. Takes its positions out of `held` and `set_aside`.
+    pub(crate) fn open(
+        segment: Arc<Segment>,
+        entries: Entries,
+        held: &mut RoaringTreemap,
+        set_aside: &mut RoaringTreemap,
+    ) -> Self {
+        let mut part = Self::empty(segment);
+        for entry in &entries.transactions {
+            part.widen(entry);
+            let is_set_aside = set_aside.remove(entry.row.position);
+            if is_set_aside || held.remove(entry.row.position) {
+                part.keep(entry, is_set_aside);
+            }
+        }
+        Self { rows: Rows::Memory(Arc::new(MemoryRows { entries, table: OnceLock::new() })), ..part }
+    }
+
+    /// A sealed segment. Takes its positions out of `held` and `set_aside`.
+    pub(crate) fn sealed(
+        segment: Arc<Segment>,
+        table: &Arc<Table>,
+        held: &mut RoaringTreemap,
+        set_aside: &mut RoaringTreemap,
+    ) -> Result<Self, StoreError> {
+        let take = |from: &mut RoaringTreemap| {
+            let mut taken = &table.positions & &*from;
+            *from -= &taken;
+            taken.optimize();
+            taken
+        };
+        let mut part = Self {
+            held: take(held),
+            set_aside: take(set_aside),
+            totals: table.totals(),
+            times: table.times(),
+            first: table.positions.min().unwrap_or(u64::MAX),
+            last: table.positions.max().unwrap_or(0),
+            rows: Rows::Sealed(Arc::clone(table)),
+            ..Self::empty(segment)
+        };
+        if !part.is_whole() {
+            let (mut totals, mut times, private) = (Totals::default(), Times::EMPTY, table.private_labels()?);
+            part.scan_kept(|row, label| {
+                totals.add(&row, private.contains(&label));
+                times.add(row.key.published, private.contains(&label));
+            })?;
+            (part.totals, part.times) = (totals, times);
+        }
+        Ok(part)
+    }
+
+    fn widen(&mut self, Entry { row, .. }: &Entry) {
+        (self.first, self.last) = (self.first.min(row.position), self.last.max(row.position));
+    }
+
+    fn keep(&mut self, Entry { row, label }: &Entry, is_set_aside: bool) {
+        if is_set_aside { &mut self.set_aside } else { &mut self.held }.insert(row.position);
+        self.totals.add(row, label.register.is_private);
+        self.times.add(row.key.published, label.register.is_private);
+    }
+
+    /// The entries of a part in memory, for a change.
+    pub(super) fn entries_mut(&mut self) -> &mut Entries {
+        let Rows::Memory(rows) = &mut self.rows else { unreachable!("a sealed segment is not appended to") };
+        let rows = Arc::make_mut(rows);
+        (rows.table, self.held_sums) = Default::default();
+        &mut rows.entries
+    }
+
+    pub(super) fn append(&mut self, entry: Entry, is_set_aside: bool) {
+        self.widen(&entry);
+        self.keep(&entry, is_set_aside);
+        self.entries_mut().insert(entry);
+    }
+
+    /// Takes out a transaction that this part [keeps](Self::keeps). Returns whether it was set aside.
+    pub(super) fn remove(&mut self, Entry { row, label }: &Entry) -> bool {
+        self.totals.remove(row, label.register.is_private);
+        if self.totals.open.count == 0 {
+            // The open segment may get more.
+            self.times.oldest_open = Times::NEVER;
+        }
+        self.held_sums = Default::default();
+        !self.held.remove(row.position) && self.set_aside.remove(row.position)
+    }
+
+    /// Sets a transaction aside. Returns whether it was held.
+    pub(super) fn move_aside(&mut self, position: u64) -> bool {
+        self.held_sums = Default::default();
+        self.held.remove(position) && self.set_aside.insert(position)
+    }
+
+    /// Whether the current record of a position is here.
+    pub(crate) fn keeps(&self, position: u64) -> bool {
+        (self.first..=self.last).contains(&position)
+            && (self.held.contains(position) || self.set_aside.contains(position))
+    }
+
+    /// Whether readers get all transactions of its table.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.held.len()
+            == match &self.rows {
+                Rows::Memory(rows) => rows.entries.transactions.len() as u64,
+                Rows::Sealed(table) => table.positions.len(),
+            }
+    }
+
+    /// `None`: the part is sealed.
+    pub(crate) fn entries(&self) -> Option<&Entries> {
+        if let Rows::Memory(rows) = &self.rows { Some(&rows.entries) } else { None }
+    }
+
+    pub(crate) fn table(&self) -> &Table {
+        match &self.rows {
+            Rows::Memory(rows) => {
+                rows.table.get_or_init(|| Table::build(&rows.entries, SegmentFacts::default()))
+            }
+            Rows::Sealed(table) => table,
+        }
+    }
+
+    /// The row of a position that this part keeps.
+    pub(crate) fn row(&self, position: u64) -> Result<Row, StoreError> {
+        match &self.rows {
+            Rows::Memory(rows) => Ok(memory_entry(rows, position).row),
+            Rows::Sealed(table) => Ok(table.row(table.slots(position, position).start)?.0),
+        }
+    }
+
+    /// The entry of a position that this part keeps.
+    pub(crate) fn entry(&self, position: u64) -> Result<Entry, StoreError> {
+        match &self.rows {
+            Rows::Memory(rows) => Ok(memory_entry(rows, position).clone()),
+            Rows::Sealed(table) => {
+                let (row, label) = table.row(table.slots(position, position).start)?;
+                Ok(Entry { row, label: Arc::new(table.label(label)?) })
+            }
+        }
+    }
+
+    /// The entries of positions that this part keeps.
+    pub(crate) fn entries_among(&self, positions: &RoaringTreemap) -> Result<Vec<Entry>, StoreError> {
+        let mut labels = LabelReader::default();
+        let read = |position| match &self.rows {
+            Rows::Memory(rows) => Ok(memory_entry(rows, position).clone()),
+            Rows::Sealed(table) => labels.entry(table, table.row(table.slots(position, position).start)?),
+        };
+        positions.iter().map(read).collect()
+    }
+
+    /// Calls `visit` for each transaction that is held or set aside, with the index of its label.
+    pub(crate) fn scan_kept(&self, mut visit: impl FnMut(Row, u32)) -> Result<(), StoreError> {
+        let kept = &self.held | &self.set_aside;
+        let (Some(first), Some(last)) = (kept.min(), kept.max()) else { return Ok(()) };
+        self.table().scan(first, last, |row, label| {
+            if kept.contains(row.position) {
+                visit(row, label);
+            }
+        })
+    }
+
+    /// The labels of a register; empty if the part has none of its transactions.
+    pub(crate) fn labels_of(&self, register: RegisterKey) -> Result<Vec<LabelRow>, StoreError> {
+        if 0 == if register.is_private { self.totals.private_bytes } else { self.totals.open_bytes } {
+            return Ok(Vec::new());
+        }
+        self.table().label_rows(self.table().labels_of(register)?)
+    }
+
+    /// The ranks of the open transactions in [`Order::Time`], without the first ones that have left.
+    pub(crate) fn open_ranks(&self) -> Result<Range<u32>, StoreError> {
+        let (table, oldest) = (self.table(), first_key_at(self.times.oldest_open));
+        let ranks = table.ranks(Order::Time);
+        Ok(if self.is_whole() {
+            ranks
+        } else {
+            table.rank_of(Order::Time, ranks.clone(), oldest)?..ranks.end
+        })
+    }
+
+    /// The first row among these ranks for whose position `is_wanted` holds. Moves the start of the ranks behind it.
+    pub(crate) fn next_row(
+        &self,
+        order: Order,
+        ranks: &mut Range<u32>,
+        is_wanted: impl Fn(u64) -> bool,
+    ) -> Result<Option<(Row, u32)>, StoreError> {
+        for rank in ranks {
+            let found = self.table().row_at(order, rank)?;
+            if is_wanted(found.0.position) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The fingerprint of the held transactions among these ranks.
+    pub(crate) fn fingerprint(&self, order: Order, ranks: Range<u32>) -> Result<Fingerprint, StoreError> {
+        if ranks.len() <= SUM_INTERVAL as usize {
+            return self.add_up(order, ranks);
+        }
+        let mut fingerprint = self.fingerprint_below(order, ranks.end)?;
+        fingerprint.subtract(&self.fingerprint_below(order, ranks.start)?);
+        Ok(fingerprint)
+    }
+
+    fn fingerprint_below(&self, order: Order, rank: u32) -> Result<Fingerprint, StoreError> {
+        let intervals = rank / SUM_INTERVAL;
+        let mut fingerprint = if self.is_whole() {
+            self.table().sum(order, intervals)?
+        } else {
+            self.held_sums(order)?[intervals as usize]
+        };
+        fingerprint.merge(&self.add_up(order, intervals * SUM_INTERVAL..rank)?);
+        Ok(fingerprint)
+    }
+
+    fn add_up(&self, order: Order, ranks: Range<u32>) -> Result<Fingerprint, StoreError> {
+        let (table, mut fingerprint) = (self.table(), Fingerprint::default());
+        for slot in table.slots_in(order, ranks)? {
+            let (row, _) = table.row(slot)?;
+            if self.held.contains(row.position) {
+                fingerprint.add(&row.key.id);
+            }
+        }
+        Ok(fingerprint)
+    }
+
+    fn held_sums(&self, order: Order) -> Result<&[Fingerprint], StoreError> {
+        let cell = &self.held_sums[order as usize];
+        if let Some(sums) = cell.get() {
+            return Ok(sums);
+        }
+        let (table, mut ids) = (self.table(), Vec::new());
+        table.scan(0, u64::MAX, |row, _| ids.push(self.held.contains(row.position).then_some(row.key.id)))?;
+        let (mut sums, mut sum) = (vec![Fingerprint::default()], Fingerprint::default());
+        for slots in table.slots_in(order, table.ranks(order))?.chunks_exact(SUM_INTERVAL as usize) {
+            slots.iter().filter_map(|slot| ids[*slot as usize]).for_each(|id| sum.add(&id));
+            sums.push(sum);
+        }
+        Ok(cell.get_or_init(|| sums.into()))
+    }
+}
+
+fn memory_entry(rows: &MemoryRows, position: u64) -> &Entry {
+    &rows.entries.transactions[rows.entries.find(position).expect("a part has the rows that it keeps")]
+}
+
+/// Turns the rows of one table into entries, and reads each label once.
+#[derive(Default)]
+pub(crate) struct LabelReader(HashMap<u32, Arc<Label>>);
+
+impl LabelReader {
+    pub(crate) fn entry(&mut self, table: &Table, (row, label): (Row, u32)) -> Result<Entry, StoreError> {
+        let label = match self.0.entry(label) {
+            MapEntry::Occupied(known) => Arc::clone(known.get()),
+            MapEntry::Vacant(unknown) => Arc::clone(unknown.insert(Arc::new(table.label(label)?))),
+        };
+        Ok(Entry { row, label })
+    }
+}

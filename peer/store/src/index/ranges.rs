@@ -1,0 +1,352 @@
+//! Answers the queries of reconciliation, in which two peers compare ranges of their transactions, list small ones and split large ones.
+//!
+//! A query covers *spans*: one over all open transactions by (publication time, id), or one for each selected register. In each part of the
+//! index a span is a *slice* of sorted rows. A part that lies wholly in a span is answered from its totals, and a slice from two sums, so
+//! the cost grows with the number of segments that a bound cuts and not with the number of transactions.
+
+use std::ops::Range;
+
+use sorcha_peer_core::envelope::SyncKey;
+use sorcha_peer_core::event::{RangeDetail, RangeQuery, RangeView};
+use sorcha_peer_core::message::{Fingerprint, SyncBound};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{TxId, WallTime};
+
+use super::entry::RegisterKey;
+use super::part::{Part, first_key_at};
+use super::private_totals::PrivateTotal;
+use super::table::{Order, Table};
+use super::view::View;
+use crate::error::StoreError;
+
+/// Parts of one answer, whatever the query asks for.
+const PARTS_MAX: u32 = 1024;
+
+/// A register that a query selects.
+pub(crate) struct Selected {
+    pub(crate) register: RegisterKey,
+    /// Its transactions before this time are left out.
+    pub(crate) floor: WallTime,
+    /// Of a private register.
+    pub(crate) total: Option<PrivateTotal>,
+}
+
+/// The transactions from `from` on and before `to`.
+#[derive(Clone, Copy)]
+struct Span {
+    /// `None`: all open registers.
+    register: Option<RegisterKey>,
+    from: SyncKey,
+    /// `None`: up to the end.
+    to: Option<SyncKey>,
+}
+
+/// The rows of a span in one part. Some may have left the store.
+struct Slice<'a> {
+    part: &'a Part,
+    order: Order,
+    ranks: Range<u32>,
+    /// No held transaction of it was published earlier.
+    oldest: WallTime,
+    /// Of the held transactions.
+    fingerprint: Fingerprint,
+}
+
+/// Answers a query about the open transactions, or about registers that are sorted by id.
+pub(crate) fn inspect(
+    view: &View,
+    query: &RangeQuery,
+    selection: Option<&[Selected]>,
+) -> Result<RangeView, StoreError> {
+    let spans = find_spans(view, query, selection)?;
+    let mut fingerprint = Fingerprint::default();
+    for (_, part) in &spans {
+        fingerprint.merge(part);
+    }
+    let detail = if query.unless == Some(fingerprint) {
+        RangeDetail::Parts(Vec::new())
+    } else if fingerprint.count <= u64::from(query.ids_max) {
+        RangeDetail::Ids(
+            first_keys(view, &spans, query.ids_max as usize)?.iter().map(|(_, key)| key.id).collect(),
+        )
+    } else if query.parts == 0 {
+        let mut keys = first_keys(view, &spans, query.ids_max as usize + 1)?;
+        let until = keys.pop().map_or(query.upper, |(span, next)| {
+            let previous = keys.last().filter(|(other, _)| other.register == span.register);
+            span.bound(separator(previous.map_or(span.from, |(_, key)| *key), next))
+        });
+        RangeDetail::First { ids: keys.iter().map(|(_, key)| key.id).collect(), until }
+    } else {
+        RangeDetail::Parts(split(view, query, &spans, fingerprint.count)?)
+    };
+    Ok(RangeView { fingerprint, detail })
+}
+
+fn key_of(bound: SyncBound) -> SyncKey {
+    SyncKey { published: bound.published, id: TxId::from_bytes(bound.id) }
+}
+
+/// The spans of a query that have transactions, ascending, each with its fingerprint.
+fn find_spans(
+    view: &View,
+    query: &RangeQuery,
+    selection: Option<&[Selected]>,
+) -> Result<Vec<(Span, Fingerprint)>, StoreError> {
+    let (lower, upper) = (query.lower, query.upper);
+    let Some(selection) = selection else {
+        let span = Span {
+            register: None,
+            from: key_of(lower),
+            to: (upper != SyncBound::MAX).then(|| key_of(upper)),
+        };
+        return Ok(vec![(span, span.fingerprint(view)?)]);
+    };
+    let first = selection.partition_point(|selected| selected.register.id < lower.register);
+    let mut spans = Vec::new();
+    for Selected { register, floor, total } in
+        selection[first..].iter().take_while(|it| it.register.id <= upper.register)
+    {
+        let from = if register.id == lower.register {
+            key_of(lower).max(first_key_at(*floor))
+        } else {
+            first_key_at(*floor)
+        };
+        let span = Span {
+            register: Some(*register),
+            from,
+            to: (register.id == upper.register).then(|| key_of(upper)),
+        };
+        let fingerprint = match total {
+            Some(total) if total.held.count == 0 || span.covers_from(total.oldest) && span.to.is_none() => {
+                total.held
+            }
+            _ => span.fingerprint(view)?,
+        };
+        if fingerprint.count > 0 {
+            spans.push((span, fingerprint));
+        }
+    }
+    Ok(spans)
+}
+
+impl Span {
+    fn bound(&self, key: SyncKey) -> SyncBound {
+        let register = self.register.map_or(RegisterId::MIN, |register| register.id);
+        SyncBound { register, published: key.published, id: *key.id.as_bytes() }
+    }
+
+    /// Whether the span begins before all transactions of this time.
+    fn covers_from(&self, oldest: WallTime) -> bool {
+        self.from <= first_key_at(oldest)
+    }
+
+    /// Whether the span ends after all transactions of this time.
+    fn covers_until(&self, newest: WallTime) -> bool {
+        self.to.is_none_or(|to| newest < to.published)
+    }
+
+    fn may_overlap(&self, part: &Part) -> bool {
+        let oldest = if self.register.is_some() { part.times.oldest } else { part.times.oldest_open };
+        !part.held.is_empty()
+            && self.from.published <= part.times.newest
+            && self.to.is_none_or(|to| self.from < to && first_key_at(oldest) < to)
+    }
+
+    fn fingerprint(&self, view: &View) -> Result<Fingerprint, StoreError> {
+        let mut fingerprint = Fingerprint::default();
+        for part in view.parts().iter().filter(|part| self.may_overlap(part)) {
+            // Without a slice, a part in memory need not be sorted.
+            if self.register.is_none()
+                && self.covers_from(part.times.oldest_open)
+                && self.covers_until(part.times.newest)
+            {
+                fingerprint.merge(&part.totals.open);
+            } else {
+                fingerprint.merge(&self.slice(part)?.fingerprint);
+            }
+        }
+        Ok(fingerprint)
+    }
+
+    /// The slices with held transactions, the oldest first.
+    fn slices<'a>(&self, view: &'a View) -> Result<Vec<Slice<'a>>, StoreError> {
+        let slices = view.parts().iter().filter(|part| self.may_overlap(part)).map(|part| self.slice(part));
+        let mut slices = slices.collect::<Result<Vec<_>, _>>()?;
+        slices.retain(|slice| slice.fingerprint.count > 0);
+        slices.sort_by_key(|slice| slice.oldest);
+        Ok(slices)
+    }
+
+    fn slice<'a>(&self, part: &'a Part) -> Result<Slice<'a>, StoreError> {
+        let (order, mut ranks, oldest, total) = match self.register {
+            None => (Order::Time, part.open_ranks()?, part.times.oldest_open, Some(part.totals.open)),
+            Some(register) => {
+                let (labels, mut total) = (part.labels_of(register)?, Fingerprint::default());
+                for label in &labels {
+                    total.merge(&label.fingerprint);
+                }
+                let oldest = labels.iter().map(|label| label.oldest).min().unwrap_or(part.times.newest);
+                (Order::Register, Table::ranks_of(&labels), oldest, part.is_whole().then_some(total))
+            }
+        };
+        let all = ranks.clone();
+        if !self.covers_from(oldest) {
+            ranks.start = part.table().rank_of(order, ranks.clone(), self.from)?;
+        }
+        if let Some(to) = self.to.filter(|_| !self.covers_until(part.times.newest)) {
+            ranks.end = part.table().rank_of(order, ranks.clone(), to)?;
+        }
+        let fingerprint = match total.filter(|_| ranks == all) {
+            Some(total) => total,
+            None => part.fingerprint(order, ranks.clone())?,
+        };
+        Ok(Slice { part, order, ranks, oldest, fingerprint })
+    }
+}
+
+impl Slice<'_> {
+    fn key_at(&self, rank: u32) -> Result<SyncKey, StoreError> {
+        Ok(self.part.table().row_at(self.order, rank)?.0.key)
+    }
+
+    /// The fingerprint of the ranks before `end`.
+    fn fingerprint_before(&self, end: u32) -> Result<Fingerprint, StoreError> {
+        if end == self.ranks.end {
+            Ok(self.fingerprint)
+        } else {
+            self.part.fingerprint(self.order, self.ranks.start..end)
+        }
+    }
+
+    fn count_before(&self, end: u32) -> Result<u64, StoreError> {
+        let has_all_rows = self.fingerprint.count == self.ranks.len() as u64;
+        Ok(if has_all_rows { u64::from(end - self.ranks.start) } else { self.fingerprint_before(end)?.count })
+    }
+}
+
+/// The first `limit` keys of the spans.
+fn first_keys(
+    view: &View,
+    spans: &[(Span, Fingerprint)],
+    limit: usize,
+) -> Result<Vec<(Span, SyncKey)>, StoreError> {
+    let mut all = Vec::new();
+    for (span, _) in spans.iter().filter(|(_, fingerprint)| fingerprint.count > 0) {
+        let (wanted, mut keys) = (limit - all.len(), Vec::<SyncKey>::new());
+        if wanted == 0 {
+            break;
+        }
+        for Slice { part, order, mut ranks, oldest, .. } in span.slices(view)? {
+            let last_wanted = keys.get(wanted - 1).copied();
+            if last_wanted.is_some_and(|last| last.published < oldest) {
+                break;
+            }
+            for _ in 0..wanted {
+                match part.next_row(order, &mut ranks, |position| part.held.contains(position))? {
+                    Some((row, _)) if last_wanted.is_none_or(|last| row.key < last) => keys.push(row.key),
+                    _ => break,
+                }
+            }
+            keys.sort();
+            keys.truncate(wanted);
+        }
+        all.extend(keys.into_iter().map(|key| (*span, key)));
+    }
+    Ok(all)
+}
+
+/// Splits spans of `count` transactions into parts of about equal size. No part is empty.
+fn split(
+    view: &View,
+    query: &RangeQuery,
+    spans: &[(Span, Fingerprint)],
+    count: u64,
+) -> Result<Vec<(SyncBound, Fingerprint)>, StoreError> {
+    let wanted = u64::from(query.parts.clamp(1, PARTS_MAX)).min(count);
+    // A part may end this far from its exact end, which saves most steps of the search.
+    let tolerance = count / (4 * wanted);
+    let mut ends = (1..wanted).map(|part| count * part / wanted).peekable();
+    // `before`: the transactions in `parts` and `part`.
+    let (mut parts, mut part, mut before) = (Vec::new(), Fingerprint::default(), 0);
+    for (span, fingerprint) in spans {
+        let (mut rest, mut slices) = (*fingerprint, None);
+        while let Some(end) = ends.next_if(|end| end + tolerance < before + rest.count) {
+            let bound = if end <= before + tolerance {
+                span.from
+            } else {
+                let slices = match &mut slices {
+                    Some(slices) => slices,
+                    None => slices.insert(span.slices(view)?),
+                };
+                let (bound, taken) = take_first(slices, end - before, tolerance)?;
+                part.merge(&taken);
+                rest.subtract(&taken);
+                before += taken.count;
+                bound
+            };
+            parts.push((span.bound(bound), std::mem::take(&mut part)));
+        }
+        part.merge(&rest);
+        before += rest.count;
+    }
+    parts.push((query.upper, part));
+    Ok(parts)
+}
+
+/// Takes about the first `count` transactions off the slices, which have more. Returns a bound after them, and their fingerprint.
+fn take_first(
+    slices: &mut Vec<Slice<'_>>,
+    count: u64,
+    tolerance: u64,
+) -> Result<(SyncKey, Fingerprint), StoreError> {
+    // The cut of each slice lies within its window. Each step halves at least half of the windows.
+    let mut windows: Vec<Range<u32>> = slices.iter().map(|slice| slice.ranks.clone()).collect();
+    let (pivot, cuts) = loop {
+        let open = slices.iter().zip(&windows).filter(|(_, window)| !window.is_empty());
+        let middles = open.map(|(slice, window)| slice.key_at(window.start.midpoint(window.end)));
+        let mut middles = middles.collect::<Result<Vec<_>, _>>()?;
+        let median = middles.len() / 2;
+        let pivot = *middles.select_nth_unstable(median).1;
+        let (mut cuts, mut below) = (Vec::with_capacity(slices.len()), 0);
+        for (slice, window) in slices.iter().zip(&windows) {
+            let cut = slice.part.table().rank_of(slice.order, window.clone(), pivot)?;
+            below += slice.count_before(cut)?;
+            cuts.push(cut);
+        }
+        if below.abs_diff(count) <= tolerance {
+            break (pivot, cuts);
+        }
+        for ((slice, window), cut) in slices.iter().zip(&mut windows).zip(cuts) {
+            if below > count {
+                window.end = cut;
+            } else {
+                // A transaction that was restored at a new position has two rows with one key.
+                window.start = cut;
+                while window.start < window.end && slice.key_at(window.start)? == pivot {
+                    window.start += 1;
+                }
+            }
+        }
+    };
+    let (mut taken, mut last) = (Fingerprint::default(), first_key_at(WallTime::default()));
+    for (slice, cut) in slices.iter_mut().zip(cuts).filter(|(slice, cut)| *cut > slice.ranks.start) {
+        let fingerprint = slice.fingerprint_before(cut)?;
+        last = last.max(slice.key_at(cut - 1)?);
+        taken.merge(&fingerprint);
+        slice.fingerprint.subtract(&fingerprint);
+        slice.ranks.start = cut;
+    }
+    slices.retain(|slice| slice.fingerprint.count > 0);
+    Ok((separator(last, pivot), taken))
+}
+
+/// The shortest key above `left` and not above `right`. The rest of its id is zero, which is short on the wire.
+fn separator(left: SyncKey, right: SyncKey) -> SyncKey {
+    if left.published < right.published {
+        return first_key_at(right.published);
+    }
+    let mut id = *right.id.as_bytes();
+    let common = left.id.as_bytes().iter().zip(&id).take_while(|(left, right)| left == right).count();
+    id.iter_mut().skip(common + 1).for_each(|byte| *byte = 0);
+    SyncKey { id: TxId::from_bytes(id), ..right }
+}

@@ -1,0 +1,151 @@
+//! Sorts the entries of a segment into the bytes of an index table. The same records always give the same bytes.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use prost::Message as _;
+use roaring::RoaringTreemap;
+use sorcha_peer_core::delivery::{SequenceRun, SequenceSet};
+use sorcha_peer_core::message::Fingerprint;
+
+use super::entry::{Entries, Entry, Label};
+use super::pages::ID_BYTES;
+use super::table_format::{Item, LabelRow, SECTIONS, SUM_INTERVAL, Section, TableHeader, Times, Totals};
+
+/// Runs of sequence numbers are stored if they are at most this many, or a sixteenth of the rows.
+const FEW_RUNS: usize = 64;
+
+/// The content of a table, with room for its id. `header` has what is known of the segment beside its entries.
+pub(super) fn build(entries: &Entries, mut header: TableHeader) -> Vec<u8> {
+    let transactions = &entries.transactions;
+    let mut sections: [Vec<u8>; SECTIONS] = Default::default();
+    let (labels, label_of_slot) = sort_labels(transactions);
+    let (label_rows, names) = describe_labels(transactions, &labels, &label_of_slot);
+
+    let mut by_time: Vec<u32> = (0..transactions.len() as u32).collect();
+    by_time.sort_by_key(|slot| transactions[*slot as usize].row.key);
+    let mut by_register = by_time.clone();
+    by_register.sort_by_cached_key(|slot| transactions[*slot as usize].label.register);
+    by_time.retain(|slot| !transactions[*slot as usize].label.register.is_private);
+
+    let runs = sequence_runs(transactions);
+    header.has_runs = runs.len() <= FEW_RUNS.max(transactions.len() / 16);
+    let mut keys = entries.keys.clone();
+    keys.sort_unstable();
+    keys.dedup();
+
+    sections[Section::Rows as usize] = encode(transactions.iter().map(|entry| entry.row).zip(label_of_slot));
+    sections[Section::TimeSums as usize] = encode(sums(transactions, &by_time));
+    sections[Section::ByTime as usize] = encode(by_time);
+    sections[Section::RegisterSums as usize] = encode(sums(transactions, &by_register));
+    sections[Section::ByRegister as usize] = encode(by_register);
+    sections[Section::Labels as usize] = encode(label_rows);
+    sections[Section::Names as usize] = names;
+    sections[Section::Runs as usize] = encode(runs.into_iter().filter(|_| header.has_runs));
+    sections[Section::Keys as usize] = encode(keys);
+    sections[Section::Certificates as usize] = encode(entries.certificates.iter().copied());
+
+    add_totals(&mut header, entries);
+    for section in &sections {
+        header.section_ends.push(header.section_ends.last().unwrap_or(&0) + section.len() as u64);
+    }
+    let header = header.encode_to_vec();
+    let start = [&[0; ID_BYTES][..], &(header.len() as u32).to_le_bytes(), &header];
+    start.into_iter().chain(sections.iter().map(Vec::as_slice)).collect::<Vec<_>>().concat()
+}
+
+fn encode<T: Item>(items: impl IntoIterator<Item = T>) -> Vec<u8> {
+    let items = items.into_iter();
+    let mut bytes = Vec::with_capacity(items.size_hint().0 * T::BYTES);
+    items.for_each(|item| item.write(&mut bytes));
+    bytes
+}
+
+/// The distinct labels in their order, and the index of each transaction's label.
+fn sort_labels(transactions: &[Entry]) -> (Vec<&Label>, Vec<u32>) {
+    // Most entries share their label with others, and an address is cheaper to hash than a label.
+    let by_address: HashMap<*const Label, &Label> =
+        transactions.iter().map(|entry| (Arc::as_ptr(&entry.label), &*entry.label)).collect();
+    let mut labels: Vec<&Label> = by_address.values().copied().collect();
+    labels.sort_unstable();
+    labels.dedup();
+    let index_of = |(address, label)| (address, labels.partition_point(|other| *other < label) as u32);
+    let indices: HashMap<*const Label, u32> = by_address.into_iter().map(index_of).collect();
+    let label_of_slot = transactions.iter().map(|entry| indices[&Arc::as_ptr(&entry.label)]).collect();
+    (labels, label_of_slot)
+}
+
+/// The rows of the labels, and the names that they point to.
+fn describe_labels(
+    transactions: &[Entry],
+    labels: &[&Label],
+    label_of_slot: &[u32],
+) -> (Vec<LabelRow>, Vec<u8>) {
+    let (mut rows, mut names, mut name) = (Vec::with_capacity(labels.len()), Vec::new(), 0..0);
+    for label in labels {
+        if names[name.start as usize..] != *label.name.as_bytes() {
+            name = names.len() as u32..(names.len() + label.name.len()) as u32;
+            names.extend_from_slice(label.name.as_bytes());
+        }
+        rows.push(LabelRow {
+            register: label.register,
+            origin: label.origin,
+            incarnation: label.incarnation,
+            name: name.clone(),
+            preceding: 0,
+            fingerprint: Fingerprint::default(),
+            highest_sequence: 0,
+            oldest: Times::NEVER,
+        });
+    }
+    for (Entry { row, .. }, label) in transactions.iter().zip(label_of_slot) {
+        let label = &mut rows[*label as usize];
+        label.fingerprint.add(&row.key.id);
+        label.highest_sequence = label.highest_sequence.max(row.sequence);
+        label.oldest = label.oldest.min(row.key.published);
+    }
+    let mut preceding = 0;
+    for row in &mut rows {
+        row.preceding = preceding;
+        preceding += row.fingerprint.count as u32;
+    }
+    (rows, names)
+}
+
+fn sums(transactions: &[Entry], order: &[u32]) -> Vec<Fingerprint> {
+    let (mut sums, mut sum) = (vec![Fingerprint::default()], Fingerprint::default());
+    for slots in order.chunks_exact(SUM_INTERVAL as usize) {
+        for slot in slots {
+            sum.add(&transactions[*slot as usize].row.key.id);
+        }
+        sums.push(sum);
+    }
+    sums
+}
+
+fn sequence_runs(transactions: &[Entry]) -> Vec<SequenceRun> {
+    let mut numbers = SequenceSet::default();
+    for Entry { row, label } in transactions.iter().filter(|entry| !entry.label.register.is_private) {
+        let (origin, incarnation) = (label.origin, label.incarnation);
+        numbers.add(SequenceRun { origin, incarnation, from: row.sequence, to: row.sequence });
+    }
+    numbers.into_runs()
+}
+
+fn add_totals(header: &mut TableHeader, entries: &Entries) {
+    let (mut totals, mut times, mut positions) = (Totals::default(), Times::EMPTY, RoaringTreemap::new());
+    for Entry { row, label } in &entries.transactions {
+        totals.add(row, label.register.is_private);
+        times.add(row.key.published, label.register.is_private);
+        positions.insert(row.position);
+        header.has_reconciled |= row.is_reconciled;
+    }
+    header.positions = (&positions).into();
+    header.open = encode([totals.open]);
+    (header.open_bytes, header.private_bytes) = (totals.open_bytes, totals.private_bytes);
+    header.oldest_unix_ms = times.oldest.as_unix_ms();
+    header.oldest_open_unix_ms = times.oldest_open.as_unix_ms();
+    header.newest_unix_ms = times.newest.as_unix_ms();
+    (header.transaction_bytes, header.change_bytes) = (entries.transaction_bytes, entries.change_bytes);
+    header.newest_key_unix_ms = entries.keys.iter().map(|key| key.accepted.as_unix_ms()).max().unwrap_or(0);
+}

@@ -1,0 +1,307 @@
+//! The format of an index table: its id, the length of its [`TableHeader`], that header, and the [`Section`]s, each an array of items of
+//! one width. Numbers are little-endian.
+//!
+//! A *slot* is a transaction's index in [`Section::Rows`], and a *rank* its index in one of the two orders.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::{Buf as _, BufMut as _};
+use sorcha_peer_core::delivery::SequenceRun;
+use sorcha_peer_core::envelope::SyncKey;
+use sorcha_peer_core::message::Fingerprint;
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+
+use super::entry::{RegisterKey, Row};
+use crate::log::change::PositionSet;
+use crate::log::record::IdempotencyKey;
+use crate::log::segment::Extent;
+
+/// Ranks between two stored sums. A fingerprint of any range reads two sums and at most twice as many rows.
+pub(crate) const SUM_INTERVAL: u32 = 64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Section {
+    /// A [`Row`] and the index of its label, by position.
+    Rows,
+    /// The slots of the open transactions, by publication time and id.
+    ByTime,
+    /// The fingerprint of all ranks below each multiple of [`SUM_INTERVAL`].
+    TimeSums,
+    /// All slots, by register, publication time and id.
+    ByRegister,
+    RegisterSums,
+    /// [`LabelRow`]s, sorted as labels are.
+    Labels,
+    /// The names of the registers, one after another.
+    Names,
+    /// The sequence numbers of the open transactions, if [`TableHeader::has_runs`].
+    Runs,
+    Keys,
+    /// A hash of each certificate.
+    Certificates,
+}
+
+pub(super) const SECTIONS: usize = Section::Certificates as usize + 1;
+
+/// A value with a fixed width in a table.
+pub(super) trait Item: Sized {
+    const BYTES: usize;
+    fn write(&self, out: &mut Vec<u8>);
+    /// Reads exactly [`Self::BYTES`].
+    fn read(bytes: &[u8]) -> Self;
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
+    let mut taken = [0; N];
+    bytes.copy_to_slice(&mut taken);
+    taken
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TableHeader {
+    /// The length of the segment. A table with another length is not of this file.
+    #[prost(uint64, tag = "1")]
+    pub(crate) segment_bytes: u64,
+    /// Where each section ends, counted from the end of the header.
+    #[prost(uint64, repeated, tag = "2")]
+    pub(super) section_ends: Vec<u64>,
+    #[prost(message, required, tag = "3")]
+    pub(super) positions: PositionSet,
+    /// The [`Fingerprint`] of the open transactions.
+    #[prost(bytes = "vec", tag = "4")]
+    pub(super) open: Vec<u8>,
+    #[prost(uint64, tag = "5")]
+    pub(super) open_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub(super) private_bytes: u64,
+    /// The first publication time, the first of an open transaction, and the last.
+    #[prost(uint64, tag = "7")]
+    pub(super) oldest_unix_ms: u64,
+    #[prost(uint64, tag = "8")]
+    pub(super) oldest_open_unix_ms: u64,
+    #[prost(uint64, tag = "9")]
+    pub(super) newest_unix_ms: u64,
+    /// As in `Entries`.
+    #[prost(uint64, tag = "10")]
+    pub(crate) transaction_bytes: u64,
+    #[prost(uint64, tag = "11")]
+    pub(crate) change_bytes: u64,
+    /// When the last idempotency key was accepted.
+    #[prost(uint64, tag = "12")]
+    pub(crate) newest_key_unix_ms: u64,
+    /// Runs are left out where they are hardly fewer than the rows, as at a peer that holds only some registers.
+    #[prost(bool, tag = "13")]
+    pub(crate) has_runs: bool,
+    #[prost(bool, tag = "14")]
+    pub(crate) has_reconciled: bool,
+    /// The segment has damaged bytes, and waits to be rewritten.
+    #[prost(bool, tag = "15")]
+    pub(crate) is_damaged: bool,
+    /// See `Segment`.
+    #[prost(btree_map = "uint32, uint32", tag = "16")]
+    pub(crate) substitutes: BTreeMap<u32, u32>,
+}
+
+/// A label, and the totals of its transactions in the segment.
+#[derive(Debug, Clone)]
+pub(crate) struct LabelRow {
+    pub(crate) register: RegisterKey,
+    pub(crate) origin: PeerId,
+    pub(crate) incarnation: u64,
+    /// In [`Section::Names`].
+    pub(super) name: Range<u32>,
+    /// The transactions of all labels before it. For the first label of a register, that is its first rank in [`Section::ByRegister`].
+    pub(super) preceding: u32,
+    pub(crate) fingerprint: Fingerprint,
+    pub(crate) highest_sequence: u64,
+    pub(crate) oldest: WallTime,
+}
+
+impl Item for LabelRow {
+    const BYTES: usize = 85 + Fingerprint::BYTES;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u8(self.register.is_private.into());
+        out.put_slice(&self.register.id.0);
+        out.put_slice(self.origin.as_bytes());
+        out.put_u64_le(self.incarnation);
+        for number in [self.name.start, self.name.end, self.preceding] {
+            out.put_u32_le(number);
+        }
+        out.put_u64_le(self.highest_sequence);
+        out.put_u64_le(self.oldest.as_unix_ms());
+        self.fingerprint.write(out);
+    }
+
+    fn read(mut bytes: &[u8]) -> Self {
+        Self {
+            register: RegisterKey { is_private: bytes.get_u8() != 0, id: RegisterId(take(&mut bytes)) },
+            origin: PeerId::from_bytes(take(&mut bytes)),
+            incarnation: bytes.get_u64_le(),
+            name: bytes.get_u32_le()..bytes.get_u32_le(),
+            preceding: bytes.get_u32_le(),
+            highest_sequence: bytes.get_u64_le(),
+            oldest: WallTime::from_unix_ms(bytes.get_u64_le()),
+            fingerprint: Fingerprint::read(bytes),
+        }
+    }
+}
+
+impl Item for (Row, u32) {
+    const BYTES: usize = 71;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        let (row, label) = self;
+        out.put_u64_le(row.position);
+        out.put_u64_le(row.key.published.as_unix_ms());
+        out.put_slice(row.key.id.as_bytes());
+        out.put_u64_le(row.sequence);
+        out.put_u32_le(row.extent.offset);
+        // Header, signature and a small body take 7 KiB at most.
+        out.put_u16_le(row.extent.bytes as u16);
+        out.put_u32_le(row.bytes);
+        out.put_u8(row.is_reconciled.into());
+        out.put_u32_le(*label);
+    }
+
+    fn read(mut bytes: &[u8]) -> Self {
+        let row = Row {
+            position: bytes.get_u64_le(),
+            key: SyncKey {
+                published: WallTime::from_unix_ms(bytes.get_u64_le()),
+                id: TxId::from_bytes(take(&mut bytes)),
+            },
+            sequence: bytes.get_u64_le(),
+            extent: Extent { offset: bytes.get_u32_le(), bytes: bytes.get_u16_le().into() },
+            bytes: bytes.get_u32_le(),
+            is_reconciled: bytes.get_u8() != 0,
+        };
+        (row, bytes.get_u32_le())
+    }
+}
+
+impl Item for Fingerprint {
+    const BYTES: usize = 40;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(self.count);
+        out.put_slice(&self.sum);
+    }
+
+    fn read(mut bytes: &[u8]) -> Self {
+        Self { count: bytes.get_u64_le(), sum: take(&mut bytes) }
+    }
+}
+
+impl Item for SequenceRun {
+    const BYTES: usize = 56;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_slice(self.origin.as_bytes());
+        for number in [self.incarnation, self.from, self.to] {
+            out.put_u64_le(number);
+        }
+    }
+
+    fn read(mut bytes: &[u8]) -> Self {
+        let origin = PeerId::from_bytes(take(&mut bytes));
+        Self { origin, incarnation: bytes.get_u64_le(), from: bytes.get_u64_le(), to: bytes.get_u64_le() }
+    }
+}
+
+impl Item for IdempotencyKey {
+    const BYTES: usize = Self::BYTES;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend(self.to_bytes());
+    }
+
+    fn read(bytes: &[u8]) -> Self {
+        Self::from_bytes(bytes).expect("an item has its width")
+    }
+}
+
+impl Item for u32 {
+    const BYTES: usize = 4;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u32_le(*self);
+    }
+
+    fn read(mut bytes: &[u8]) -> Self {
+        bytes.get_u32_le()
+    }
+}
+
+impl Item for u64 {
+    const BYTES: usize = 8;
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.put_u64_le(*self);
+    }
+
+    fn read(mut bytes: &[u8]) -> Self {
+        bytes.get_u64_le()
+    }
+}
+
+/// Counts and sums of a set of transactions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Totals {
+    pub(crate) open: Fingerprint,
+    pub(crate) open_bytes: u64,
+    pub(crate) private_bytes: u64,
+}
+
+impl Totals {
+    pub(super) fn add(&mut self, row: &Row, is_private: bool) {
+        if is_private {
+            self.private_bytes += u64::from(row.bytes);
+        } else {
+            self.open_bytes += u64::from(row.bytes);
+            self.open.add(&row.key.id);
+        }
+    }
+
+    pub(super) fn remove(&mut self, row: &Row, is_private: bool) {
+        if is_private {
+            self.private_bytes -= u64::from(row.bytes);
+        } else {
+            self.open_bytes -= u64::from(row.bytes);
+            self.open.remove(&row.key.id);
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.open.merge(&other.open);
+        self.open_bytes += other.open_bytes;
+        self.private_bytes += other.private_bytes;
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.open_bytes + self.private_bytes
+    }
+}
+
+/// Bounds of the publication times of a set of transactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Times {
+    pub(crate) oldest: WallTime,
+    pub(crate) oldest_open: WallTime,
+    pub(crate) newest: WallTime,
+}
+
+impl Times {
+    pub(crate) const NEVER: WallTime = WallTime::from_unix_ms(u64::MAX);
+    pub(super) const EMPTY: Self =
+        Self { oldest: Self::NEVER, oldest_open: Self::NEVER, newest: WallTime::from_unix_ms(0) };
+
+    pub(super) fn add(&mut self, published: WallTime, is_private: bool) {
+        (self.oldest, self.newest) = (self.oldest.min(published), self.newest.max(published));
+        if !is_private {
+            self.oldest_open = self.oldest_open.min(published);
+        }
+    }
+}

@@ -1,0 +1,289 @@
+//! All parts of the index at one moment, in the order of the log. A reader clones the view, which is cheap, and then needs no lock: the
+//! writer changes copies of what a reader shares.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::register::{RegisterId, RegisterUpdate, TransactionNumber};
+use sorcha_peer_core::types::{PeerId, WallTime};
+
+use super::entry::{Entries, Entry, RegisterKey};
+use super::part::{LabelReader, Part};
+use super::table::{Order, Table};
+use super::table_format::{LabelRow, Times, Totals};
+use crate::error::StoreError;
+use crate::log::name::FileName;
+use crate::log::record::Transaction;
+use crate::log::segment::{Extent, Segment};
+
+/// Records that are at most this far apart are read with one call (guess: as costly as another call).
+const READ_GAP_BYTES_MAX: u32 = 8 * 1024;
+const READ_BYTES_MAX: u32 = 1024 * 1024;
+
+#[derive(Clone, Default)]
+pub(crate) struct View(Arc<Vec<Arc<Part>>>);
+
+/// Changes.
+impl View {
+    pub(crate) fn new(parts: Vec<Part>) -> Self {
+        Self(Arc::new(parts.into_iter().map(Arc::new).collect()))
+    }
+
+    fn part_mut(&mut self, index: usize) -> &mut Part {
+        Arc::make_mut(&mut Arc::make_mut(&mut self.0)[index])
+    }
+
+    /// The part that takes the next records of the open segment. One with `entries_max` transactions or keys is followed by a new one.
+    fn last_part(&mut self, segment: &Arc<Segment>, entries_max: usize) -> &mut Part {
+        let has_room = |entries: &Entries| entries.transactions.len().max(entries.keys.len()) < entries_max;
+        let is_open =
+            |last: &Arc<Part>| last.segment.name == segment.name && last.entries().is_some_and(has_room);
+        if !self.0.last().is_some_and(is_open) {
+            Arc::make_mut(&mut self.0).push(Arc::new(Part::empty(Arc::clone(segment))));
+        }
+        self.part_mut(self.0.len() - 1)
+    }
+
+    pub(crate) fn append(
+        &mut self,
+        segment: &Arc<Segment>,
+        entries_max: usize,
+        entry: Entry,
+        is_set_aside: bool,
+    ) {
+        self.last_part(segment, entries_max).append(entry, is_set_aside);
+    }
+
+    /// The entries to which the other records of the open segment are added.
+    pub(crate) fn last_entries(&mut self, segment: &Arc<Segment>, entries_max: usize) -> &mut Entries {
+        self.last_part(segment, entries_max).entries_mut()
+    }
+
+    /// Takes a transaction out. Returns whether it was set aside; `None`: it is not in the store.
+    pub(crate) fn remove(&mut self, entry: &Entry) -> Option<bool> {
+        let index = self.index_of(entry.row.position)?;
+        Some(self.part_mut(index).remove(entry))
+    }
+
+    /// Sets a transaction aside. Returns whether it was held.
+    pub(crate) fn set_aside(&mut self, entry: &Entry) -> bool {
+        let Some(index) = self.index_of(entry.row.position) else { return false };
+        self.part_mut(index).move_aside(entry.row.position)
+    }
+
+    /// Replaces the parts of some segments, if they are still those of `expected`. Returns whether they were.
+    pub(crate) fn replace(&mut self, expected: &Self, segments: &[FileName], new: Option<Part>) -> bool {
+        let (old, current) = (expected.parts_of(segments), self.parts_of(segments));
+        if !old.map(Arc::as_ptr).eq(current.map(Arc::as_ptr)) {
+            return false;
+        }
+        let parts = Arc::make_mut(&mut self.0);
+        parts.retain(|part| !segments.contains(&part.segment.name));
+        if let Some(new) = new {
+            parts.insert(parts.partition_point(|part| part.segment.name < new.segment.name), Arc::new(new));
+        }
+        true
+    }
+
+    /// Narrows the bound of a part's oldest open transaction, unless the part has changed.
+    pub(crate) fn set_oldest_open(&mut self, part: &Arc<Part>, oldest: WallTime) {
+        if let Some(index) = self.0.iter().position(|other| Arc::ptr_eq(other, part)) {
+            self.part_mut(index).times.oldest_open = oldest;
+        }
+    }
+}
+
+/// Queries.
+impl View {
+    pub(crate) fn parts(&self) -> &[Arc<Part>] {
+        &self.0
+    }
+
+    pub(crate) fn parts_of<'a>(&'a self, segments: &'a [FileName]) -> impl Iterator<Item = &'a Arc<Part>> {
+        self.0.iter().filter(|part| segments.contains(&part.segment.name))
+    }
+
+    /// The positions that some segments hold, and those that are set aside in them.
+    pub(crate) fn kept_in(&self, segments: &[FileName]) -> (RoaringTreemap, RoaringTreemap) {
+        let (mut held, mut set_aside) = (RoaringTreemap::new(), RoaringTreemap::new());
+        for part in self.parts_of(segments) {
+            held |= &part.held;
+            set_aside |= &part.set_aside;
+        }
+        (held, set_aside)
+    }
+
+    fn index_of(&self, position: u64) -> Option<usize> {
+        self.0.iter().rposition(|part| part.keeps(position))
+    }
+
+    /// The part with the transaction at a position, which may be set aside.
+    pub(crate) fn part_at(&self, position: u64) -> Option<&Part> {
+        Some(&self.0[self.index_of(position)?])
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        let mut totals = Totals::default();
+        self.0.iter().for_each(|part| totals.merge(&part.totals));
+        totals
+    }
+
+    /// The parts with open transactions.
+    pub(crate) fn open_parts(&self) -> impl Iterator<Item = &Arc<Part>> {
+        self.0.iter().filter(|part| part.totals.open.count > 0)
+    }
+
+    /// The publication time of the oldest open transaction.
+    pub(crate) fn oldest_open(&self) -> Option<WallTime> {
+        self.open_parts().map(|part| part.times.oldest_open).min()
+    }
+
+    /// Reads the transactions at ascending positions. Skips positions that have none.
+    pub(crate) fn read(&self, positions: &[u64]) -> Result<Vec<Transaction>, StoreError> {
+        let (mut located, mut last): (Vec<(&Arc<Segment>, Extent)>, Option<&Part>) = (Vec::new(), None);
+        for position in positions {
+            last = last.filter(|part| part.keeps(*position)).or_else(|| self.part_at(*position));
+            if let Some(part) = last {
+                located.push((&part.segment, part.row(*position)?.extent));
+            }
+        }
+        let (mut transactions, mut rest) = (Vec::with_capacity(located.len()), &located[..]);
+        while let Some((segment, first)) = rest.first() {
+            let is_near = |pair: &&[(&Arc<Segment>, Extent)]| {
+                let (previous, (next_segment, next)) = (pair[0].1, pair[1]);
+                next_segment.name == segment.name
+                    && next.offset.checked_sub(previous.end()).is_some_and(|gap| gap <= READ_GAP_BYTES_MAX)
+                    && next.end() - first.offset <= READ_BYTES_MAX
+            };
+            let (near, later) = rest.split_at(1 + rest.windows(2).take_while(is_near).count());
+            let end = near[near.len() - 1].1.end();
+            let bytes = segment.read(first.offset.into(), (end - first.offset) as usize);
+            for (_, extent) in near {
+                let start = (extent.offset - first.offset) as usize;
+                let frame = match &bytes {
+                    Ok(bytes) => bytes.slice(start..start + extent.bytes as usize),
+                    // The page that the disk cannot read may lie between the records.
+                    Err(_) => segment.read(extent.offset.into(), extent.bytes as usize)?,
+                };
+                transactions.push(Transaction::decode(segment, *extent, &frame)?);
+            }
+            rest = later;
+        }
+        Ok(transactions)
+    }
+
+    /// The first `limit` entries of a set of positions, by publication time and id.
+    pub(crate) fn oldest_among(
+        &self,
+        positions: &RoaringTreemap,
+        limit: usize,
+    ) -> Result<Vec<Entry>, StoreError> {
+        let mut parts: Vec<&Arc<Part>> =
+            self.0.iter().filter(|part| positions.range_cardinality(part.first..=part.last) > 0).collect();
+        parts.sort_by_key(|part| part.times.oldest);
+        let mut oldest: Vec<Entry> = Vec::new();
+        for part in parts {
+            if oldest.len() == limit
+                && oldest.last().is_none_or(|last| last.row.key.published < part.times.oldest)
+            {
+                break;
+            }
+            oldest.extend(part.entries_among(&((&part.held | &part.set_aside) & positions))?);
+            oldest.sort_by_key(|entry| entry.row.key);
+            oldest.truncate(limit);
+        }
+        Ok(oldest)
+    }
+
+    /// The highest number of each origin among the held transactions of a private register.
+    pub(crate) fn highest_numbers(
+        &self,
+        register: RegisterId,
+    ) -> Result<BTreeMap<PeerId, TransactionNumber>, StoreError> {
+        let mut highest: BTreeMap<PeerId, TransactionNumber> = BTreeMap::new();
+        let mut raise = |origin, number: TransactionNumber| {
+            let known = highest.entry(origin).or_default();
+            *known = number.max(*known);
+        };
+        for part in self.parts() {
+            let labels = part.labels_of(RegisterKey::private(register))?;
+            if part.is_whole() {
+                for label in &labels {
+                    raise(label.origin, highest_number(label));
+                }
+            } else {
+                let held = read_register(part, &labels, |position| part.held.contains(position))?;
+                for entry in held {
+                    raise(entry.label.origin, entry.number());
+                }
+            }
+        }
+        Ok(highest)
+    }
+
+    /// The held transactions that an update does not allow, and those set aside that it allows, each by position.
+    pub(crate) fn changed_by(&self, update: &RegisterUpdate) -> Result<(Vec<Entry>, Vec<Entry>), StoreError> {
+        let (mut invalid, mut valid) = (Vec::new(), Vec::new());
+        for part in self.parts() {
+            let labels = part.labels_of(RegisterKey::private(update.id))?;
+            if part.set_aside.is_empty()
+                && labels.iter().all(|label| update.allows(&label.origin, highest_number(label)))
+            {
+                continue;
+            }
+            for entry in read_register(part, &labels, |position| part.keeps(position))? {
+                match (
+                    part.held.contains(entry.row.position),
+                    update.allows(&entry.label.origin, entry.number()),
+                ) {
+                    (true, false) => invalid.push(entry),
+                    (false, true) => valid.push(entry),
+                    _ => {}
+                }
+            }
+        }
+        invalid.sort_by_key(|entry| entry.row.position);
+        valid.sort_by_key(|entry| entry.row.position);
+        Ok((invalid, valid))
+    }
+
+    /// The parts whose bound of the oldest open transaction is no longer exact, each with the exact time. Only parts with a bound
+    /// up to `removed_until` are looked at.
+    pub(crate) fn find_oldest_open(
+        &self,
+        removed_until: WallTime,
+    ) -> Result<Vec<(Arc<Part>, WallTime)>, StoreError> {
+        let mut found = Vec::new();
+        // A part in memory stays whole when a later publication replaces one of its entries.
+        let may_have_changed = |part: &Part| !part.is_whole() || part.entries().is_some();
+        for part in
+            self.open_parts().filter(|part| part.times.oldest_open <= removed_until && may_have_changed(part))
+        {
+            let first =
+                part.next_row(Order::Time, &mut part.open_ranks()?, |position| part.held.contains(position))?;
+            let oldest = first.map_or(Times::NEVER, |(row, _)| row.key.published);
+            if oldest > part.times.oldest_open {
+                found.push((Arc::clone(part), oldest));
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn highest_number(label: &LabelRow) -> TransactionNumber {
+    TransactionNumber { incarnation: label.incarnation, sequence: label.highest_sequence }
+}
+
+/// The entries of the register with these labels, as far as their positions are wanted.
+fn read_register(
+    part: &Part,
+    labels: &[LabelRow],
+    is_wanted: impl Fn(u64) -> bool,
+) -> Result<Vec<Entry>, StoreError> {
+    let (mut ranks, mut reader, mut entries) = (Table::ranks_of(labels), LabelReader::default(), Vec::new());
+    while let Some(found) = part.next_row(Order::Register, &mut ranks, &is_wanted)? {
+        entries.push(reader.entry(part.table(), found)?);
+    }
+    Ok(entries)
+}

@@ -1,0 +1,43 @@
+//! The sizes at which the store begins a segment, merges an index or compacts. Tests make them small.
+
+use std::time::Duration;
+
+/// Bytes that stay free on the disk: for cursors, retention and compaction, and the logs of other programs (guess).
+pub(crate) const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
+/// A segment takes at most this part of a small disk, so that retention soon frees a whole one (guess).
+const SEGMENTS_PER_DISK_MIN: u64 = 64;
+const SEGMENT_BYTES_MIN: u64 = 256 * 1024;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    /// A segment of this size is sealed. A start reads the open segment, at about 300 MB a second (measured).
+    pub(crate) segment_bytes: u64,
+    /// A segment with this many transactions or idempotency keys is sealed. Those of the open one take 100 bytes of memory each.
+    pub(crate) segment_entries: usize,
+    /// Transactions in one part of the open segment's index. A query sorts the last part, and a write may copy it.
+    pub(crate) part_entries: usize,
+    /// Ids and idempotency keys that are collected in memory before they are written as one sorted run.
+    pub(crate) run_entries: usize,
+    /// Shortest time for which a segment keeps removed transactions, so that it is rewritten once for many.
+    pub(crate) compaction_wait_min: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            segment_bytes: 32 * 1024 * 1024,
+            segment_entries: 65_536,
+            part_entries: 1024,
+            run_entries: 49_152,
+            compaction_wait_min: Duration::from_secs(60),
+        }
+    }
+}
+
+impl Limits {
+    /// These limits on a disk of this size.
+    pub(crate) fn on_disk_of(self, size_bytes: u64) -> Self {
+        let share = (size_bytes / SEGMENTS_PER_DISK_MIN).max(SEGMENT_BYTES_MIN);
+        Self { segment_bytes: self.segment_bytes.min(share), ..self }
+    }
+}

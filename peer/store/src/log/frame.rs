@@ -1,0 +1,121 @@
+//! Frames delimit and verify the records of a segment.
+//!
+//! | bytes | content, little-endian |
+//! |---|---|
+//! | 4 | length of the payload; the highest bit marks the first frame of a group |
+//! | 4 | checksum of these four bytes and of the frame's offset |
+//! | 8 | checksum of the payload and of the offset |
+//! | | payload: one byte for its [`Kind`], then its content |
+//!
+//! The short checksum lets a reader try every offset behind damage until it finds a frame. Both are seeded with a number that only the
+//! store knows, so a body that contains a frame is never taken for one.
+
+use twox_hash::XxHash3_64;
+
+pub(crate) const HEADER_BYTES: usize = 16;
+/// Bytes of a frame beside its content.
+pub(crate) const OVERHEAD_BYTES: usize = HEADER_BYTES + 1;
+const BEGINS_GROUP: u32 = 1 << 31;
+
+/// What a frame contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Transaction = 1,
+    /// A piece of a large body or of its chunk tree. The pieces come right before their transaction.
+    Piece = 2,
+    /// A certificate, which transactions name by its offset.
+    Certificate = 3,
+    /// The end that several signatures share, named in the same way.
+    SignatureEnd = 4,
+    IdempotencyKey = 5,
+    Change = 6,
+}
+
+impl Kind {
+    pub(crate) fn from_byte(byte: u8) -> Option<Self> {
+        use Kind::{Certificate, Change, IdempotencyKey, Piece, SignatureEnd, Transaction};
+        let all = [Transaction, Piece, Certificate, SignatureEnd, IdempotencyKey, Change];
+        all.into_iter().find(|kind| *kind as u8 == byte)
+    }
+}
+
+/// An intact header.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FrameHeader {
+    /// Of the whole frame.
+    pub(crate) bytes: usize,
+    /// Everything before this frame was synced before it was written.
+    pub(crate) begins_group: bool,
+}
+
+/// Writes and verifies the frames of one file.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Framing {
+    pub(crate) seed: u64,
+}
+
+impl Framing {
+    /// Appends the frame for `offset` to a buffer. `write` appends the content.
+    pub(crate) fn append(
+        self,
+        buffer: &mut Vec<u8>,
+        offset: u64,
+        (kind, begins_group): (Kind, bool),
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let start = buffer.len();
+        buffer.extend([0; HEADER_BYTES]);
+        buffer.push(kind as u8);
+        write(buffer);
+        let (header, payload) = buffer[start..].split_at_mut(HEADER_BYTES);
+        let word = payload.len() as u32 | if begins_group { BEGINS_GROUP } else { 0 };
+        header[..4].copy_from_slice(&word.to_le_bytes());
+        header[4..8].copy_from_slice(&self.word_checksum(offset, word));
+        header[8..].copy_from_slice(&self.payload_checksum(offset, payload));
+    }
+
+    /// The header at the beginning of `bytes`, if there is one.
+    pub(crate) fn header(self, offset: u64, bytes: &[u8]) -> Option<FrameHeader> {
+        let word = u32::from_le_bytes(*bytes.first_chunk()?);
+        let length = (word & !BEGINS_GROUP) as usize;
+        (length > 0 && *bytes.get(4..8)? == self.word_checksum(offset, word))
+            .then_some(FrameHeader { bytes: HEADER_BYTES + length, begins_group: word & BEGINS_GROUP != 0 })
+    }
+
+    /// The kind of a frame, if `frame` is exactly one and is intact. Its content follows [`OVERHEAD_BYTES`].
+    pub(crate) fn verify(self, offset: u64, frame: &[u8]) -> Option<Kind> {
+        self.header(offset, frame).filter(|header| header.bytes == frame.len())?;
+        let (header, payload) = frame.split_at(HEADER_BYTES);
+        Kind::from_byte(payload[0]).filter(|_| header[8..] == self.payload_checksum(offset, payload))
+    }
+
+    fn word_checksum(self, offset: u64, word: u32) -> [u8; 4] {
+        let input = [offset.to_le_bytes(), u64::from(word).to_le_bytes()];
+        (XxHash3_64::oneshot_with_seed(self.seed, input.as_flattened()) as u32).to_le_bytes()
+    }
+
+    fn payload_checksum(self, offset: u64, payload: &[u8]) -> [u8; 8] {
+        // XXH3 with a seed prepares a table for each long input, so the seed joins in a second, short step.
+        let input = [offset.to_le_bytes(), XxHash3_64::oneshot(payload).to_le_bytes()];
+        XxHash3_64::oneshot_with_seed(!self.seed, input.as_flattened()).to_le_bytes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_verifies_only_unchanged_at_its_offset_in_its_file() {
+        let (framing, mut frame) = (Framing { seed: 7 }, Vec::new());
+        framing.append(&mut frame, 100, (Kind::Piece, true), |content| content.extend(b"content"));
+        assert_eq!(framing.verify(100, &frame), Some(Kind::Piece));
+        assert_eq!((framing.verify(101, &frame), Framing { seed: 8 }.verify(100, &frame)), (None, None));
+        for bit in 0..frame.len() * 8 {
+            let mut changed = frame.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(framing.verify(100, &changed), None, "bit {bit}");
+        }
+        assert!((0..frame.len()).all(|length| framing.verify(100, &frame[..length]).is_none()));
+    }
+}

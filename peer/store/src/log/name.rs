@@ -1,0 +1,47 @@
+//! The names of a store's files: `NUMBER.REVISION.STORE.EXTENSION`. What a reader needs before it can verify a file is in the name, so that
+//! no damaged page makes the rest unreadable.
+
+use twox_hash::XxHash3_64;
+
+/// Records.
+pub(crate) const SEGMENT: &str = "log";
+/// The index table of a sealed segment.
+pub(crate) const TABLE: &str = "index";
+/// The state before a segment. The revision tells its copies apart.
+pub(crate) const SNAPSHOT: &str = "snapshot";
+
+/// The name of a file without its extension. Names sort in the order of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FileName {
+    /// Of the segment, from 1.
+    pub(crate) number: u64,
+    /// How often a compaction has rewritten the segment.
+    pub(crate) revision: u32,
+    /// A random number that all files of one store share. No other peer knows it.
+    pub(crate) store: u64,
+}
+
+impl FileName {
+    /// The name of a segment that was not rewritten.
+    pub(crate) fn new(store: u64, number: u64) -> Self {
+        Self { number, revision: 0, store }
+    }
+
+    pub(crate) fn with_extension(self, extension: &str) -> String {
+        format!("{:010}.{}.{:016x}.{extension}", self.number, self.revision, self.store)
+    }
+
+    /// `None` for a file with another extension, or one that is not of a store.
+    pub(crate) fn parse(text: &str, extension: &str) -> Option<Self> {
+        let mut parts = text.split('.');
+        let (number, revision) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let name = Self { number, revision, store: u64::from_str_radix(parts.next()?, 16).ok()? };
+        (name.with_extension(extension) == text).then_some(name)
+    }
+
+    /// The seed of the file's checksums, so that bytes of another file never verify in this one.
+    pub(crate) fn seed(self) -> u64 {
+        let numbers = [self.number.to_le_bytes(), u64::from(self.revision).to_le_bytes()];
+        XxHash3_64::oneshot_with_seed(self.store, numbers.as_flattened())
+    }
+}

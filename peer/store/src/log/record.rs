@@ -1,0 +1,287 @@
+//! The records of the log, and the encoding of transactions and idempotency keys.
+//!
+//! A transaction's record has its header and a small body. A large body and its chunk tree (the Merkle tree that proves each chunk) lie in
+//! pieces right before it. Its certificate, and often the end of its signature, lie in frames that several transactions share.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use sha2::{Digest as _, Sha256};
+use sorcha_peer_core::envelope::{Envelope, Header};
+use sorcha_peer_core::tree::{self, Body};
+use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
+use sorcha_peer_core::types::{Hash, TxId, WallTime};
+
+use super::change::Change;
+use super::frame::Kind;
+use super::segment::{Extent, Pieces, Segment, framed_bytes};
+use crate::error::StoreError;
+use crate::types::StoredTransaction;
+
+const HASH_BYTES: u64 = 32;
+/// What a transaction takes on the disk beside header, signature and body: its frame and its rows in the indices (measured).
+const TRANSACTION_OVERHEAD_BYTES: u64 = 160;
+
+#[derive(Clone)]
+pub(crate) enum Record {
+    Transaction(Transaction),
+    /// A key whose transaction is in another record, or no longer in the store.
+    IdempotencyKey(IdempotencyKey),
+    Change(Change),
+}
+
+/// A transaction at a position. A later record for the same position replaces it.
+#[derive(Clone)]
+pub(crate) struct Transaction {
+    pub(crate) position: u64,
+    pub(crate) envelope: Arc<Envelope>,
+    pub(crate) received: WallTime,
+    pub(crate) body: StoredBody,
+    pub(crate) placement: Placement,
+    /// In the same record, so that a crash never leaves one without the other.
+    pub(crate) key: Option<KeyDigest>,
+}
+
+/// What a transaction's record changes beside adding it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Placement {
+    pub(crate) enters_outbox: bool,
+    pub(crate) is_set_aside: bool,
+    /// Its position until now.
+    pub(crate) moved_from: Option<u64>,
+}
+
+#[derive(Clone)]
+pub(crate) enum StoredBody {
+    /// A body that is pushed with its header is also read with it.
+    Small(Bytes),
+    /// A large body that is not written yet.
+    Unwritten(Arc<Body>),
+    Pieces {
+        body: Pieces,
+        tree: Pieces,
+    },
+    Erased,
+}
+
+impl From<Arc<Body>> for StoredBody {
+    fn from(body: Arc<Body>) -> Self {
+        if body.bytes().len() <= PUSH_BODY_BYTES_MAX {
+            Self::Small(body.bytes().clone())
+        } else {
+            Self::Unwritten(body)
+        }
+    }
+}
+
+/// The beginning of the SHA-256 of an idempotency key. The key itself may be personal data, and outlives its transaction.
+pub(crate) type KeyDigest = [u8; 16];
+
+pub(crate) fn digest_key(key: &str) -> KeyDigest {
+    *Sha256::digest(key).first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+/// An idempotency key, and the transaction that was accepted under it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct IdempotencyKey {
+    pub(crate) digest: KeyDigest,
+    pub(crate) accepted: WallTime,
+    pub(crate) id: TxId,
+    /// 0: not known.
+    pub(crate) position: u64,
+}
+
+impl IdempotencyKey {
+    pub(crate) const BYTES: usize = 64;
+
+    pub(crate) fn to_bytes(self) -> Vec<u8> {
+        let (accepted, position) = (self.accepted.as_unix_ms().to_le_bytes(), self.position.to_le_bytes());
+        [&self.digest[..], &accepted, self.id.as_bytes(), &position].concat()
+    }
+
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
+        let (digest, rest) = bytes.split_first_chunk()?;
+        let (accepted, rest) = rest.split_first_chunk()?;
+        let (id, position) = rest.split_first_chunk()?;
+        Some(Self {
+            digest: *digest,
+            accepted: WallTime::from_unix_ms(u64::from_le_bytes(*accepted)),
+            id: TxId::from_bytes(*id),
+            position: u64::from_le_bytes(position.try_into().ok()?),
+        })
+    }
+}
+
+/// The content of a frame of [`Kind::Transaction`].
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct TransactionRecord {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) position: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) received_unix_ms: u64,
+    /// The header as it was signed.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub(crate) signed: Bytes,
+    /// Without the part that `signature_end` names.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub(crate) signature: Bytes,
+    #[prost(uint32, optional, tag = "5")]
+    pub(crate) signature_end: Option<u32>,
+    #[prost(uint32, tag = "6")]
+    pub(crate) certificate: u32,
+    /// Missing if the body lies in pieces, or is erased.
+    #[prost(bytes = "bytes", optional, tag = "7")]
+    pub(crate) body: Option<Bytes>,
+    /// When the transaction was published again; 0: never.
+    #[prost(uint64, tag = "8")]
+    pub(crate) again_unix_ms: u64,
+    #[prost(bool, tag = "9")]
+    pub(crate) enters_outbox: bool,
+    #[prost(bool, tag = "10")]
+    pub(crate) is_set_aside: bool,
+    #[prost(uint64, optional, tag = "11")]
+    pub(crate) moved_from: Option<u64>,
+    #[prost(bytes = "bytes", tag = "12")]
+    pub(crate) key_digest: Bytes,
+    #[prost(bool, tag = "13")]
+    pub(crate) is_erased: bool,
+}
+
+impl TransactionRecord {
+    /// Decodes the content of a frame, and the header in it.
+    pub(crate) fn parse(content: Bytes) -> Option<(Self, Header)> {
+        let record = Self::decode(content).ok()?;
+        let header = sorcha_peer_wire::decode_header(record.signed.clone()).ok()?;
+        let is_complete = record.body.as_ref().is_none_or(|body| body.len() as u64 == header.body_bytes);
+        is_complete.then_some((record, header))
+    }
+
+    pub(crate) fn again(&self) -> Option<WallTime> {
+        (self.again_unix_ms > 0).then(|| WallTime::from_unix_ms(self.again_unix_ms))
+    }
+
+    pub(crate) fn placement(&self) -> Placement {
+        let Self { enters_outbox, is_set_aside, moved_from, .. } = *self;
+        Placement { enters_outbox, is_set_aside, moved_from }
+    }
+
+    /// Bytes of the frames of pieces that precede this record.
+    pub(crate) fn pieces_bytes(&self, header: &Header) -> u64 {
+        let has_pieces = self.body.is_none() && !self.is_erased;
+        if has_pieces {
+            framed_bytes(header.body_bytes) + framed_bytes(tree_bytes(header.body_bytes))
+        } else {
+            0
+        }
+    }
+}
+
+/// What a transaction counts for `retention.bytes`. It does not depend on where and with which others the transaction is written.
+pub(crate) fn counted_bytes(signed_bytes: usize, signature_bytes: usize, body_bytes: u64) -> u32 {
+    let envelope_bytes = (signed_bytes + signature_bytes) as u64;
+    (TRANSACTION_OVERHEAD_BYTES + envelope_bytes + body_bytes + tree_bytes(body_bytes)) as u32
+}
+
+/// The number of nodes in each level of a body's chunk tree, leaves first. The root is left out: the header has it.
+fn tree_levels(body_bytes: u64) -> impl Iterator<Item = u64> {
+    let levels = std::iter::successors(Some(tree::chunk_count(body_bytes)), |nodes| Some(nodes.div_ceil(2)));
+    levels.take_while(|nodes| *nodes > 1)
+}
+
+fn tree_bytes(body_bytes: u64) -> u64 {
+    tree_levels(body_bytes).sum::<u64>() * HASH_BYTES
+}
+
+/// The stored form of a body's chunk tree: its levels, one after another.
+pub(crate) fn encode_tree(body: &Body) -> Vec<u8> {
+    let mut levels = tree::levels(body.leaves().to_vec());
+    levels.pop();
+    levels.iter().flatten().flat_map(|node| *node.as_bytes()).collect()
+}
+
+impl From<Transaction> for StoredTransaction {
+    fn from(Transaction { position, envelope, received, body, .. }: Transaction) -> Self {
+        Self {
+            position,
+            envelope,
+            received,
+            body: if let StoredBody::Small(body) = body { Some(body) } else { None },
+        }
+    }
+}
+
+impl Transaction {
+    /// Verifies and decodes the frame that was read at `extent`.
+    pub(crate) fn decode(segment: &Arc<Segment>, extent: Extent, frame: &Bytes) -> Result<Self, StoreError> {
+        let offset = u64::from(extent.offset);
+        let damaged = || segment.damaged_at(offset);
+        let content = segment.content(offset, frame, Kind::Transaction)?;
+        let (record, header) = TransactionRecord::parse(content).ok_or_else(damaged)?;
+        let body = match &record.body {
+            Some(body) => StoredBody::Small(body.clone()),
+            None if record.is_erased => StoredBody::Erased,
+            None => {
+                let pieces =
+                    |offset, content_bytes| Pieces { segment: Arc::clone(segment), offset, content_bytes };
+                let first = offset.checked_sub(record.pieces_bytes(&header)).ok_or_else(damaged)?;
+                StoredBody::Pieces {
+                    body: pieces(first, header.body_bytes),
+                    tree: pieces(first + framed_bytes(header.body_bytes), tree_bytes(header.body_bytes)),
+                }
+            }
+        };
+        let signature = match record.signature_end {
+            Some(end) => {
+                [record.signature.clone(), segment.read_shared(end, Kind::SignatureEnd)?].concat().into()
+            }
+            None => record.signature.clone(),
+        };
+        let (again, certificate) =
+            (record.again(), segment.read_shared(record.certificate, Kind::Certificate)?);
+        Ok(Self {
+            position: record.position,
+            received: WallTime::from_unix_ms(record.received_unix_ms),
+            envelope: Arc::new(Envelope::published_again(
+                header,
+                record.signed,
+                again,
+                signature,
+                certificate,
+            )),
+            body,
+            // Both have had their effect, which a copy of the record must not repeat.
+            placement: Placement::default(),
+            key: None,
+        })
+    }
+
+    /// At most `length` bytes of the body from `start`; empty beyond its end. `None`: the body is erased.
+    pub(crate) fn read_body(&self, start: u64, length: u64) -> Result<Option<Bytes>, StoreError> {
+        let body_bytes = self.envelope.header().body_bytes;
+        let (start, end) = (start.min(body_bytes), start.saturating_add(length).min(body_bytes));
+        Ok(match &self.body {
+            StoredBody::Small(body) => Some(body.slice(start as usize..end as usize)),
+            StoredBody::Unwritten(body) => Some(body.bytes().slice(start as usize..end as usize)),
+            StoredBody::Pieces { body, .. } => Some(body.read(start..end)?),
+            StoredBody::Erased => None,
+        })
+    }
+
+    /// The proof of a chunk of a body that was read from the log.
+    pub(crate) fn read_proof(&self, chunk: u64) -> Result<Vec<Hash>, StoreError> {
+        let StoredBody::Pieces { body, tree: nodes } = &self.body else { return Ok(Vec::new()) };
+        let read_node = |(level, node): (u32, u64)| {
+            let start =
+                (tree_levels(body.content_bytes).take(level as usize).sum::<u64>() + node) * HASH_BYTES;
+            Ok(Hash::from_slice(&nodes.read(start..start + HASH_BYTES)?).expect("32 bytes were read"))
+        };
+        tree::proof_nodes(chunk, tree::chunk_count(body.content_bytes)).into_iter().map(read_node).collect()
+    }
+
+    /// The idempotency key in this record.
+    pub(crate) fn idempotency_key(&self) -> Option<IdempotencyKey> {
+        let (accepted, id, position) = (self.received, self.envelope.id(), self.position);
+        self.key.map(|digest| IdempotencyKey { digest, accepted, id, position })
+    }
+}

@@ -1,0 +1,99 @@
+//! The stored form of a private register: its declarations (the signed history of its members, writers and owners), and for each origin
+//! (publishing peer) the last transaction number that is valid in it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use sorcha_peer_core::register::{Basis, RegisterId, RegisterUpdate, TransactionNumber, last_valid_by};
+use sorcha_peer_core::types::PeerId;
+use sorcha_proto::{declaration, v1};
+
+/// LZ4 shrinks nothing by more than this factor, so a greater length is damage.
+const LZ4_RATIO_MAX: usize = 255;
+
+/// A [`RegisterUpdate`]; without declarations if the register is forgotten. Formats 4 to 6 have the same encoding.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct RegisterRecord {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub(crate) id: Bytes,
+    /// An encoded `RegisterDeclarations` as an LZ4 block after its length, because all registers stay in memory.
+    #[prost(bytes = "bytes", tag = "2")]
+    declarations: Bytes,
+    /// Left out if `follows_first`.
+    #[prost(message, repeated, tag = "3")]
+    last_valid: Vec<LastValidRecord>,
+    /// The register's full name; empty once it is forgotten.
+    #[prost(string, tag = "4")]
+    pub(crate) name: String,
+    /// Only in formats 4 to 6: higher in each later version of the register's row.
+    #[prost(uint64, tag = "5")]
+    pub(crate) revision: u64,
+    /// The last valid numbers are those of the first declaration, as they are for most registers.
+    #[prost(bool, tag = "6")]
+    follows_first: bool,
+    /// A [`Basis`] for each declaration. Version 0.1.0 ignores it, and writes none.
+    #[prost(bytes = "vec", tag = "7")]
+    bases: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LastValidRecord {
+    #[prost(bytes = "bytes", tag = "1")]
+    origin: Bytes,
+    #[prost(uint64, tag = "2")]
+    incarnation: u64,
+    #[prost(uint64, tag = "3")]
+    sequence: u64,
+}
+
+impl RegisterRecord {
+    pub(crate) fn new(update: &RegisterUpdate) -> Self {
+        let first = update.declarations.first();
+        let follows_first = first.is_some_and(|first| last_valid_by(&first.declaration) == update.last_valid);
+        let declarations = update.declarations.iter().map(|signed| declaration::to_proto(signed)).collect();
+        let plain = v1::RegisterDeclarations { declarations, ..Default::default() }.encode_to_vec();
+        let last_valid =
+            update.last_valid.iter().filter(|_| !follows_first).map(|(origin, last)| LastValidRecord {
+                origin: Bytes::copy_from_slice(origin.as_bytes()),
+                incarnation: last.incarnation,
+                sequence: last.sequence,
+            });
+        Self {
+            id: Bytes::copy_from_slice(&update.id.0),
+            declarations: lz4_flex::block::compress_prepend_size(&plain).into(),
+            follows_first,
+            last_valid: last_valid.collect(),
+            name: first.map(|first| first.declaration.name.clone()).unwrap_or_default(),
+            revision: 0,
+            bases: update.bases.iter().map(|basis| *basis as u8).collect(),
+        }
+    }
+
+    /// `None` where a part cannot be read.
+    pub(crate) fn to_update(&self) -> Option<RegisterUpdate> {
+        let (length, packed) = lz4_flex::block::uncompressed_size(&self.declarations).ok()?;
+        let plain = lz4_flex::block::decompress(packed, length.min(packed.len() * LZ4_RATIO_MAX)).ok()?;
+        let encoded = v1::RegisterDeclarations::decode(&plain[..]).ok()?.declarations;
+        let declarations = encoded.iter().map(|signed| declaration::from_proto(signed).ok().map(Arc::new));
+        let declarations: Vec<_> = declarations.collect::<Option<_>>()?;
+        let last_valid = self.last_valid.iter().map(|last| {
+            let number = TransactionNumber { incarnation: last.incarnation, sequence: last.sequence };
+            PeerId::from_slice(&last.origin).map(|origin| (origin, number))
+        });
+        Some(RegisterUpdate {
+            id: RegisterId(self.id[..].try_into().ok()?),
+            last_valid: if self.follows_first {
+                last_valid_by(&declarations.first()?.declaration)
+            } else {
+                last_valid.collect::<Option<_>>()?
+            },
+            declarations,
+            bases: self
+                .bases
+                .iter()
+                .map(|basis| Basis::ALL.get(usize::from(*basis)).copied())
+                .collect::<Option<_>>()?,
+        })
+    }
+}

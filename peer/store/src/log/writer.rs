@@ -1,0 +1,261 @@
+//! Appends records to a segment: one write for a group, or one for each megabyte of it.
+//!
+//! Certificates and the common ends of batch signatures are written once for all transactions of a segment that use them. Many
+//! transactions then depend on one frame, so it is repeated until two copies lie on different pages of the disk.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use sorcha_peer_core::types::WallTime;
+
+use super::change::ChangeRecord;
+use super::frame::{Framing, Kind};
+use super::name::FileName;
+use super::record::{Record, StoredBody, Transaction, TransactionRecord, encode_tree};
+use super::segment::{Extent, PIECE_BYTES, Pieces};
+use crate::error::StoreError;
+use crate::folder::FileWriter;
+
+/// The buffer is written when it has this size, so that a large body is not copied as a whole.
+const BUFFER_BYTES_MAX: usize = 1024 * 1024;
+/// A signature of a batch begins with 5 bytes and its proof, leaf side first. After four hashes it is the same for 16 neighbours.
+const OWN_SIGNATURE_BYTES: usize = 5 + 4 * 32;
+/// A signature's end is shared if so many transactions of a group have it. For fewer its copies would take more than they save.
+const SHARING_TRANSACTIONS_MIN: usize = 4;
+/// No page of 4 KiB touches two frames that are this far apart.
+const COPY_DISTANCE_BYTES: u64 = 4096;
+
+/// A shared frame that needs another copy.
+struct PendingCopy {
+    kind: Kind,
+    name: u32,
+    content: Vec<u8>,
+    /// A copy from this offset on is the last one needed.
+    far_from: u64,
+    /// It has a second copy, which is too near to the first.
+    has_near_copy: bool,
+}
+
+pub(crate) struct SegmentWriter {
+    file: FileWriter,
+    framing: Framing,
+    /// The length of the file after the last sync.
+    synced_bytes: u64,
+    /// The offset of `buffer` in the file.
+    written_bytes: u64,
+    buffer: Vec<u8>,
+    /// The file may have bytes of a failed group behind `synced_bytes`.
+    has_failed: bool,
+    /// The offsets of the first copies.
+    certificates: HashMap<Vec<u8>, u32>,
+    signature_ends: HashMap<Vec<u8>, u32>,
+    pending_copies: Vec<PendingCopy>,
+}
+
+impl SegmentWriter {
+    /// Continues a file of this length.
+    pub(crate) fn new(file: FileWriter, name: FileName, length: u64) -> Self {
+        Self {
+            file,
+            framing: Framing { seed: name.seed() },
+            synced_bytes: length,
+            written_bytes: length,
+            buffer: Vec::new(),
+            has_failed: false,
+            certificates: HashMap::new(),
+            signature_ends: HashMap::new(),
+            pending_copies: Vec::new(),
+        }
+    }
+
+    /// The offset of the next frame.
+    pub(crate) fn len(&self) -> u64 {
+        self.written_bytes + self.buffer.len() as u64
+    }
+
+    /// Writes and syncs a group of records. After an error the segment is as it was before, so that the next group can follow.
+    pub(crate) fn commit(&mut self, records: &[Record]) -> Result<Vec<Extent>, StoreError> {
+        let extents = self.append(records).and_then(|extents| self.sync().map(|()| extents));
+        extents.inspect_err(|_| self.discard_unsynced())
+    }
+
+    /// Writes and syncs the copies that shared frames still lack. The segment is complete afterwards.
+    pub(crate) fn seal(&mut self) -> Result<(), StoreError> {
+        for copy in &mut self.pending_copies {
+            copy.has_near_copy = false;
+        }
+        self.commit(&[]).map(drop)
+    }
+
+    /// Writes records without a sync. Returns where each lies.
+    pub(crate) fn append(&mut self, records: &[Record]) -> Result<Vec<Extent>, StoreError> {
+        if self.has_failed {
+            self.file.truncate(self.synced_bytes)?;
+            self.has_failed = false;
+        }
+        let mut end_users: HashMap<&[u8], usize> = HashMap::new();
+        for record in records {
+            if let Record::Transaction(transaction) = record
+                && let Some(end) = signature_end(transaction)
+            {
+                *end_users.entry(end).or_default() += 1;
+            }
+        }
+        let mut extents = Vec::with_capacity(records.len());
+        for record in records {
+            extents.push(match record {
+                Record::Transaction(transaction) => self.append_transaction(transaction, &end_users)?,
+                Record::IdempotencyKey(key) => {
+                    self.append_frame(Kind::IdempotencyKey, |content| content.extend(key.to_bytes()))
+                }
+                Record::Change(change) => {
+                    let record = ChangeRecord { change: Some(change.clone()) };
+                    self.append_frame(Kind::Change, |content| {
+                        record.encode(content).expect("a vector has room");
+                    })
+                }
+            });
+            self.write_if_full()?;
+        }
+        self.append_due_copies();
+        self.write_buffer()?;
+        Ok(extents)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        if self.synced_bytes < self.written_bytes {
+            self.file.sync()?;
+            self.synced_bytes = self.written_bytes;
+        }
+        Ok(())
+    }
+
+    /// After a failed sync the system may have dropped the written pages without an error for the next sync. So nothing is built on them.
+    fn discard_unsynced(&mut self) {
+        self.buffer.clear();
+        self.written_bytes = self.synced_bytes;
+        self.has_failed = self.file.truncate(self.synced_bytes).is_err();
+        let is_synced = |name: u32| u64::from(name) < self.synced_bytes;
+        self.certificates.retain(|_, name| is_synced(*name));
+        self.signature_ends.retain(|_, name| is_synced(*name));
+        self.pending_copies.retain(|copy| is_synced(copy.name));
+    }
+
+    fn append_transaction(
+        &mut self,
+        transaction: &Transaction,
+        end_users: &HashMap<&[u8], usize>,
+    ) -> Result<Extent, StoreError> {
+        let Transaction { position, envelope, received, body, placement, key } = transaction;
+        let certificate = self.share(Kind::Certificate, envelope.certificate());
+        let signature_end = signature_end(transaction)
+            .filter(|end| {
+                end_users[end] >= SHARING_TRANSACTIONS_MIN || self.signature_ends.contains_key(*end)
+            })
+            .map(|end| self.share(Kind::SignatureEnd, end));
+        let own_signature_bytes = signature_end.map_or(envelope.signature().len(), |_| OWN_SIGNATURE_BYTES);
+        match body {
+            StoredBody::Unwritten(body) => {
+                self.append_pieces(body.bytes())?;
+                self.append_pieces(&encode_tree(body))?;
+            }
+            StoredBody::Pieces { body, tree } => {
+                self.copy_pieces(body)?;
+                self.copy_pieces(tree)?;
+            }
+            StoredBody::Small(_) | StoredBody::Erased => {}
+        }
+        let record = TransactionRecord {
+            position: *position,
+            received_unix_ms: received.as_unix_ms(),
+            signed: envelope.signed().clone(),
+            signature: envelope.signature().slice(..own_signature_bytes),
+            signature_end,
+            certificate,
+            body: if let StoredBody::Small(body) = body { Some(body.clone()) } else { None },
+            again_unix_ms: envelope.again().map_or(0, WallTime::as_unix_ms),
+            enters_outbox: placement.enters_outbox,
+            is_set_aside: placement.is_set_aside,
+            moved_from: placement.moved_from,
+            key_digest: key.map(|digest| Bytes::copy_from_slice(&digest)).unwrap_or_default(),
+            is_erased: matches!(body, StoredBody::Erased),
+        };
+        Ok(self.append_frame(Kind::Transaction, |content| record.encode(content).expect("a vector has room")))
+    }
+
+    fn append_pieces(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+        for piece in bytes.chunks(PIECE_BYTES) {
+            self.append_frame(Kind::Piece, |content| content.extend_from_slice(piece));
+            self.write_if_full()?;
+        }
+        Ok(())
+    }
+
+    fn copy_pieces(&mut self, pieces: &Pieces) -> Result<(), StoreError> {
+        for start in (0..pieces.content_bytes).step_by(BUFFER_BYTES_MAX) {
+            self.append_pieces(
+                &pieces.read(start..pieces.content_bytes.min(start + BUFFER_BYTES_MAX as u64))?,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// The name of a shared frame with this content. Appends one where the segment has none.
+    fn share(&mut self, kind: Kind, content: &[u8]) -> u32 {
+        let name = self.len() as u32;
+        let names = if kind == Kind::Certificate { &mut self.certificates } else { &mut self.signature_ends };
+        if let Some(name) = names.get(content) {
+            return *name;
+        }
+        names.insert(content.to_vec(), name);
+        self.append_shared(kind, name, content);
+        let (content, far_from) = (content.to_vec(), self.len() + COPY_DISTANCE_BYTES);
+        self.pending_copies.push(PendingCopy { kind, name, content, far_from, has_near_copy: false });
+        name
+    }
+
+    fn append_shared(&mut self, kind: Kind, name: u32, shared: &[u8]) {
+        self.append_frame(kind, |content| {
+            content.extend(name.to_le_bytes());
+            content.extend_from_slice(shared);
+        });
+    }
+
+    /// A shared frame gets a copy at the end of its group. If that is too near, it gets another with the first group that is far enough.
+    fn append_due_copies(&mut self) {
+        for copy in std::mem::take(&mut self.pending_copies) {
+            let is_far = self.len() >= copy.far_from;
+            if is_far || !copy.has_near_copy {
+                self.append_shared(copy.kind, copy.name, &copy.content);
+            }
+            if !is_far {
+                self.pending_copies.push(PendingCopy { has_near_copy: true, ..copy });
+            }
+        }
+    }
+
+    fn append_frame(&mut self, kind: Kind, write: impl FnOnce(&mut Vec<u8>)) -> Extent {
+        let offset = self.len();
+        self.framing.append(&mut self.buffer, offset, (kind, offset == self.synced_bytes), write);
+        Extent { offset: offset as u32, bytes: (self.len() - offset) as u32 }
+    }
+
+    fn write_if_full(&mut self) -> Result<(), StoreError> {
+        if self.buffer.len() >= BUFFER_BYTES_MAX { self.write_buffer() } else { Ok(()) }
+    }
+
+    fn write_buffer(&mut self) -> Result<(), StoreError> {
+        if !self.buffer.is_empty() {
+            self.file.write(self.written_bytes, &self.buffer)?;
+            self.written_bytes = self.len();
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+}
+
+/// The part of a signature that other transactions of its batch may have too.
+fn signature_end(transaction: &Transaction) -> Option<&[u8]> {
+    transaction.envelope.signature().get(OWN_SIGNATURE_BYTES..).filter(|end| !end.is_empty())
+}

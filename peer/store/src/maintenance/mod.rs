@@ -1,0 +1,170 @@
+//! The maintenance thread. It does what takes too long for the writer: it writes snapshots, tables and the runs of the lookup, frees space
+//! (`compaction`), and repairs files in which a read has met damage (`repair`).
+//!
+//! All of it can be interrupted at any moment. New files are complete before they get their names, and old ones are deleted afterwards.
+
+mod compaction;
+mod install;
+mod repair;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use self::compaction::Compactor;
+use self::install::install;
+use self::repair::Repairer;
+use crate::error::{StoreError, Suspect};
+use crate::index::entry::Entries;
+use crate::index::part::Part;
+use crate::index::table::{SegmentFacts, Table};
+use crate::log::name::SEGMENT;
+use crate::shared::Shared;
+use crate::state::snapshot::Snapshot;
+
+/// Time between two passes while nothing is due sooner. Idempotency keys expire without a record (guess).
+const IDLE_INTERVAL: Duration = Duration::from_secs(600);
+/// Pause after a failed pass (guess: a full disk is noticed soon after it has room again).
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Passes in a row that may end in damage before the thread pauses (guess: a disk that fails every read gets a rest).
+const REPAIRS_IN_A_ROW_MAX: usize = 16;
+
+pub(crate) struct Maintenance {
+    shared: Arc<Shared>,
+    /// The segments before this one are covered by a snapshot, and may be rewritten.
+    snapshot_segment: u64,
+    /// Requests that are not done yet.
+    snapshot: Option<Snapshot>,
+    suspects: BTreeSet<Suspect>,
+    compactor: Compactor,
+    repairer: Repairer,
+    /// The open segment when the lookup was last looked at.
+    lookup_checked_at: u64,
+}
+
+impl Maintenance {
+    pub(crate) fn new(shared: Arc<Shared>, snapshot_segment: u64) -> Self {
+        let (suspects, compactor) = (BTreeSet::new(), Compactor::default());
+        let lookup_checked_at = shared.contents.lock().open_segment.name.number;
+        Self {
+            shared,
+            snapshot_segment,
+            snapshot: None,
+            suspects,
+            compactor,
+            lookup_checked_at,
+            repairer: Repairer::default(),
+        }
+    }
+
+    /// Runs until the store is closed.
+    pub(crate) fn run(mut self) {
+        let (mut next_pass, mut has_failed, mut damage_in_a_row) = (Instant::now() + IDLE_INTERVAL, false, 0);
+        loop {
+            let requests = self.shared.tasks.take(next_pass);
+            self.snapshot = requests.snapshot.or(self.snapshot.take());
+            if self.shared.tasks.is_closed() {
+                // The next start then has less to read.
+                return drop(self.write_snapshot());
+            }
+            self.suspects.extend(requests.suspects);
+            self.compactor.compacts_all |= requests.compacts_all;
+            let result = self.pass();
+            self.shared.counters.disk_bytes.store(self.shared.folder.disk_bytes(), Ordering::Relaxed);
+            let fault = match result {
+                Ok(due) => {
+                    (has_failed, damage_in_a_row, next_pass) =
+                        (false, 0, due.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL));
+                    if next_pass > Instant::now() {
+                        self.shared.tasks.answer(requests.number, None);
+                    }
+                    continue;
+                }
+                Err(StoreError::Damaged { suspect, .. }) if damage_in_a_row < REPAIRS_IN_A_ROW_MAX => {
+                    self.suspects.insert(suspect);
+                    (damage_in_a_row, next_pass) = (damage_in_a_row + 1, Instant::now());
+                    continue;
+                }
+                Err(error) => error.to_fault(),
+            };
+            if !std::mem::replace(&mut has_failed, true) && !self.shared.tasks.is_closed() {
+                tracing::warn!(error = %fault, "the store could not index or compact its log: trying again");
+            }
+            (self.compactor.compacts_all, damage_in_a_row, next_pass) =
+                (false, 0, Instant::now() + RETRY_INTERVAL);
+            self.shared.tasks.answer(requests.number, Some(fault));
+        }
+    }
+
+    /// Does what is due, but one compaction at most. Returns when more is due.
+    fn pass(&mut self) -> Result<Option<Instant>, StoreError> {
+        while let Some(suspect) = self.suspects.pop_first() {
+            self.repairer.repair(&self.shared, suspect)?;
+        }
+        self.repairer.count_private(&self.shared)?;
+        // On a full disk these fail, and only the compaction can make room.
+        let indexed =
+            self.write_snapshot().and_then(|()| self.write_tables()).and_then(|()| self.update_lookup());
+        let due = self.compactor.step(&self.shared, self.snapshot_segment, self.snapshot.is_none());
+        indexed?;
+        due
+    }
+
+    fn write_snapshot(&mut self) -> Result<(), StoreError> {
+        if let Some(snapshot) = &self.snapshot {
+            snapshot.write(&self.shared.folder)?;
+            self.snapshot_segment = snapshot.segment.number;
+        }
+        self.snapshot = None;
+        Ok(())
+    }
+
+    /// Writes the tables of the sealed segments whose index is still in memory.
+    fn write_tables(&self) -> Result<(), StoreError> {
+        let (view, open) = self.shared.view_and_open_segment();
+        let segments = view.parts().chunk_by(|one, next| one.segment.name == next.segment.name);
+        for parts in segments.filter(|parts| parts[0].segment.name != open) {
+            let name = parts[0].segment.name;
+            let table = if parts[0].entries().is_some() {
+                let bytes =
+                    self.shared.folder.list()?.get(&name.with_extension(SEGMENT)).copied().unwrap_or(0);
+                let entries = Entries::join(parts.iter().filter_map(|part| part.entries()));
+                let facts = SegmentFacts { bytes, is_damaged: false, substitutes: BTreeMap::new() };
+                Table::build(&entries, facts).write(&self.shared.folder, name)?
+            } else if parts[0].table().is_written() {
+                continue;
+            } else {
+                parts[0].table().write(&self.shared.folder, name)?
+            };
+            install(&self.shared, &[name], Some((name, table)), |_, _, _| ())?;
+        }
+        Ok(())
+    }
+
+    /// Writes a run of the lookup after a segment was sealed, if enough has been collected, and takes one step of merging.
+    fn update_lookup(&mut self) -> Result<(), StoreError> {
+        let (lookup, (view, open)) = (self.shared.lookup(), self.shared.view_and_open_segment());
+        let has_room =
+            || self.shared.folder.space().is_none_or(|space| space.free_bytes > 2 * lookup.disk_bytes());
+        if open.number > self.lookup_checked_at && lookup.recent_len() >= self.shared.limits.run_entries {
+            let needed = self.shared.needed_in_lookup();
+            lookup.write_run(open.number - 1, &needed)?;
+            self.lookup_checked_at = open.number;
+            if has_room() {
+                lookup.merge(needed, false)?;
+            }
+        }
+        self.lookup_checked_at = open.number;
+        // Without new runs nothing would drop the entries of removed transactions.
+        let keys = |part: &Part| {
+            part.entries().map_or_else(|| part.table().key_count(), |entries| entries.keys.len() as u64)
+        };
+        let entries: u64 =
+            view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + keys(part)).sum();
+        if lookup.tree_len() > 3 * entries + 16 * self.shared.limits.run_entries as u64 && has_room() {
+            lookup.merge(self.shared.needed_in_lookup(), true)?;
+        }
+        Ok(())
+    }
+}

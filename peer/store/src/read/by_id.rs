@@ -1,0 +1,99 @@
+//! Reads transactions by their ids, and idempotency keys.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sorcha_peer_core::envelope::Envelope;
+use sorcha_peer_core::register::StoredAs;
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_core::types::bounds::CHUNK_BYTES;
+
+use crate::error::StoreError;
+use crate::log::record::{StoredBody, Transaction, digest_key};
+use crate::shared::Shared;
+use crate::types::{StoredChunk, StoredTransaction};
+
+/// A transaction that readers get.
+fn read_held(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
+    let Some((view, entry, false)) = shared.find(id, true)? else { return Ok(None) };
+    Ok(view.read(&[entry.row.position])?.pop())
+}
+
+/// As [`read_held`], but fails while a damaged transaction is being fetched again.
+pub(crate) fn read_transaction(shared: &Shared, id: &TxId) -> Result<Option<Transaction>, StoreError> {
+    match read_held(shared, id)? {
+        None => shared.damage.check_id(id).map(|()| None),
+        found => Ok(found),
+    }
+}
+
+pub(crate) fn read_for_peer(
+    shared: &Shared,
+    ids: &[TxId],
+    body_bytes_max: u64,
+) -> Result<Vec<Option<StoredTransaction>>, StoreError> {
+    let lookup = shared.lookup();
+    let hints = ids.iter().map(|id| lookup.position_of(id, true)).collect::<Result<Vec<_>, _>>()?;
+    // Other peers ask for neighbours, which are then read with one call.
+    let (view, sorted) = (shared.view(), hints.iter().flatten().copied().collect::<BTreeSet<u64>>());
+    let is_held = |position: &u64| view.part_at(*position).is_some_and(|part| part.held.contains(*position));
+    let found = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
+    let select = |(id, hint): (&TxId, Option<u64>)| {
+        let at = hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
+        let is_usable =
+            |found: &&Transaction| found.envelope.id() == *id && !matches!(found.body, StoredBody::Erased);
+        let Some(transaction) = at.map(|at| &found[at]).filter(is_usable) else { return Ok(None) };
+        let length = transaction.envelope.header().body_bytes;
+        let body = if length <= body_bytes_max { transaction.read_body(0, length)? } else { None };
+        Ok(Some(StoredTransaction { body, ..transaction.clone().into() }))
+    };
+    ids.iter().zip(hints).map(select).collect()
+}
+
+pub(crate) fn read_chunk(shared: &Shared, id: &TxId, index: u32) -> Result<Option<StoredChunk>, StoreError> {
+    let Some(transaction) =
+        read_held(shared, id)?.filter(|found| index < found.envelope.header().chunk_count())
+    else {
+        return Ok(None);
+    };
+    let (index, chunk_bytes) = (u64::from(index), CHUNK_BYTES as u64);
+    let Some(data) = transaction.read_body(index * chunk_bytes, chunk_bytes)? else { return Ok(None) };
+    Ok(Some((data, transaction.read_proof(index)?, transaction.envelope.header().private)))
+}
+
+pub(crate) fn read_presence(shared: &Shared, id: &TxId) -> Result<StoredAs, StoreError> {
+    let held = shared.find(id, true)?.filter(|(_, _, is_set_aside)| !is_set_aside);
+    Ok(held.map_or(StoredAs::Absent, |(_, entry, _)| StoredAs::of(entry.private_register())))
+}
+
+pub(crate) fn read_returned(
+    shared: &Shared,
+    id: &TxId,
+) -> Result<Option<(Arc<Envelope>, Bytes)>, StoreError> {
+    let Some((view, entry, true)) = shared.find(id, true)? else { return Ok(None) };
+    let is_in_outbox = shared.contents.lock().state.outbox.contains(entry.row.position);
+    let Some(transaction) = view.read(&[entry.row.position])?.pop().filter(|_| is_in_outbox) else {
+        return Ok(None);
+    };
+    Ok(transaction.read_body(0, u64::MAX)?.map(|body| (transaction.envelope, body)))
+}
+
+pub(crate) fn find_ids_with_prefix(shared: &Shared, prefix: &[u8]) -> Result<Vec<TxId>, StoreError> {
+    let (view, mut found) = (shared.view(), BTreeSet::new());
+    shared.lookup().visit_prefix(prefix, |position| {
+        if let Some(part) = view.part_at(position).filter(|part| part.held.contains(position)) {
+            found.extend(Some(part.row(position)?.key.id).filter(|id| id.as_bytes().starts_with(prefix)));
+        }
+        Ok(found.len() < 2)
+    })?;
+    Ok(found.into_iter().collect())
+}
+
+pub(crate) fn find_idempotency_key(shared: &Shared, key: &str) -> Result<Option<TxId>, StoreError> {
+    let found = shared.lookup().find_key(&digest_key(key), true)?;
+    let Some(key) = found.filter(|key| key.accepted >= shared.keys_from()) else { return Ok(None) };
+    // The key of a lost transaction no longer counts, so that a retry submits it again.
+    let was_lost = shared.contents.lock().state.positions.lost.contains(key.position);
+    Ok((!was_lost || shared.find(&key.id, true)?.is_some()).then_some(key.id))
+}

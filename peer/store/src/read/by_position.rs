@@ -1,0 +1,122 @@
+//! Reads the log in the order of arrival. A gap is a range of empty positions; `Positions` says whether a subscriber has missed
+//! transactions there. A read fails while a damaged transaction in a gap is still awaited from other peers.
+
+use sorcha_peer_core::delivery::SkippedNumbers;
+
+use crate::error::StoreError;
+use crate::filter::CursorFilter;
+use crate::index::matching::Matcher;
+use crate::index::view::View;
+use crate::shared::Shared;
+use crate::state::positions::{after, up_to};
+use crate::types::{FilteredLog, LogItem, StoredTransaction};
+
+/// Segments that one filtered read covers, so that the numbers that it returns stay few and its caller hears from it soon.
+const FILTERED_SEGMENTS_MAX: usize = 32;
+
+fn read(view: &View, positions: &[u64]) -> Result<Vec<StoredTransaction>, StoreError> {
+    Ok(view.read(positions)?.into_iter().map(StoredTransaction::from).collect())
+}
+
+/// The last `before` transactions up to a position, and the first `count` of those that follow it.
+pub(crate) fn read_around(
+    shared: &Shared,
+    position: u64,
+    before: usize,
+    count: usize,
+) -> Result<Vec<StoredTransaction>, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, held) = (contents.view.clone(), &contents.state.positions.held);
+    let mut positions: Vec<u64> = up_to(held, position).take(before).collect();
+    positions.reverse();
+    positions.extend(after(held, position).take(count));
+    drop(contents);
+    read(&view, &positions)
+}
+
+pub(crate) fn read_after(
+    shared: &Shared,
+    position: u64,
+    limit: usize,
+) -> Result<Vec<StoredTransaction>, StoreError> {
+    let found = read_around(shared, position, 0, limit)?;
+    let last = found.last().filter(|_| found.len() == limit).map_or(u64::MAX, |last| last.position);
+    shared.damage.check_gap((position.saturating_add(1), last)).map(|()| found)
+}
+
+/// At most `limit` transactions after `position`, and the gaps before, between and after them.
+pub(crate) fn read_items(shared: &Shared, position: u64, limit: usize) -> Result<Vec<LogItem>, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, state) = (contents.view.clone(), &contents.state.positions);
+    let positions: Vec<u64> = after(&state.held, position).take(limit).collect();
+    // The gap before each transaction, and the one at the end of the log.
+    let ends =
+        positions.iter().map(|position| position - 1).chain((positions.len() < limit).then_some(state.head));
+    let starts = [position].into_iter().chain(positions.iter().copied()).map(|last| last.saturating_add(1));
+    let describe = |(from, to)| {
+        if from > to {
+            Ok(Vec::new())
+        } else {
+            shared.damage.check_gap((from, to)).map(|()| state.describe_gap((from, to)))
+        }
+    };
+    let gaps = starts.zip(ends).map(describe).collect::<Result<Vec<_>, _>>()?;
+    drop(contents);
+    let (mut items, mut gaps) = (Vec::with_capacity(positions.len()), gaps.into_iter());
+    for transaction in read(&view, &positions)? {
+        items.extend(gaps.next().into_iter().flatten());
+        items.push(LogItem::Transaction(transaction));
+    }
+    items.extend(gaps.flatten());
+    Ok(items)
+}
+
+/// See `Store::filtered_log_after`.
+pub(crate) fn read_filtered(
+    shared: &Shared,
+    (position, end_max): (u64, u64),
+    limit: usize,
+    (filter, with_numbers): (&CursorFilter, bool),
+) -> Result<Option<FilteredLog>, StoreError> {
+    let (contents, from) = (shared.contents.lock(), position + 1);
+    let (view, state) = (contents.view.clone(), &contents.state);
+    let next_start =
+        state.positions.unassigned((from, u64::MAX)).next().map_or(u64::MAX, |(first, _)| first - 1);
+    let last_part = view
+        .parts()
+        .iter()
+        .filter(|part| part.last >= from && part.entries().is_none())
+        .nth(FILTERED_SEGMENTS_MAX);
+    let mut to = end_max.min(next_start).min(last_part.map_or(u64::MAX, |part| part.last));
+    if to > position && state.may_have_removed(from, filter) {
+        to = state.positions.held_until(position, to);
+    }
+    if to < position + limit as u64 {
+        return Ok(None);
+    }
+    let matcher = Matcher::wide(filter, |name| state.registers.id_of(name));
+    drop(contents);
+    let positions = matcher.find(&view, (from, to), limit, false)?;
+    if positions.len() == limit {
+        to = positions[limit - 1];
+    }
+    let skipped =
+        if with_numbers { matcher.skipped_numbers(&view, (from, to))? } else { SkippedNumbers::default() };
+    Ok(Some(FilteredLog { to, transactions: read(&view, &positions)?, skipped }))
+}
+
+/// The last `limit` transactions up to a position that may match a filter, by position.
+pub(crate) fn read_last_matching(
+    shared: &Shared,
+    position: u64,
+    limit: usize,
+    filter: &CursorFilter,
+) -> Result<Vec<StoredTransaction>, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, matcher) =
+        (contents.view.clone(), Matcher::wide(filter, |name| contents.state.registers.id_of(name)));
+    drop(contents);
+    let mut positions = matcher.find(&view, (0, position), limit, true)?;
+    positions.reverse();
+    read(&view, &positions)
+}

@@ -1,0 +1,104 @@
+//! The reads that count or sum up transactions, from the index alone.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use sorcha_peer_core::event::{RangeQuery, RangeView};
+use sorcha_peer_core::register::{RegisterId, Selection, TransactionNumber};
+use sorcha_peer_core::types::PeerId;
+
+use crate::error::StoreError;
+use crate::index::entry::RegisterKey;
+use crate::index::matching::Matcher;
+use crate::index::ranges::{Selected, inspect};
+use crate::shared::Shared;
+use crate::types::CursorLag;
+
+pub(crate) fn inspect_ranges(
+    shared: &Shared,
+    queries: &[RangeQuery],
+    selection: Option<&Selection>,
+) -> Result<Vec<RangeView>, StoreError> {
+    let contents = shared.contents.lock();
+    let selected = selection.map(|Selection { is_open, registers }| {
+        let select = |&(id, floor): &(RegisterId, _)| Selected {
+            register: RegisterKey { is_private: !is_open, id },
+            floor,
+            total: (!is_open).then(|| contents.private.get(id)),
+        };
+        let mut selected: Vec<Selected> = registers.iter().map(select).collect();
+        selected.sort_by_key(|selected| selected.register);
+        selected.dedup_by_key(|selected| selected.register);
+        selected
+    });
+    let view = contents.view.clone();
+    drop(contents);
+    queries.iter().map(|query| inspect(&view, query, selected.as_deref())).collect()
+}
+
+/// The highest valid number of each origin in a private register, by origin.
+pub(crate) fn read_last_numbers(
+    shared: &Shared,
+    register: RegisterId,
+) -> Result<Vec<(PeerId, TransactionNumber)>, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, mut highest) = (contents.view.clone(), contents.state.removed.numbers_of(register));
+    let (update, is_empty) =
+        (contents.state.registers.last_update(register), contents.private.get(register).is_empty());
+    drop(contents);
+    for (origin, number) in if is_empty { BTreeMap::new() } else { view.highest_numbers(register)? } {
+        let known = highest.entry(origin).or_default();
+        *known = number.max(*known);
+    }
+    let Some(update) = update else { return Ok(highest.into_iter().collect()) };
+    // Retention may have removed a transaction before it became invalid.
+    let valid = highest.into_iter().filter_map(|(origin, number)| {
+        let (_, last) = update.last_valid.iter().find(|(peer, _)| *peer == origin)?;
+        Some((origin, number.min(*last)))
+    });
+    Ok(valid.collect())
+}
+
+/// The lag of a cursor, if it exists.
+pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<CursorLag>, StoreError> {
+    let contents = shared.contents.lock();
+    let (state, positions) = (&contents.state, &contents.state.positions);
+    let Some(cursor) = state.cursors.get(name).cloned() else { return Ok(None) };
+    let has_lost = positions.count_unacknowledged(&cursor.state, positions.before_oldest()) > 0;
+    let (behind, has_gap) =
+        if let Some(filter) = cursor.filter.as_ref().filter(|filter| !filter.matches_all()) {
+            let has_gap = has_lost && state.may_have_removed(cursor.state.position + 1, filter);
+            let (view, matcher) =
+                (contents.view.clone(), Matcher::exact(filter, |name| state.registers.id_of(name)));
+            drop(contents);
+            (matcher.count_unacknowledged(&view, &cursor.state)?, has_gap)
+        } else {
+            let unread = cursor.state.lacks((cursor.state.position.saturating_add(1), positions.head));
+            (unread.into_iter().map(|(from, to)| positions.held.range_cardinality(from..=to)).sum(), has_lost)
+        };
+    Ok(Some(CursorLag { name: name.to_owned(), state: cursor.state, behind, has_gap }))
+}
+
+/// See `Store::visit_own_open_registers`.
+pub(crate) fn visit_open_registers_of(
+    shared: &Shared,
+    origin: PeerId,
+    visit: &mut impl FnMut(&str) -> ControlFlow<()>,
+) -> Result<(), StoreError> {
+    let contents = shared.contents.lock();
+    let (view, removed) = (contents.view.clone(), contents.state.removed.open_registers_of(origin));
+    drop(contents);
+    if removed.iter().try_for_each(|name| visit(name)).is_break() {
+        return Ok(());
+    }
+    for table in view.parts().iter().rev().map(|part| part.table()) {
+        for label in
+            table.label_rows(0..table.private_labels()?.start)?.iter().filter(|label| label.origin == origin)
+        {
+            if visit(&table.name_of(label)?).is_break() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}

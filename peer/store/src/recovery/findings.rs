@@ -1,0 +1,206 @@
+//! The damage that a start, a check or a repair has found, and what it has cost.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::types::TxId;
+
+use crate::damage::MISSING_MAX;
+use crate::folder::Folder;
+use crate::index::entry::Row;
+use crate::index::table::Table;
+use crate::log::name::{FileName, SEGMENT};
+use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost};
+use crate::state::positions::to_runs;
+
+/// In the state directory: segments that have lost transactions, as they were.
+const DAMAGED_DIRECTORY: &str = "damaged";
+/// Segments that are kept there: the first, from before anything was lost, and the last ones, which show what still fails.
+const DAMAGED_SEGMENTS_MAX: usize = 3;
+/// Faults, runs of positions and single transactions that are logged.
+const LOGGED_MAX: usize = 20;
+
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// The first [`LISTED_MAX`].
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) faults_unlisted: u64,
+    /// What is unusual, but may be the trace of a crash.
+    pub(crate) notes: Vec<String>,
+    pub(crate) lost: RoaringTreemap,
+    /// Those of `lost` that no other peer is known to hold.
+    lost_from_outbox: RoaringTreemap,
+    /// The ids of damaged transactions by position, as far as they are known. Retention may have removed some of them before.
+    ids: BTreeMap<u64, TxId>,
+    pub(crate) more_may_be_lost: bool,
+    damaged_segments: BTreeSet<FileName>,
+    /// A damaged file that is kept under another name, and the journal of a damaged store that was imported.
+    pub(crate) kept: [Option<PathBuf>; 2],
+    /// The state differs from what the log says, or lacks a copy of its snapshot.
+    pub(crate) needs_snapshot: bool,
+}
+
+impl Findings {
+    pub(crate) fn add_fault(&mut self, kind: FaultKind, message: String) {
+        self.needs_snapshot = true;
+        if self.faults.len() < LISTED_MAX {
+            self.faults.push(Fault { kind, message });
+        } else {
+            self.faults_unlisted += 1;
+        }
+    }
+
+    /// Adds a fault that may have cost any number of transactions.
+    pub(crate) fn add_unknown_loss(&mut self, kind: FaultKind, message: String) {
+        self.more_may_be_lost = true;
+        self.add_fault(kind, message);
+    }
+
+    /// Adds what the scan of a segment has found.
+    pub(crate) fn add_damage(&mut self, segment: FileName, damage: &[Range<u64>], incomplete: &[Row]) {
+        for Range { start, end } in damage {
+            let file = segment.with_extension(SEGMENT);
+            self.add_fault(
+                FaultKind::Envelope,
+                format!("the {} bytes from byte {start} of {file} are not as they were written", end - start),
+            );
+            self.damaged_segments.insert(segment);
+        }
+        for row in incomplete {
+            self.add_id(segment, row);
+        }
+    }
+
+    /// Reads the ids of damaged transactions from the old table of their segment, as far as that is intact.
+    pub(crate) fn add_ids(&mut self, segment: FileName, table: &Table, positions: &RoaringTreemap) {
+        for position in positions.iter().take(MISSING_MAX) {
+            if let Ok((row, _)) = table.row(table.slots(position, position).start) {
+                self.add_id(segment, &row);
+            }
+        }
+    }
+
+    pub(crate) fn add_id(&mut self, segment: FileName, row: &Row) {
+        self.damaged_segments.insert(segment);
+        if self.ids.len() < 4 * MISSING_MAX {
+            self.ids.insert(row.position, row.key.id);
+        }
+    }
+
+    /// Adds a transaction that an import could not read.
+    pub(crate) fn add_unreadable(&mut self, position: u64, id: Option<TxId>) {
+        self.lost.insert(position);
+        self.ids.extend(id.filter(|_| self.ids.len() < MISSING_MAX).map(|id| (position, id)));
+    }
+
+    pub(crate) fn has_damage(&self) -> bool {
+        !self.faults.is_empty() || !self.lost.is_empty()
+    }
+
+    /// Adds what was found afterwards.
+    pub(crate) fn extend(&mut self, later: Self) {
+        later.faults.into_iter().for_each(|Fault { kind, message }| self.add_fault(kind, message));
+        self.faults_unlisted += later.faults_unlisted;
+        self.notes.extend(later.notes);
+        self.add_lost(&later.lost, &later.lost_from_outbox);
+        self.ids.extend(later.ids);
+        self.more_may_be_lost |= later.more_may_be_lost;
+        self.kept = [self.kept[0].take().or(later.kept[0].clone()), self.kept[1].take()];
+    }
+
+    pub(crate) fn add_lost(&mut self, positions: &RoaringTreemap, outbox: &RoaringTreemap) {
+        self.needs_snapshot |= !positions.is_empty();
+        self.lost |= positions;
+        self.lost_from_outbox |= positions & outbox;
+    }
+
+    /// The lost transactions whose ids are known, with their positions.
+    pub(crate) fn lost_ids(&self) -> impl Iterator<Item = (TxId, u64)> {
+        self.ids
+            .iter()
+            .filter(|(position, _)| self.lost.contains(**position))
+            .map(|(position, id)| (*id, *position))
+    }
+
+    /// For the metrics. An unknown number counts as one, so that alerts show it.
+    pub(crate) fn lost_count(&self) -> u64 {
+        self.lost.len().max(self.more_may_be_lost.into())
+    }
+
+    /// The first [`LISTED_MAX`] lost transactions.
+    pub(crate) fn list_lost(&self) -> Vec<LostTransaction> {
+        let describe = |position| {
+            let is_only_copy = self.lost_from_outbox.contains(position);
+            let holders = if is_only_copy { ", and no other peer is known to hold it" } else { "" };
+            let id = self.ids.get(&position).map(TxId::to_string);
+            LostTransaction { position, id, message: format!("its record is damaged or missing{holders}") }
+        };
+        self.lost.iter().take(LISTED_MAX).map(describe).collect()
+    }
+
+    /// Gives the segments that have lost transactions a second name, which outlasts their compaction.
+    pub(crate) fn keep_damaged_segments(&mut self, folder: &Folder) {
+        let directory = folder.path().with_file_name(DAMAGED_DIRECTORY);
+        let keep = |name: &FileName| {
+            let file = name.with_extension(SEGMENT);
+            let (from, to) = (folder.path().join(&file), directory.join(&file));
+            sorcha_pki::files::make_directory(&directory).ok().filter(|()| from.exists())?;
+            (to.exists() || std::fs::hard_link(from, &to).is_ok()).then_some(to)
+        };
+        let has_loss = self.lost_count() > 0;
+        let kept: Vec<PathBuf> = self.damaged_segments.iter().filter(|_| has_loss).filter_map(keep).collect();
+        remove_surplus(&directory, &kept);
+        self.kept[0] = kept.into_iter().next();
+    }
+
+    pub(crate) fn log(&self, folder: &Path) {
+        let folder = folder.display();
+        let messages = self.faults.iter().map(|fault| &fault.message).take(LOGGED_MAX);
+        messages.chain(&self.notes).for_each(|message| tracing::warn!("{folder}: {message}"));
+        for LostTransaction { position, id, message } in
+            self.list_lost().iter().filter(|lost| lost.id.is_some()).take(LOGGED_MAX)
+        {
+            tracing::warn!(
+                "{folder}: lost transaction {} at position {position}: {message}",
+                id.as_deref().unwrap_or_default()
+            );
+        }
+        if self.lost_count() == 0 {
+            return;
+        }
+        let runs = to_runs(self.lost.iter());
+        let describe =
+            |(from, to): &(u64, u64)| if from == to { from.to_string() } else { format!("{from} to {to}") };
+        let mut positions: Vec<String> = runs.iter().take(LOGGED_MAX).map(describe).collect();
+        positions.extend((runs.len() > LOGGED_MAX).then(|| "and others".to_owned()));
+        let positions =
+            if runs.is_empty() { String::new() } else { format!(" (positions {})", positions.join(", ")) };
+        let lost = describe_lost(self.lost.len(), self.more_may_be_lost);
+        let kept = self.kept[0]
+            .as_ref()
+            .map_or(String::new(), |kept| format!("; the damaged file is kept as {}", kept.display()));
+        tracing::error!(
+            "{folder} was damaged and is repaired: it has lost {lost}{positions}, and fetches from other peers what they hold{kept}"
+        );
+    }
+}
+
+/// Removes earlier damaged segments beyond the limit. Those that were just kept stay.
+fn remove_surplus(directory: &Path, just_kept: &[PathBuf]) {
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|extension| extension == SEGMENT);
+    let files = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(is_segment);
+    let mut earlier: Vec<PathBuf> =
+        files.filter(|path| !just_kept.is_empty() && !just_kept.contains(path)).collect();
+    earlier.sort();
+    let surplus = (earlier.len() + just_kept.len()).saturating_sub(DAMAGED_SEGMENTS_MAX);
+    for path in earlier.iter().skip(1).take(surplus) {
+        let _stays = std::fs::remove_file(path);
+    }
+}

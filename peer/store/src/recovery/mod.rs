@@ -1,0 +1,210 @@
+//! Reads a store from its folder: the last snapshot, the tables of the segments before it, and the records of the segments after it.
+//!
+//! The state says which positions have a transaction, and the tables say which have a record. A position of the first kind alone is lost.
+//! That one comparison finds a changed bit, a cut and a missing file alike. Nothing here changes the log: only missing or damaged tables
+//! are written, one at a time, so an interrupted repair continues where it stopped.
+
+pub(crate) mod findings;
+pub(crate) mod listing;
+pub(crate) mod lookup;
+mod replay;
+pub(crate) mod segment_scan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use roaring::RoaringTreemap;
+
+use self::findings::Findings;
+use self::listing::Listing;
+use self::replay::Replay;
+use self::segment_scan::{ScannedSegment, scan_segment};
+use crate::contents::Contents;
+use crate::error::{StoreError, Suspect};
+use crate::folder::Folder;
+use crate::index::entry::Entries;
+use crate::index::part::Part;
+use crate::index::private_totals::PrivateTotals;
+use crate::index::table::Table;
+use crate::index::view::View;
+use crate::log::name::{FileName, SNAPSHOT, TABLE};
+use crate::log::segment::Segment;
+use crate::report::FaultKind;
+use crate::state::{State, snapshot};
+
+/// Which sealed segments are read although they have a table.
+#[derive(Default)]
+pub(crate) struct Rescan {
+    pub(crate) all: bool,
+    pub(crate) numbers: BTreeSet<u64>,
+}
+
+/// A store as it was found.
+pub(crate) struct Loaded {
+    pub(crate) contents: Contents,
+    /// The length of the open segment, without what a crash has left incomplete.
+    pub(crate) open_bytes: u64,
+    /// The segments before this one are covered by a snapshot.
+    pub(crate) snapshot_segment: u64,
+    pub(crate) findings: Findings,
+}
+
+/// Runs a step that reads tables. Where one is damaged, runs it again with that segment among those to be read.
+pub(crate) fn retry_with_rescan<T>(
+    mut rescan: Rescan,
+    mut step: impl FnMut(&Rescan) -> Result<T, StoreError>,
+) -> Result<T, StoreError> {
+    loop {
+        match step(&rescan) {
+            Err(StoreError::Damaged { suspect: Suspect::Segment(number), .. })
+                if rescan.numbers.insert(number) => {}
+            result => return result,
+        }
+    }
+}
+
+pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> Result<Loaded, StoreError> {
+    let mut findings = Findings::default();
+    let snapshot = read_snapshot(folder, listing, &mut findings)?;
+    let snapshot_segment = snapshot.as_ref().map_or(1, |(number, _)| *number);
+    let mut tables = Vec::new();
+    let mut replay = Replay::new(listing, snapshot, &mut findings);
+    let (mut open, mut last_scanned) = (None, None);
+    for (name, length) in &listing.segments {
+        if name.number < snapshot_segment {
+            tables.push((*name, open_table(folder, listing, (*name, *length), rescan, replay.findings)?));
+            continue;
+        }
+        let scanned = replay.segment(folder, *name, *length)?;
+        if let Some((name, earlier)) = last_scanned.replace((*name, scanned)) {
+            tables.push((name, ScannedSegment::into_table(earlier, folder, name)));
+        }
+    }
+    let (mut state, ending) = replay.finish();
+    // A damaged segment is not continued.
+    match last_scanned {
+        Some((name, scanned)) if ending.continues_last_segment => open = Some((name, scanned)),
+        Some((name, scanned)) => tables.push((name, scanned.into_table(folder, name))),
+        None => {}
+    }
+    let (name, entries, open_bytes) = match open {
+        Some((name, scanned)) => (name, scanned.entries, scanned.intact_bytes),
+        None => (FileName::new(listing.store, ending.next_segment), Entries::default(), 0),
+    };
+
+    // The last record of a position counts, so the last segment chooses first.
+    let (mut held, mut set_aside) = (state.positions.held.clone(), state.positions.set_aside.clone());
+    let open_segment = Segment::new(folder, name, BTreeMap::new());
+    let mut parts = vec![Part::open(Arc::clone(&open_segment), entries, &mut held, &mut set_aside)];
+    for (name, table) in tables.into_iter().rev() {
+        let segment = Segment::new(folder, name, table.header.substitutes.clone());
+        parts.push(Part::sealed(segment, &Arc::new(table), &mut held, &mut set_aside)?);
+    }
+    parts.reverse();
+    let view = View::new(parts);
+
+    let mut missing = held | set_aside;
+    let unacknowledged: RoaringTreemap =
+        missing.iter().filter(|position| *position > ending.confirmed_head).collect();
+    missing -= &unacknowledged;
+    state.remove(&unacknowledged);
+    state.positions.vacated |= unacknowledged;
+    for name in
+        listing.tables.iter().filter(|name| !missing.is_empty() && !listing.segments.contains_key(name))
+    {
+        if let Ok(table) = Table::open(folder, *name) {
+            findings.add_ids(*name, &table, &(&table.positions & &missing));
+        }
+    }
+    findings.add_lost(&missing, &state.outbox);
+    state.lose(&missing);
+
+    let private = PrivateTotals::count(&view)?;
+    Ok(Loaded {
+        contents: Contents { state, view, private, open_segment },
+        open_bytes,
+        snapshot_segment,
+        findings,
+    })
+}
+
+/// The last intact snapshot, and the number of the segment after it. Fails where the disk cannot read any copy of one, which may pass.
+fn read_snapshot(
+    folder: &Folder,
+    listing: &Listing,
+    findings: &mut Findings,
+) -> Result<Option<(u64, State)>, StoreError> {
+    let numbers: BTreeSet<u64> = listing.snapshots.iter().map(|name| name.number).collect();
+    for number in numbers.into_iter().rev() {
+        let (mut state, mut error) = (None, None);
+        for name in listing.snapshots.iter().filter(|name| name.number == number) {
+            let file = name.with_extension(SNAPSHOT);
+            match folder.read_file(&file).map(|bytes| snapshot::decode(*name, &bytes)) {
+                Ok(Some(intact)) => state = Some(intact),
+                Ok(None) => findings
+                    .add_fault(FaultKind::Database, format!("the snapshot {file} is not as it was written")),
+                Err(failed) => {
+                    findings.add_fault(FaultKind::Database, format!("a snapshot cannot be read: {failed}"));
+                    error = Some(failed);
+                }
+            }
+        }
+        match (state, error) {
+            (Some(state), _) => {
+                findings.needs_snapshot |=
+                    listing.snapshots.iter().filter(|name| name.number == number).count()
+                        < snapshot::COPIES as usize;
+                return Ok(Some((number, state)));
+            }
+            (None, Some(error)) => return Err(error),
+            (None, None) => {}
+        }
+    }
+    Ok(None)
+}
+
+/// The table of a sealed segment. It is made anew where it is missing, damaged or of a segment of another length.
+fn open_table(
+    folder: &Arc<Folder>,
+    listing: &Listing,
+    (name, length): (FileName, u64),
+    rescan: &Rescan,
+    findings: &mut Findings,
+) -> Result<Table, StoreError> {
+    let old = match listing.tables.contains(&name).then(|| Table::open(folder, name)).transpose() {
+        Ok(Some(table))
+            if table.header.segment_bytes == length
+                && !rescan.all
+                && !rescan.numbers.contains(&name.number) =>
+        {
+            return Ok(table);
+        }
+        Ok(old) => old,
+        Err(damage @ StoreError::Damaged { .. }) => {
+            findings.add_fault(FaultKind::Index, damage.to_string());
+            None
+        }
+        Err(error) => return Err(error),
+    };
+    let scanned = scan_segment(folder, name, length, |_| ())?;
+    findings.add_damage(name, &scanned.damage, &scanned.incomplete);
+    let new = scanned.build_table();
+    if let Some(old) = old {
+        match old.verify_equal(&new) {
+            Ok(true) => return Ok(old),
+            Ok(false) if old.header.segment_bytes > length => {
+                let message =
+                    format!("segment {} has {length} of its {} bytes", name.number, old.header.segment_bytes);
+                findings.add_fault(FaultKind::Envelope, message);
+            }
+            Ok(false) if new.header.is_damaged => {}
+            Ok(false) => findings.add_fault(
+                FaultKind::Index,
+                format!("{} does not match its segment", name.with_extension(TABLE)),
+            ),
+            Err(damage) => findings.add_fault(FaultKind::Index, damage.to_string()),
+        }
+        findings.add_ids(name, &old, &(&old.positions - &new.positions));
+    }
+    Ok(new.write(folder, name).unwrap_or(new))
+}

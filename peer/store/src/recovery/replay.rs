@@ -1,0 +1,246 @@
+//! Applies the records after the last snapshot to its state, and works out what is missing among them.
+//!
+//! Positions are assigned one after another. So a record that follows damage shows which positions the damaged bytes had, and the file
+//! `tail` shows it for the end of the log. They are *claimed*: noted as held, and found lost when no segment has their records.
+//!
+//! A crash leaves the last group incomplete, which looks like damage. Bytes are known to have been synced, and perhaps acknowledged, if
+//! `tail` includes them or a later group follows.
+
+use std::sync::Arc;
+
+use super::findings::Findings;
+use super::listing::Listing;
+use super::segment_scan::{ScannedSegment, scan_segment};
+use crate::error::StoreError;
+use crate::folder::Folder;
+use crate::log::change::Change;
+use crate::log::name::FileName;
+use crate::log::scan::Scanned;
+use crate::log::tail::Tail;
+use crate::report::FaultKind;
+use crate::state::State;
+
+/// No record of a transaction is shorter: its header alone has two hashes.
+const RECORD_BYTES_MIN: u64 = 100;
+/// The transactions that a missing segment may have had: more than `Limits::segment_entries` and one group.
+const SEGMENT_TRANSACTIONS_MAX: u64 = 1 << 17;
+
+/// How the log ends.
+pub(super) struct Ending {
+    /// The last segment has no damage but an incomplete end, which is cut off.
+    pub(super) continues_last_segment: bool,
+    /// The number of a segment that begins now.
+    pub(super) next_segment: u64,
+    /// Transactions at higher positions were never acknowledged, as far as the files tell.
+    pub(super) confirmed_head: u64,
+}
+
+pub(super) struct Replay<'a> {
+    pub(super) findings: &'a mut Findings,
+    state: State,
+    tail: Option<Tail>,
+    /// Without a snapshot, empty positions prove nothing: retention may have removed their transactions.
+    has_history: bool,
+    last_segment: Option<FileName>,
+    next_segment: u64,
+    /// The length of the segment that was read before, if that is the one before `next_segment`.
+    previous_bytes: Option<u64>,
+    /// How many transactions may have been in what is missing since the last position.
+    missing_max: u64,
+    /// The offset of the group that is being read, and the head before it.
+    group: (u64, u64),
+    continues_last_segment: bool,
+}
+
+impl<'a> Replay<'a> {
+    pub(super) fn new(listing: &Listing, snapshot: Option<(u64, State)>, findings: &'a mut Findings) -> Self {
+        let first =
+            listing.segments.keys().next().map(|name| name.number).or(listing.tail.map(|tail| tail.segment));
+        let is_rewritten = listing.segments.keys().any(|name| name.revision > 0);
+        let has_history = snapshot.is_some() || first.is_none_or(|first| first <= 1) && !is_rewritten;
+        if !has_history {
+            findings.add_unknown_loss(
+                FaultKind::Database,
+                "no snapshot is left: cursors may start again, members send their registers again, and removed transactions may be back until retention runs".to_owned(),
+            );
+        }
+        let (next_segment, state) = snapshot.unwrap_or_else(|| (1, State::default()));
+        Self {
+            findings,
+            group: (0, state.positions.head),
+            state,
+            tail: listing.tail,
+            has_history,
+            last_segment: listing.segments.keys().next_back().copied(),
+            next_segment,
+            previous_bytes: None,
+            missing_max: 0,
+            continues_last_segment: false,
+        }
+    }
+
+    /// Applies the next segment.
+    pub(super) fn segment(
+        &mut self,
+        folder: &Arc<Folder>,
+        name: FileName,
+        length: u64,
+    ) -> Result<ScannedSegment, StoreError> {
+        self.note_missing_segments(name.number);
+        self.group = (0, self.state.positions.head);
+        let mut offset = 0;
+        let scanned = scan_segment(folder, name, length, |scanned| match scanned {
+            Scanned::GroupBegin(at) => self.group = (*at, self.state.positions.head),
+            Scanned::Damage(range) => {
+                self.missing_max += (range.end - range.start).div_ceil(RECORD_BYTES_MIN);
+                offset = range.end;
+            }
+            Scanned::Transaction(found) => {
+                self.claim_up_to(found.record.position.saturating_sub(1), offset);
+                self.state.add_transaction(found.record.position, found.record.placement());
+            }
+            Scanned::Change(change, _) => self.apply(change, name, offset),
+            Scanned::IdempotencyKey(_) => {}
+        })?;
+        (self.next_segment, self.previous_bytes) = (name.number + 1, Some(length));
+
+        let tail = self.tail.filter(|tail| tail.segment >= name.number);
+        let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
+        let synced_bytes =
+            if is_last { self.group.0.max(tail.map_or(0, |tail| tail.segment_bytes)) } else { length };
+        let (certain, doubtful): (Vec<_>, Vec<_>) = scanned
+            .damage
+            .iter()
+            .cloned()
+            .partition(|range| range.start < synced_bytes || scanned.has_read_errors);
+        self.findings.add_damage(name, &certain, &scanned.incomplete);
+        if let Some(first) = doubtful.first() {
+            self.findings.notes.push(format!(
+                "the last write to segment {} is incomplete from byte {} on, as after a crash; the peer cannot tell that from damage, but has no record of having acknowledged it",
+                name.number, first.start
+            ));
+        }
+        if let Some(tail) = tail.filter(|tail| tail.segment == name.number) {
+            self.note_cut(name.number, length, tail.segment_bytes);
+        }
+        if !is_last || scanned.has_read_errors {
+            self.group.1 = u64::MAX;
+        }
+        let is_only_end_damaged = doubtful.iter().all(|range| range.start == scanned.intact_bytes);
+        self.continues_last_segment = is_last
+            && name.revision == 0
+            && certain.is_empty()
+            && is_only_end_damaged
+            && synced_bytes <= length
+            && scanned.incomplete.is_empty();
+        Ok(scanned)
+    }
+
+    fn apply(&mut self, change: &Change, segment: FileName, damage_end: u64) {
+        match change {
+            Change::BeginSegment(begin) => {
+                if let Some(length) = self.previous_bytes.take() {
+                    self.note_cut(segment.number - 1, length, begin.previous_segment_bytes);
+                }
+                self.claim_up_to(begin.head, damage_end);
+            }
+            Change::BeginRun(run) => self.claim_up_to(run.last_position, damage_end),
+            _ => {}
+        }
+        self.state.apply(change);
+    }
+
+    /// Notes the segments that are missing before this one.
+    fn note_missing_segments(&mut self, number: u64) {
+        let count = number.saturating_sub(self.next_segment);
+        if count > 0 && self.has_history {
+            let (first, last) = (self.next_segment, number - 1);
+            let message = if count == 1 {
+                format!("segment {first} is missing")
+            } else {
+                format!("the segments {first} to {last} are missing")
+            };
+            self.findings.add_fault(FaultKind::Envelope, message);
+            self.missing_max += count.saturating_mul(SEGMENT_TRANSACTIONS_MAX);
+        }
+        self.previous_bytes.take_if(|_| count > 0);
+    }
+
+    fn note_cut(&mut self, segment: u64, length: u64, expected: u64) {
+        if length < expected && self.has_history {
+            self.findings.add_fault(
+                FaultKind::Envelope,
+                format!("segment {segment} has {length} of its {expected} bytes"),
+            );
+            self.missing_max += (expected - length).div_ceil(RECORD_BYTES_MIN);
+        }
+    }
+
+    /// Notes that the positions up to `last` were assigned before a record, which follows the damage that ends at `damage_end`.
+    fn claim_up_to(&mut self, last: u64, damage_end: u64) {
+        let positions = &mut self.state.positions;
+        if last < positions.head {
+            return;
+        }
+        let missing_max = std::mem::take(&mut self.missing_max);
+        if last == positions.head || missing_max == 0 || !self.has_history {
+            return;
+        }
+        // The damage may have taken the record of the last start.
+        if let Some(run_head) = self
+            .tail
+            .map(|tail| tail.run_head)
+            .filter(|run_head| (positions.head + 1..=last).contains(run_head))
+        {
+            let message = format!(
+                "the record of the last start is missing: transactions after position {} and before it may be lost too",
+                positions.head
+            );
+            self.findings.add_unknown_loss(FaultKind::Envelope, message);
+            self.state.removed.add_unknown(run_head);
+            positions.raise_head(run_head);
+        }
+        if last - positions.head <= missing_max {
+            positions.held.insert_range(positions.head + 1..=last);
+        } else {
+            let message = format!(
+                "an unknown number of transactions between the positions {} and {last} is lost",
+                positions.head
+            );
+            self.findings.add_unknown_loss(FaultKind::Envelope, message);
+            self.state.removed.add_unknown(last);
+        }
+        positions.raise_head(last);
+        if damage_end <= self.group.0 {
+            self.group.1 = last;
+        }
+    }
+
+    pub(super) fn finish(mut self) -> (State, Ending) {
+        let mut confirmed_head = self.group.1;
+        match self.tail {
+            Some(tail) => {
+                self.note_missing_segments(tail.segment + 1);
+                self.next_segment = self.next_segment.max(tail.segment + 1);
+                self.claim_up_to(tail.head, u64::MAX);
+                self.state.positions.raise_head(tail.head);
+                self.state.incarnation = self.state.incarnation.max(tail.incarnation);
+                confirmed_head = confirmed_head.max(tail.head);
+            }
+            None => self.findings.add_unknown_loss(
+                FaultKind::Journal,
+                "the file `tail` is missing or damaged, so the peer cannot tell whether the end of the log is complete".to_owned(),
+            ),
+        }
+        if !self.has_history {
+            self.state.removed.add_unknown(self.state.positions.head);
+            confirmed_head = u64::MAX;
+        }
+        let ending = Ending {
+            continues_last_segment: self.continues_last_segment,
+            next_segment: self.next_segment,
+            confirmed_head,
+        };
+        (self.state, ending)
+    }
+}

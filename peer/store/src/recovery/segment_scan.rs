@@ -1,0 +1,70 @@
+//! Makes the index of one segment from its records.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::error::StoreError;
+use crate::folder::Folder;
+use crate::index::entry::{Entries, EntryCollector, Row};
+use crate::index::table::{SegmentFacts, Table};
+use crate::log::name::FileName;
+use crate::log::scan::{Scanned, scan};
+
+pub(crate) struct ScannedSegment {
+    pub(crate) entries: Entries,
+    /// Transactions whose record is intact, but not their body, certificate or signature.
+    pub(crate) incomplete: Vec<Row>,
+    /// Bytes without an intact record.
+    pub(crate) damage: Vec<Range<u64>>,
+    pub(crate) bytes: u64,
+    /// Where the last intact record ends.
+    pub(crate) intact_bytes: u64,
+    pub(crate) has_read_errors: bool,
+    substitutes: BTreeMap<u32, u32>,
+}
+
+/// Reads a whole segment. `visit` sees everything that the scan finds.
+pub(crate) fn scan_segment(
+    folder: &Arc<Folder>,
+    name: FileName,
+    bytes: u64,
+    mut visit: impl FnMut(&Scanned),
+) -> Result<ScannedSegment, StoreError> {
+    let (mut collector, mut damage) = (EntryCollector::default(), Vec::new());
+    let result = scan(folder, name, bytes, |scanned| {
+        visit(&scanned);
+        collector.add(&scanned);
+        if let Scanned::Damage(range) = scanned {
+            damage.push(range);
+        }
+    })?;
+    let (entries, incomplete) = collector.finish(&result);
+    let copies = result.shared.iter().filter(|(name, frame)| **name != frame.offset);
+    Ok(ScannedSegment {
+        entries,
+        incomplete,
+        intact_bytes: damage.last().filter(|last| last.end == bytes).map_or(bytes, |last| last.start),
+        damage,
+        bytes,
+        has_read_errors: result.has_read_errors,
+        substitutes: copies.map(|(name, frame)| (*name, frame.offset)).collect(),
+    })
+}
+
+impl ScannedSegment {
+    /// Its table, in memory.
+    pub(crate) fn build_table(&self) -> Table {
+        let is_damaged = !self.damage.is_empty() || !self.incomplete.is_empty();
+        Table::build(
+            &self.entries,
+            SegmentFacts { bytes: self.bytes, is_damaged, substitutes: self.substitutes.clone() },
+        )
+    }
+
+    /// Its table. That stays in memory where it cannot be written, until the maintenance thread succeeds.
+    pub(crate) fn into_table(self, folder: &Arc<Folder>, name: FileName) -> Table {
+        let table = self.build_table();
+        table.write(folder, name).unwrap_or(table)
+    }
+}

@@ -1,0 +1,174 @@
+//! The state of a store: everything that the log says beside the transactions themselves. It is in memory, changes only when a durable
+//! record is applied, and is written to a [`snapshot`] with each new segment.
+
+pub(crate) mod cursors;
+pub(crate) mod positions;
+pub(crate) mod registers;
+pub(crate) mod removed;
+pub(crate) mod snapshot;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use roaring::RoaringTreemap;
+use sorcha_peer_core::envelope::SignedRecord;
+use sorcha_peer_core::types::{PeerId, WallTime};
+
+use self::cursors::Cursors;
+use self::positions::Positions;
+use self::registers::Registers;
+use self::removed::Removed;
+use crate::filter::CursorFilter;
+use crate::log::change::{Change, PeerRecord, PositionSet, RegisterChange, Summary};
+use crate::log::record::Placement;
+
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) positions: Positions,
+    /// Transactions that clients submitted here and that no other peer is known to hold, and this peer's own that are set aside.
+    pub(crate) outbox: RoaringTreemap,
+    /// An import could not read the outbox. The next start, which knows the peer of the store, fills it again.
+    pub(crate) is_outbox_lost: bool,
+    /// Retention has removed all open transactions published before this time, except those in the outbox.
+    pub(crate) floor: WallTime,
+    /// The number of the last start.
+    pub(crate) incarnation: u64,
+    /// The lifetime of idempotency keys in the last run.
+    pub(crate) key_age_ms: u64,
+    pub(crate) cursors: Cursors,
+    pub(crate) registers: Registers,
+    pub(crate) removed: Removed,
+    /// Encoded records of other peers. With them a peer finds its network after a restart without its bootstrap addresses.
+    peers: BTreeMap<PeerId, Bytes>,
+}
+
+impl State {
+    /// Applies the record of a transaction.
+    pub(crate) fn add_transaction(&mut self, position: u64, placement: Placement) {
+        let mut enters_outbox = placement.enters_outbox;
+        if let Some(earlier) = placement.moved_from {
+            self.positions.vacate(earlier);
+            enters_outbox |= self.outbox.remove(earlier);
+        }
+        self.positions.add(position, placement.is_set_aside);
+        if enters_outbox {
+            self.outbox.insert(position);
+        }
+    }
+
+    pub(crate) fn apply(&mut self, change: &Change) {
+        match change {
+            Change::BeginSegment(begin) => self.positions.raise_head(begin.head),
+            Change::BeginRun(run) => {
+                self.positions.begin_run(run.last_position, run.head);
+                (self.incarnation, self.key_age_ms) = (self.incarnation.max(run.incarnation), run.key_age_ms);
+                self.outbox |= run.outbox.decode_positions();
+                self.is_outbox_lost = false;
+            }
+            Change::Remove(removal) => {
+                self.remove(&removal.positions.decode_positions());
+                self.floor = WallTime::from_unix_ms(removal.floor_unix_ms);
+                self.removed.add(&removal.labels, &removal.numbers);
+            }
+            Change::Lose(positions) => self.lose(&positions.decode_positions()),
+            Change::LeaveOutbox(positions) => {
+                let positions = positions.decode_positions();
+                self.outbox -= &positions;
+                self.positions.set_aside -= positions;
+            }
+            Change::SaveCursor(record) => self.cursors.save(record),
+            Change::DeleteCursor(name) => self.cursors.delete(name),
+            Change::SavePeer(PeerRecord { peer, record }) => {
+                self.peers
+                    .extend(PeerId::from_slice(peer).map(|peer| (peer, Bytes::copy_from_slice(record))));
+            }
+            Change::DeletePeer(peer) => {
+                drop(PeerId::from_slice(peer).and_then(|peer| self.peers.remove(&peer)));
+            }
+            Change::SaveRegister(change) => {
+                self.registers.save(&change.register);
+                self.positions.move_aside(&change.set_aside.decode_positions());
+                self.outbox |= change.returned.decode_positions() & &self.positions.set_aside;
+            }
+            Change::Restore(summary) => self.restore(summary),
+        }
+    }
+
+    /// Takes transactions out of the store.
+    pub(crate) fn remove(&mut self, positions: &RoaringTreemap) {
+        self.positions.held -= positions;
+        self.positions.set_aside -= positions;
+        self.outbox -= positions;
+    }
+
+    /// Takes transactions out of the store whose records are damaged or missing.
+    pub(crate) fn lose(&mut self, positions: &RoaringTreemap) {
+        self.remove(positions);
+        self.positions.lost |= positions - &self.positions.vacated;
+        self.positions.raise_head(positions.max().unwrap_or(0));
+    }
+
+    fn restore(&mut self, summary: &Summary) {
+        self.positions.restore(summary);
+        self.outbox |= summary.outbox.decode_positions();
+        self.is_outbox_lost |= summary.is_outbox_lost;
+        self.floor = self.floor.max(WallTime::from_unix_ms(summary.floor_unix_ms));
+        self.incarnation = self.incarnation.max(summary.incarnation);
+        self.key_age_ms = self.key_age_ms.max(summary.key_age_ms);
+        self.removed.add(&summary.removed_labels, &summary.removed_numbers);
+    }
+
+    /// The changes that turn an empty state into this one.
+    pub(crate) fn to_changes(&self) -> Vec<Change> {
+        let summary = Summary {
+            incarnation: self.incarnation,
+            floor_unix_ms: self.floor.as_unix_ms(),
+            key_age_ms: self.key_age_ms,
+            outbox: (&self.outbox).into(),
+            is_outbox_lost: self.is_outbox_lost,
+            removed_labels: self.removed.labels(),
+            removed_numbers: self.removed.numbers(),
+            ..self.positions.to_summary()
+        };
+        let peer = |(peer, record): (&PeerId, &Bytes)| {
+            Change::SavePeer(PeerRecord { peer: peer.as_bytes().to_vec(), record: record.to_vec() })
+        };
+        let register = |register| {
+            let (set_aside, returned) = (PositionSet::default(), PositionSet::default());
+            Change::SaveRegister(Box::new(RegisterChange { register, set_aside, returned }))
+        };
+        let mut changes = vec![Change::Restore(Box::new(summary))];
+        changes.extend(self.cursors.to_records().map(Change::SaveCursor));
+        changes.extend(self.peers.iter().map(peer));
+        changes.extend(self.registers.records().cloned().map(register));
+        changes
+    }
+
+    /// Whether a subscriber with this filter may have missed a transaction at or after `from`: because retention has removed it, the
+    /// disk has lost it, or another store has assigned that position.
+    pub(crate) fn may_have_removed(&self, from: u64, filter: &CursorFilter) -> bool {
+        self.positions.is_foreign(from)
+            || self.positions.lost.max() >= Some(from)
+            || self.removed.has_match(from, filter, |name| self.registers.id_of(name).is_some())
+    }
+
+    /// Idempotency keys that were accepted before this time have expired. One that was accepted after `now` has not.
+    pub(crate) fn keys_from(&self, now: WallTime) -> WallTime {
+        WallTime::from_unix_ms((now.as_unix_ms() + 1).saturating_sub(self.key_age_ms))
+    }
+
+    pub(crate) fn peer_count(&self) -> usize {
+        self.peers.len()
+    }
+
+    /// The stored record of a peer.
+    pub(crate) fn peer(&self, peer: &PeerId) -> Option<SignedRecord> {
+        sorcha_peer_wire::decode_record_bytes(self.peers.get(peer)?.clone()).ok()
+    }
+
+    /// The records of all peers, by id.
+    pub(crate) fn peer_records(&self) -> Vec<Arc<SignedRecord>> {
+        self.peers.keys().filter_map(|peer| self.peer(peer)).map(Arc::new).collect()
+    }
+}

@@ -1,0 +1,196 @@
+//! Positions: the numbers of transactions in their order of arrival. After each start of the peer they continue far above the last assigned
+//! one (the head), so that no position is assigned twice, even by a store that was restored from a copy.
+//!
+//! This module knows which positions have a transaction, and tells a reader why others are empty: they were never assigned (skipped at a
+//! start), they were vacated, or their transactions were removed. Only in the last case has the reader missed anything, unless it got
+//! its position from another store. A `Run` is an inclusive range of positions.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::delivery::{CursorState, Run};
+
+use crate::log::change::Summary;
+use crate::types::LogItem;
+
+/// Starts that are remembered. The oldest are dropped, and the positions before them count as removed (guess: years).
+const STARTS_MAX: usize = 16_384;
+
+#[derive(Default)]
+pub(crate) struct Positions {
+    /// The last assigned position.
+    pub(crate) head: u64,
+    /// Positions with a transaction that readers get.
+    pub(crate) held: RoaringTreemap,
+    /// Positions with a private transaction that its register does not allow. No reader gets it, but it may become valid again.
+    pub(crate) set_aside: RoaringTreemap,
+    /// Positions whose transactions were set aside, or were never acknowledged before a crash.
+    pub(crate) vacated: RoaringTreemap,
+    /// Positions whose transactions the disk has lost.
+    pub(crate) lost: RoaringTreemap,
+    /// For each start: the position before its first one, and the last position before that.
+    starts: BTreeMap<u64, u64>,
+}
+
+/// The positions of a set after `position`, ascending.
+pub(crate) fn after(set: &RoaringTreemap, position: u64) -> impl Iterator<Item = u64> {
+    let mut positions = set.iter();
+    positions.advance_to(position.saturating_add(1));
+    positions
+}
+
+/// The positions of a set up to `position`, descending.
+pub(crate) fn up_to(set: &RoaringTreemap, position: u64) -> impl Iterator<Item = u64> {
+    let mut positions = set.iter();
+    positions.advance_back_to(position);
+    positions.rev()
+}
+
+/// The runs of consecutive positions among ascending ones.
+pub(crate) fn to_runs(positions: impl Iterator<Item = u64>) -> Vec<Run> {
+    let mut runs: Vec<Run> = Vec::new();
+    for position in positions {
+        match runs.last_mut() {
+            Some((_, last)) if *last + 1 == position => *last = position,
+            _ => runs.push((position, position)),
+        }
+    }
+    runs
+}
+
+impl Positions {
+    pub(crate) fn raise_head(&mut self, position: u64) {
+        self.head = self.head.max(position);
+    }
+
+    pub(super) fn add(&mut self, position: u64, is_set_aside: bool) {
+        self.raise_head(position);
+        self.lost.remove(position);
+        if is_set_aside {
+            self.vacate(position);
+            self.set_aside.insert(position);
+        } else {
+            self.held.insert(position);
+        }
+    }
+
+    pub(super) fn vacate(&mut self, position: u64) {
+        self.held.remove(position);
+        self.set_aside.remove(position);
+        self.vacated.insert(position);
+    }
+
+    pub(super) fn move_aside(&mut self, positions: &RoaringTreemap) {
+        let moved = positions & &self.held;
+        self.held -= &moved;
+        self.vacated |= &moved;
+        self.set_aside |= moved;
+    }
+
+    /// Notes a start that continues after `head`, where `last` was assigned last.
+    pub(crate) fn begin_run(&mut self, last: u64, head: u64) {
+        self.raise_head(head);
+        if last < head {
+            self.starts.insert(head, last);
+        }
+        if self.starts.len() > STARTS_MAX {
+            self.starts.pop_first();
+        }
+    }
+
+    /// The position before the first one of the last run.
+    pub(crate) fn run_head(&self) -> u64 {
+        self.starts.last_key_value().map_or(0, |(head, _)| *head)
+    }
+
+    pub(super) fn restore(&mut self, summary: &Summary) {
+        self.raise_head(summary.head);
+        self.held |= summary.held.decode_positions();
+        self.set_aside |= summary.set_aside.decode_positions();
+        self.vacated |= summary.vacated.decode_positions();
+        self.lost |= summary.lost.decode_positions();
+        self.starts.extend(&summary.starts);
+    }
+
+    pub(super) fn to_summary(&self) -> Summary {
+        Summary {
+            head: self.head,
+            starts: self.starts.clone(),
+            held: (&self.held).into(),
+            set_aside: (&self.set_aside).into(),
+            vacated: (&self.vacated).into(),
+            lost: (&self.lost).into(),
+            ..Summary::default()
+        }
+    }
+
+    /// The positions whose records the log must keep.
+    pub(crate) fn kept(&self) -> RoaringTreemap {
+        &self.held | &self.set_aside
+    }
+
+    /// The position before the first transaction: a reader that starts there gets everything.
+    pub(crate) fn before_oldest(&self) -> u64 {
+        self.held.min().map_or(self.head, |first| first.saturating_sub(1))
+    }
+
+    /// The end of the consecutive transactions after `position`, at most `limit`; `position` if the next one is empty.
+    pub(crate) fn held_until(&self, position: u64, limit: u64) -> u64 {
+        let (mut low, mut high) = (position, limit);
+        while low < high {
+            let middle = high - (high - low) / 2;
+            if self.held.contains_range(position + 1..=middle) {
+                low = middle;
+            } else {
+                high = middle - 1;
+            }
+        }
+        low
+    }
+
+    /// The runs within `from..=to` that were never assigned. The first one may begin before `from`, the last one end after `to`.
+    pub(crate) fn unassigned(&self, (from, to): Run) -> impl Iterator<Item = Run> {
+        let starts = self.starts.range(from..).take_while(move |(_, last)| **last < to);
+        starts.map(|(head, last)| (last + 1, *head))
+    }
+
+    /// Whether a reader that continues at `position` got its place from another store: the position before it was never assigned here.
+    pub(super) fn is_foreign(&self, position: u64) -> bool {
+        let first = self.unassigned((position, u64::MAX)).next();
+        first.is_some_and(|(first, last)| (first + 1..=last).contains(&position))
+    }
+
+    /// Describes positions without transactions to a reader that has read everything before `from`.
+    pub(crate) fn describe_gap(&self, (from, to): Run) -> Vec<LogItem> {
+        // A reader within an unassigned run has its position from another store, and misses what that store held.
+        let mut harmless: Vec<Run> =
+            self.unassigned((from, to)).filter(|(first, _)| *first >= from).collect();
+        harmless.extend(to_runs(after(&self.vacated, from - 1).take_while(|position| *position <= to)));
+        harmless.sort_unstable();
+        let (mut items, mut next) = (Vec::new(), from);
+        for (first, last) in harmless {
+            if first > next {
+                items.push(LogItem::Removed { from: next, to: first - 1 });
+            }
+            if last >= next {
+                items.push(LogItem::Unassigned { from: first.max(next), to: last.min(to) });
+                next = last.saturating_add(1);
+            }
+        }
+        if next <= to {
+            items.push(LogItem::Removed { from: next, to });
+        }
+        items
+    }
+
+    /// How many positions up to `to` a cursor has not acknowledged, without unassigned and vacated ones.
+    pub(crate) fn count_unacknowledged(&self, state: &CursorState, to: u64) -> u64 {
+        let (mut state, run) = (state.clone(), (state.position.saturating_add(1), to));
+        if run.0 > to {
+            return 0;
+        }
+        self.unassigned(run).for_each(|unassigned| state.add(unassigned));
+        let count = |(from, to): Run| to - from + 1 - self.vacated.range_cardinality(from..=to);
+        state.lacks(run).into_iter().map(count).sum()
+    }
+}

@@ -1,0 +1,48 @@
+//! The declarations of the private registers that this peer is or was a member of, in their stored form.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
+
+use crate::log::register_record::RegisterRecord;
+
+/// As many registers as the core admits.
+#[derive(Default)]
+pub(crate) struct Registers {
+    records: BTreeMap<RegisterId, RegisterRecord>,
+    /// By full name.
+    ids: BTreeMap<String, RegisterId>,
+}
+
+impl Registers {
+    /// Replaces the declarations of a register, or forgets it.
+    pub(super) fn save(&mut self, record: &RegisterRecord) {
+        let Ok(id) = record.id[..].try_into().map(RegisterId) else { return };
+        // The register that replaces a forgotten one may have taken the name already.
+        if let Some(old) = self.records.remove(&id).filter(|old| self.id_of(&old.name) == Some(id)) {
+            self.ids.remove(&old.name);
+        }
+        if !record.name.is_empty() {
+            self.ids.insert(record.name.clone(), id);
+            self.records.insert(id, record.clone());
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    /// The private register with this full name.
+    pub(crate) fn id_of(&self, name: &str) -> Option<RegisterId> {
+        self.ids.get(name).copied()
+    }
+
+    pub(crate) fn last_update(&self, id: RegisterId) -> Option<RegisterUpdate> {
+        self.records.get(&id)?.to_update()
+    }
+
+    /// All registers, by id.
+    pub(crate) fn records(&self) -> impl Iterator<Item = &RegisterRecord> {
+        self.records.values()
+    }
+}

@@ -1,0 +1,137 @@
+//! What the store remembers of transactions that retention has removed.
+//!
+//! For each pair of origin (publishing peer) and register it keeps the last removed position. That tells whether a subscriber of some
+//! registers may have missed a transaction. Pairs that are not known, because there were too many, match every subscriber. For private
+//! registers it also keeps the highest number of each origin, which the removal of a writer needs.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::register::{RegisterId, TransactionNumber};
+use sorcha_peer_core::types::PeerId;
+use sorcha_registers::wildcard::matches_any;
+
+use crate::filter::CursorFilter;
+use crate::log::change::{RemovedLabel, RemovedNumber};
+
+/// Pairs that are told apart, 1 MB; beyond it the older half is merged (guess: a network has fewer).
+const LABELS_MAX: usize = 8192;
+
+#[derive(Default)]
+pub(crate) struct Removed {
+    /// By origin, register, and whether that is private.
+    last_positions: BTreeMap<(PeerId, String, bool), u64>,
+    /// The last removed position of the pairs that are not known.
+    last_unknown: u64,
+    numbers: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
+}
+
+impl Removed {
+    pub(crate) fn add_label(&mut self, origin: PeerId, register: &str, is_private: bool, position: u64) {
+        let last = self.last_positions.entry((origin, register.to_owned(), is_private)).or_default();
+        *last = position.max(*last);
+        if self.last_positions.len() > LABELS_MAX {
+            let mut positions: Vec<u64> = self.last_positions.values().copied().collect();
+            let median = *positions.select_nth_unstable(LABELS_MAX / 2).1;
+            self.last_positions.retain(|_, position| *position > median);
+            self.add_unknown(median);
+        }
+    }
+
+    /// Notes that any transaction up to this position may be gone.
+    pub(crate) fn add_unknown(&mut self, position: u64) {
+        self.last_unknown = self.last_unknown.max(position);
+    }
+
+    pub(crate) fn add_number(&mut self, register: RegisterId, origin: PeerId, number: TransactionNumber) {
+        let highest = self.numbers.entry((register, origin)).or_default();
+        *highest = number.max(*highest);
+    }
+
+    pub(super) fn add(&mut self, labels: &[RemovedLabel], numbers: &[RemovedNumber]) {
+        for label in labels {
+            match PeerId::from_slice(&label.origin) {
+                Some(origin) => self.add_label(origin, &label.register, label.is_private, label.position),
+                None => self.add_unknown(label.position),
+            }
+        }
+        for RemovedNumber { register, origin, incarnation, sequence } in numbers {
+            if let (Ok(register), Some(origin)) = (register[..].try_into(), PeerId::from_slice(origin)) {
+                let number = TransactionNumber { incarnation: *incarnation, sequence: *sequence };
+                self.add_number(RegisterId(register), origin, number);
+            }
+        }
+    }
+
+    pub(crate) fn labels(&self) -> Vec<RemovedLabel> {
+        let known =
+            self.last_positions.iter().map(|((origin, register, is_private), position)| RemovedLabel {
+                origin: origin.as_bytes().to_vec(),
+                register: register.clone(),
+                is_private: *is_private,
+                position: *position,
+            });
+        known.chain([RemovedLabel { position: self.last_unknown, ..RemovedLabel::default() }]).collect()
+    }
+
+    pub(crate) fn numbers(&self) -> Vec<RemovedNumber> {
+        let record =
+            |((register, origin), number): (&(RegisterId, PeerId), &TransactionNumber)| RemovedNumber {
+                register: register.0.to_vec(),
+                origin: origin.as_bytes().to_vec(),
+                incarnation: number.incarnation,
+                sequence: number.sequence,
+            };
+        self.numbers.iter().map(record).collect()
+    }
+
+    /// The highest removed number of each origin in a private register.
+    pub(crate) fn numbers_of(&self, register: RegisterId) -> BTreeMap<PeerId, TransactionNumber> {
+        let all = self.numbers.range((register, PeerId::from_bytes([0; 32]))..);
+        all.take_while(|((id, _), _)| *id == register)
+            .map(|((_, origin), number)| (*origin, *number))
+            .collect()
+    }
+
+    /// The open registers in which a removed transaction of this origin was.
+    pub(crate) fn open_registers_of(&self, origin: PeerId) -> Vec<String> {
+        let own = self.last_positions.keys().filter(|(peer, _, is_private)| *peer == origin && !is_private);
+        own.map(|(_, register, _)| register.clone()).collect()
+    }
+
+    /// Whether a transaction that matches a filter may have been removed at or after `from`. A name in the filter means the private
+    /// register where `is_private_name` says so: a peer of an earlier version may publish an open transaction under the same name.
+    pub(super) fn has_match(
+        &self,
+        from: u64,
+        filter: &CursorFilter,
+        is_private_name: impl Fn(&str) -> bool,
+    ) -> bool {
+        let matches = |(origin, register, is_private): &(PeerId, String, bool)| {
+            let is_named = || filter.registers.contains(register) && *is_private == is_private_name(register);
+            filter.matches_origin(origin)
+                && (filter.matches_all_registers() || is_named() || matches_any(&filter.patterns, register))
+        };
+        self.last_unknown >= from.max(1)
+            || self.last_positions.iter().any(|(labels, last)| *last >= from && matches(labels))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn registers_beyond_the_limit_are_merged_and_none_is_forgotten() {
+        let (mut removed, last) = (Removed::default(), LABELS_MAX as u64 + 1);
+        for position in 1..=last {
+            removed.add_label(PeerId::of_uri("a"), &position.to_string(), false, position);
+        }
+        assert!(removed.last_positions.len() <= LABELS_MAX / 2 + 1);
+        let may_miss = |from: u64, register: String| {
+            removed
+                .has_match(from, &CursorFilter { registers: vec![register], ..Default::default() }, |_| false)
+        };
+        assert!([1, 2, last / 2, last].into_iter().all(|position| may_miss(position, position.to_string())));
+        assert!(!may_miss(last * 3 / 4, "another".to_owned()), "later ones are still told apart");
+    }
+}

@@ -1,0 +1,71 @@
+//! Snapshots: the state before the first record of a segment. A start reads the last snapshot and the segments from there on. Earlier
+//! segments are then needed for their transactions alone, and may be rewritten or deleted.
+//!
+//! A snapshot has two files with the same content, because the records that it replaces may be gone. Each has a checksum of 8 bytes, and
+//! then the changes that lead from an empty state to this one.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use twox_hash::XxHash3_64;
+
+use super::State;
+use crate::error::StoreError;
+use crate::folder::Folder;
+use crate::log::change::ChangeRecord;
+use crate::log::name::{FileName, SNAPSHOT};
+
+pub(crate) const COPIES: u32 = 2;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Changes {
+    #[prost(message, repeated, tag = "1")]
+    records: Vec<ChangeRecord>,
+}
+
+/// A snapshot that is not written yet.
+pub(crate) struct Snapshot {
+    /// The segment that follows it.
+    pub(crate) segment: FileName,
+    changes: Changes,
+}
+
+impl Snapshot {
+    pub(crate) fn new(segment: FileName, state: &State) -> Self {
+        let records = state.to_changes().into_iter().map(|change| ChangeRecord { change: Some(change) });
+        Self { segment, changes: Changes { records: records.collect() } }
+    }
+
+    /// Makes both copies durable, and then removes all other snapshots.
+    pub(crate) fn write(&self, folder: &Arc<Folder>) -> Result<(), StoreError> {
+        let mut bytes = vec![0; 8];
+        self.changes.encode(&mut bytes).expect("a vector has room");
+        let checksum = checksum(self.segment, &bytes[8..]);
+        bytes[..8].copy_from_slice(&checksum);
+        for revision in 0..COPIES {
+            folder.write_file(&FileName { revision, ..self.segment }.with_extension(SNAPSHOT), &bytes)?;
+        }
+        folder.sync()?;
+        let is_other = |name: &FileName| name.number != self.segment.number;
+        let mut others = folder
+            .list()?
+            .into_keys()
+            .filter(|file| FileName::parse(file, SNAPSHOT).as_ref().is_some_and(is_other));
+        others.try_for_each(|file| folder.remove(&file))
+    }
+}
+
+/// The state in one copy of a snapshot; `None`: it is damaged.
+pub(crate) fn decode(name: FileName, bytes: &[u8]) -> Option<State> {
+    let (_, content) =
+        bytes.split_first_chunk().filter(|(found, content)| **found == checksum(name, content))?;
+    let mut state = State::default();
+    for change in Changes::decode(content).ok()?.records.into_iter().filter_map(|record| record.change) {
+        state.apply(&change);
+    }
+    Some(state)
+}
+
+fn checksum(name: FileName, content: &[u8]) -> [u8; 8] {
+    XxHash3_64::oneshot_with_seed(FileName { revision: 0, ..name }.seed(), content).to_le_bytes()
+}

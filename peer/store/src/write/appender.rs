@@ -1,0 +1,167 @@
+//! The end of the log: appends groups to the open segment, and begins the next segment when that is full.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use sorcha_peer_core::types::WallTime;
+
+use crate::contents::Contents;
+use crate::error::StoreError;
+use crate::folder::{FileWriter, Folder};
+use crate::index::entry::{Entry, EntryMaker};
+use crate::limits::Limits;
+use crate::log::change::{Change, SegmentBegin};
+use crate::log::name::{FileName, SEGMENT};
+use crate::log::record::Record;
+use crate::log::segment::Segment;
+use crate::log::tail::{TAIL_FILE, Tail};
+use crate::log::writer::SegmentWriter;
+use crate::shared::Shared;
+use crate::state::snapshot::Snapshot;
+
+/// Offsets in a segment have 32 bits. A segment gets this long only while no new one can be begun.
+const SEGMENT_BYTES_MAX: u64 = 1 << 31;
+
+/// Where the records of a durable group lie.
+#[derive(Default)]
+pub(super) struct Written {
+    /// One for each transaction, in order.
+    pub(super) entries: Vec<Entry>,
+    pub(super) change_bytes: u64,
+    /// By how much the segment has grown.
+    pub(super) bytes: u64,
+}
+
+pub(crate) struct Appender {
+    name: FileName,
+    writer: SegmentWriter,
+    maker: EntryMaker,
+    /// Transactions or idempotency keys in the open segment.
+    entries: usize,
+    /// The last publication time of the transactions in the log, and of those in its sealed segments.
+    newest: WallTime,
+    newest_sealed: WallTime,
+    tail: FileWriter,
+    /// The last group has failed, and that was logged.
+    is_failing: bool,
+}
+
+impl Appender {
+    /// Continues the open segment after its first `length` bytes, and cuts off what follows.
+    pub(crate) fn resume(folder: &Arc<Folder>, contents: &Contents, length: u64) -> Result<Self, StoreError> {
+        let name = contents.open_segment.name;
+        let (file, tail) =
+            (folder.open_writer(&name.with_extension(SEGMENT))?, folder.open_writer(TAIL_FILE)?);
+        file.truncate(length)?;
+        // What a killed peer has written is about to be acknowledged, and may be in the system's cache alone.
+        file.sync()?;
+        folder.sync()?;
+        let (mut entries, mut newest, mut newest_sealed) = (0, WallTime::default(), WallTime::default());
+        for part in contents.view.parts() {
+            newest = newest.max(part.times.newest);
+            match part.entries().filter(|_| part.segment.name == name) {
+                Some(open) => entries += open.transactions.len().max(open.keys.len()),
+                None => newest_sealed = newest_sealed.max(part.times.newest),
+            }
+        }
+        let writer = SegmentWriter::new(file, name, length);
+        Ok(Self {
+            name,
+            writer,
+            maker: EntryMaker::default(),
+            entries,
+            newest,
+            newest_sealed,
+            tail,
+            is_failing: false,
+        })
+    }
+
+    /// A transaction that was published later is in no sealed segment.
+    pub(super) fn newest_sealed(&self) -> WallTime {
+        self.newest_sealed
+    }
+
+    pub(super) fn is_full(&self, limits: &Limits) -> bool {
+        self.writer.len() >= limits.segment_bytes || self.entries >= limits.segment_entries
+    }
+
+    /// Makes records durable. After an error of the disk it tries once more, because that writes every page anew.
+    pub(super) fn commit(&mut self, records: &[Record]) -> Result<Written, StoreError> {
+        let before = self.writer.len();
+        if before > SEGMENT_BYTES_MAX {
+            return Err(StoreError::io(
+                self.name.with_extension(SEGMENT).as_ref(),
+                io::ErrorKind::FileTooLarge.into(),
+            ));
+        }
+        let committed = self.writer.commit(records).or_else(|error| {
+            if !self.is_failing {
+                tracing::warn!(%error, "a write to the store has failed");
+            }
+            self.writer.commit(records)
+        });
+        self.is_failing = committed.is_err();
+        let extents = committed?;
+        let mut written = Written { bytes: self.writer.len() - before, ..Written::default() };
+        for (record, extent) in records.iter().zip(extents) {
+            match record {
+                Record::Transaction(transaction) => {
+                    self.newest = self.newest.max(transaction.envelope.key().published);
+                    written.entries.push(self.maker.written(transaction, extent));
+                }
+                Record::IdempotencyKey(_) => self.entries += 1,
+                Record::Change(_) => written.change_bytes += u64::from(extent.bytes),
+            }
+        }
+        self.entries += written.entries.len();
+        Ok(written)
+    }
+
+    /// Notes where the log ends.
+    pub(crate) fn write_tail(&self, shared: &Shared) {
+        let contents = shared.contents.lock();
+        let tail = Tail {
+            store: self.name.store,
+            segment: self.name.number,
+            segment_bytes: self.writer.len(),
+            head: contents.state.positions.head,
+            run_head: contents.state.positions.run_head(),
+            incarnation: contents.state.incarnation,
+        };
+        drop(contents);
+        // An older tail only notices less.
+        let _written = self.tail.write(0, &tail.encode());
+    }
+
+    /// Seals the open segment and begins the next. The maintenance thread writes the table and the snapshot.
+    pub(super) fn begin_segment(&mut self, shared: &Shared) -> Result<(), StoreError> {
+        self.writer.seal()?;
+        let name = FileName::new(self.name.store, self.name.number + 1);
+        let begin = SegmentBegin { head: *shared.head.borrow(), previous_segment_bytes: self.writer.len() };
+        let file_name = name.with_extension(SEGMENT);
+        let mut writer = SegmentWriter::new(shared.folder.create(&file_name)?, name, 0);
+        let begun =
+            writer.commit(&[Record::Change(Change::BeginSegment(begin))]).and_then(|_| shared.folder.sync());
+        begun.inspect_err(|_| drop(shared.folder.remove(&file_name)))?;
+
+        let (mut contents, segment) =
+            (shared.contents.lock(), Segment::new(&shared.folder, name, BTreeMap::new()));
+        contents.view.last_entries(&segment, shared.limits.part_entries).change_bytes += writer.len();
+        contents.open_segment = segment;
+        let snapshot = Snapshot::new(name, &contents.state);
+        drop(contents);
+        (self.name, self.writer, self.maker) = (name, writer, EntryMaker::default());
+        (self.entries, self.newest_sealed) = (0, self.newest);
+        self.write_tail(shared);
+        shared.tasks.request(|requests| requests.snapshot = Some(snapshot));
+        Ok(())
+    }
+
+    pub(super) fn close(&self) {
+        if let Err(error) = self.tail.sync() {
+            tracing::debug!(%error, "the note of the log's end was not synced");
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The writer thread. It takes a group of operations from the queue, turns them into records (`plan`, `retention`), appends these with one
+//! write and one sync (`appender`), applies them to the store's contents (`group`), and only then answers.
+//!
+//! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds the store as it was.
+
+pub(crate) mod appender;
+mod group;
+mod plan;
+pub(crate) mod retention;
+
+use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+use sorcha_peer_core::event::StoreFault;
+
+use self::appender::Appender;
+use self::group::Group;
+use self::plan::Planner;
+use crate::error::StoreError;
+use crate::limits::RESERVE_BYTES;
+use crate::operation::{Outcome, Reply, WriteOperation};
+use crate::queue::Request;
+use crate::shared::Shared;
+
+pub(crate) struct Writer {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) appender: Appender,
+    /// Ends when the writer does.
+    pub(crate) maintenance: Option<JoinHandle<()>>,
+    /// The lock of the state directory.
+    pub(crate) lock: Option<File>,
+}
+
+/// The replies of a group, each with its outcome if the group becomes durable.
+type Replies = Vec<(Reply<Outcome>, Result<Outcome, StoreFault>)>;
+
+impl Drop for Writer {
+    // Also after a reply has panicked: later operations are refused instead of left waiting.
+    fn drop(&mut self) {
+        self.shared.tasks.close();
+        self.shared.queue.refuse_all();
+        if self.maintenance.take().is_some_and(|thread| thread.join().is_err()) {
+            tracing::error!("the maintenance thread of the store panicked; no transaction is lost");
+        }
+        self.appender.close();
+        drop(self.lock.take());
+    }
+}
+
+impl Writer {
+    /// Runs until the store is closed.
+    pub(crate) fn run(mut self) {
+        while let Some(requests) = self.shared.queue.take() {
+            self.process(requests);
+        }
+    }
+
+    fn process(&mut self, requests: Vec<Request>) {
+        let space = self.check_space(&requests);
+        let (mut group, mut replies) = (self.begin_group(), Replies::with_capacity(requests.len()));
+        for (operation, reply) in requests {
+            if group.conflicts_with(&operation) {
+                self.commit(group, std::mem::take(&mut replies));
+                group = self.begin_group();
+            }
+            let outcome = match (&operation, &space) {
+                // Only transactions need much space. The rest is small and may use the reserve.
+                (WriteOperation::Persist { .. }, Err(fault)) => Err(fault.clone()),
+                (WriteOperation::Seal, _) => {
+                    self.seal().map(|()| Outcome::default()).map_err(|error| error.to_fault())
+                }
+                _ => self.plan(&operation, &mut group),
+            };
+            replies.extend(reply.map(|reply| (reply, outcome)));
+        }
+        self.commit(group, replies);
+    }
+
+    fn begin_group(&self) -> Group {
+        Group::after(*self.shared.head.borrow())
+    }
+
+    /// Adds the records of an operation to the group. The writer cannot wait for a repair, which may need the writer.
+    fn plan(&self, operation: &WriteOperation, group: &mut Group) -> Result<Outcome, StoreFault> {
+        loop {
+            let generation = self.shared.tasks.generation();
+            let mut planner =
+                Planner { shared: &self.shared, group, newest_sealed: self.appender.newest_sealed() };
+            match planner.plan(operation) {
+                Ok(outcome) => return outcome,
+                Err(StoreError::Damaged { suspect, .. })
+                    if self.shared.tasks.repair(suspect, generation, Instant::now()) => {}
+                Err(error) => return Err(error.to_fault()),
+            }
+        }
+    }
+
+    /// Makes a group durable, and answers its operations.
+    fn commit(&mut self, group: Group, mut replies: Replies) {
+        if !group.records.is_empty() {
+            let (started, generation) = (Instant::now(), self.shared.tasks.generation());
+            match self.appender.commit(&group.records) {
+                Ok(written) => {
+                    group.publish(&self.shared, &written);
+                    self.appender.write_tail(&self.shared);
+                    let counters = &self.shared.counters;
+                    counters.commits.fetch_add(1, Ordering::Relaxed);
+                    counters.commits_us.fetch_add(started.elapsed().as_micros() as u64, Ordering::Relaxed);
+                }
+                Err(error) => {
+                    // The body of a replaced transaction is copied from its segment.
+                    if let StoreError::Damaged { suspect, .. } = error {
+                        self.shared.tasks.repair(suspect, generation, Instant::now());
+                    }
+                    for (_, outcome) in &mut replies {
+                        *outcome = Err(error.to_fault());
+                    }
+                }
+            }
+        }
+        self.shared.queue.answer(replies);
+        if self.appender.is_full(&self.shared.limits)
+            && let Err(error) = self.seal()
+        {
+            tracing::debug!(%error, "a new segment could not be begun: the last one grows further");
+        }
+    }
+
+    fn seal(&mut self) -> Result<(), StoreError> {
+        self.appender.begin_segment(&self.shared)
+    }
+
+    /// Refuses transactions before the disk is full, so that retention can still record what it removes.
+    fn check_space(&self, requests: &[Request]) -> Result<(), StoreFault> {
+        let Some(free) = self.shared.folder.space().map(|space| space.free_bytes) else { return Ok(()) };
+        let bytes: usize = requests.iter().map(|(operation, _)| operation.bytes()).sum();
+        if free >= RESERVE_BYTES + bytes as u64 {
+            return Ok(());
+        }
+        Err(StoreFault::Full(format!(
+            "{} has {free} bytes left on its device, of which {RESERVE_BYTES} stay in reserve; accepting again as soon as there is space",
+            self.shared.folder.path().display()
+        )))
+    }
+}

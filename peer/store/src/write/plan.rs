@@ -1,0 +1,343 @@
+//! Turns an operation into the records of a group. An operation that is refused or fails adds nothing.
+//!
+//! The outbox lists the transactions submitted at this peer that no other peer is known to hold. A private transaction is set aside while
+//! the declarations of its register do not allow it.
+
+use std::sync::Arc;
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::delivery::CursorState;
+use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
+use sorcha_peer_core::event::{OutboxItem, OutboxList, StoreFault};
+use sorcha_peer_core::register::RegisterUpdate;
+use sorcha_peer_core::tree::Body;
+use sorcha_peer_core::types::bounds::KNOWN_MEMBERS_MAX;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+
+use super::group::Group;
+use super::retention;
+use crate::error::StoreError;
+use crate::filter::CursorFilter;
+use crate::index::entry::Entry;
+use crate::index::view::View;
+use crate::log::change::{Change, PeerRecord, RegisterChange};
+use crate::log::record::{IdempotencyKey, KeyDigest, Placement, Record, StoredBody, Transaction, digest_key};
+use crate::log::register_record::RegisterRecord;
+use crate::operation::{Outcome, WriteOperation};
+use crate::shared::Shared;
+use crate::types::Source;
+
+/// Most cursors in a store; a further one is refused (guess: an application has a handful).
+const CURSORS_MAX: usize = 4096;
+/// Runs acknowledged beyond a cursor's position, 64 KiB: twice what a subscription holds back.
+const CURSOR_RUNS_MAX: usize = 4096;
+
+/// The outcome of an operation, or its refusal. The outer error is one of the disk.
+type Planned = Result<Result<Outcome, StoreFault>, StoreError>;
+
+fn stored_at(position: u64) -> Outcome {
+    Outcome { position, ..Outcome::default() }
+}
+
+pub(super) struct Planner<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) group: &'a mut Group,
+    /// A transaction that was published later is in no sealed segment.
+    pub(super) newest_sealed: WallTime,
+}
+
+impl Planner<'_> {
+    pub(super) fn plan(&mut self, operation: &WriteOperation) -> Planned {
+        let mut outcome = Outcome::default();
+        match operation {
+            WriteOperation::Persist { envelope, body, source, received } => {
+                return self.persist(envelope, body, source, *received);
+            }
+            WriteOperation::Replace(envelope) => return self.replace(envelope),
+            WriteOperation::Acknowledge { name, state, filter } => {
+                return Ok(self.acknowledge(name, state, filter.as_ref()));
+            }
+            WriteOperation::EraseBody(id) => outcome.existed = self.erase_body(id)?,
+            WriteOperation::ListOutbox(limit) => outcome.outbox = self.list_outbox(*limit)?,
+            WriteOperation::RemoveFromOutbox(keys) => self.remove_from_outbox(keys)?,
+            WriteOperation::ApplyRetention { limits, private } => {
+                outcome.retention = retention::plan_step(self.shared, self.group, limits, private)?;
+            }
+            WriteOperation::SaveRegister { update, own } => {
+                self.save_register(update, *own)?;
+                outcome.position = self.group.head;
+            }
+            WriteOperation::DeleteCursor(name) => outcome.existed = self.delete_cursor(name),
+            WriteOperation::SaveRecord(record) => self.save_peer(record),
+            WriteOperation::DeleteRecord(peer) => self.delete_peer(*peer),
+            WriteOperation::Append(records) => self.append(records)?,
+            WriteOperation::Seal => unreachable!("the writer seals a segment itself"),
+        }
+        Ok(Ok(outcome))
+    }
+
+    fn persist(
+        &mut self,
+        envelope: &Arc<Envelope>,
+        body: &Arc<Body>,
+        source: &Source,
+        received: WallTime,
+    ) -> Planned {
+        let id = envelope.id();
+        // A new transaction is nearly always younger than the sealed segments, so its id is looked up in memory alone.
+        let position = match self.shared.find(&id, envelope.header().published <= self.newest_sealed)? {
+            Some((_, _, true)) => {
+                let reason = format!(
+                    "transaction {id} is set aside, because its origin may not write to its register"
+                );
+                return Ok(Err(StoreFault::Refused(reason)));
+            }
+            Some((view, entry, false)) => {
+                let position = entry.row.position;
+                self.replace_if_later(&view, entry, envelope)?;
+                if let Some(digest) = self.new_key(source, received)? {
+                    let key = IdempotencyKey { digest, accepted: received, id, position };
+                    self.group.records.push(Record::IdempotencyKey(key));
+                }
+                position
+            }
+            None => {
+                if let Err(detail) = check_readable(envelope, body) {
+                    return Ok(Err(StoreFault::Failed(detail)));
+                }
+                let position = self.shared.damage.position_of(&id).unwrap_or(self.group.head + 1);
+                let placement = Placement { enters_outbox: *source != Source::Peer, ..Placement::default() };
+                let (envelope, body, key) =
+                    (Arc::clone(envelope), Arc::clone(body).into(), self.new_key(source, received)?);
+                self.group.add_transaction(
+                    Transaction { position, envelope, received, body, placement, key },
+                    None,
+                );
+                position
+            }
+        };
+        Ok(Ok(stored_at(position)))
+    }
+
+    /// The idempotency key to be stored, unless it stands for a transaction that has just arrived. The caller has looked for older ones.
+    fn new_key(&mut self, source: &Source, received: WallTime) -> Result<Option<KeyDigest>, StoreError> {
+        let Some(digest) = Some(source.idempotency_key()).filter(|key| !key.is_empty()).map(digest_key)
+        else {
+            return Ok(None);
+        };
+        let is_taken = self.shared.lookup().find_key(&digest, false)?.is_some_and(|earlier| {
+            let state = &self.shared.contents.lock().state;
+            received.as_unix_ms().saturating_sub(earlier.accepted.as_unix_ms()) < state.key_age_ms
+                && !state.positions.lost.contains(earlier.position)
+        });
+        Ok((!is_taken && self.group.keys.insert(digest)).then_some(digest))
+    }
+
+    fn replace(&mut self, envelope: &Arc<Envelope>) -> Planned {
+        let id = envelope.id();
+        let Some((view, entry, false)) = self.shared.find(&id, true)? else {
+            return Ok(Err(StoreFault::Refused(format!("transaction {id} is no longer in the store"))));
+        };
+        let position = entry.row.position;
+        self.replace_if_later(&view, entry, envelope)?;
+        Ok(Ok(stored_at(position)))
+    }
+
+    /// Writes a transaction again at its position if this envelope is of a later publication.
+    fn replace_if_later(
+        &mut self,
+        view: &View,
+        entry: Entry,
+        envelope: &Arc<Envelope>,
+    ) -> Result<(), StoreError> {
+        if envelope.key() > entry.row.key
+            && let Some(stored) = view.read(&[entry.row.position])?.pop()
+        {
+            self.group.add_transaction(Transaction { envelope: Arc::clone(envelope), ..stored }, Some(entry));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the store had the body.
+    fn erase_body(&mut self, id: &TxId) -> Result<bool, StoreError> {
+        let Some((view, entry, is_set_aside)) = self.shared.find(id, true)? else { return Ok(false) };
+        let stored = view.read(&[entry.row.position])?.pop();
+        let Some(stored) = stored.filter(|stored| !matches!(stored.body, StoredBody::Erased)) else {
+            return Ok(false);
+        };
+        let placement = Placement { is_set_aside, ..Placement::default() };
+        self.group
+            .add_transaction(Transaction { body: StoredBody::Erased, placement, ..stored }, Some(entry));
+        self.group.is_closed = true;
+        Ok(true)
+    }
+
+    fn list_outbox(&self, limit: usize) -> Result<OutboxList, StoreError> {
+        let contents = self.shared.contents.lock();
+        let (view, outbox) = (contents.view.clone(), contents.state.outbox.clone());
+        let returned = &outbox & &contents.state.positions.set_aside;
+        drop(contents);
+        let item = |entry: Entry| OutboxItem {
+            key: entry.row.key,
+            private: entry.private_register(),
+            is_returned: returned.contains(entry.row.position),
+        };
+        Ok(OutboxList {
+            oldest: view.oldest_among(&outbox, limit)?.into_iter().map(item).collect(),
+            len: outbox.len(),
+        })
+    }
+
+    fn remove_from_outbox(&mut self, keys: &[SyncKey]) -> Result<(), StoreError> {
+        let (mut positions, mut deleted) = (RoaringTreemap::new(), Vec::new());
+        for key in keys {
+            if let Some((_, entry, is_set_aside)) = self.shared.find(&key.id, true)?
+                && entry.row.key == *key
+                && self.shared.contents.lock().state.outbox.contains(entry.row.position)
+                && positions.insert(entry.row.position)
+                && is_set_aside
+            {
+                deleted.push(entry);
+            }
+        }
+        if !positions.is_empty() {
+            self.group.add_change(Change::LeaveOutbox((&positions).into()));
+            self.group.is_closed |= !deleted.is_empty();
+            self.group.unindexed.extend(deleted);
+        }
+        Ok(())
+    }
+
+    /// Restores the transactions that an update allows again, at new positions, and sets aside those that it does not allow.
+    fn save_register(&mut self, update: &RegisterUpdate, own: Option<PeerId>) -> Result<(), StoreError> {
+        let contents = self.shared.contents.lock();
+        let (view, is_empty) = (contents.view.clone(), contents.private.get(update.id).is_empty());
+        drop(contents);
+        let (invalid, valid) = if is_empty { Default::default() } else { view.changed_by(update)? };
+        let restored = view.read(&valid.iter().map(|entry| entry.row.position).collect::<Vec<_>>())?;
+        // The declarations come last. A crash before them leaves the old ones, and the update is then made again.
+        for (stored, entry) in restored.into_iter().zip(valid) {
+            let placement = Placement { moved_from: Some(stored.position), ..Placement::default() };
+            self.group.add_transaction(
+                Transaction { position: self.group.head + 1, placement, ..stored },
+                Some(entry),
+            );
+        }
+        let positions_of = |is_listed: &dyn Fn(&Entry) -> bool| {
+            let positions: RoaringTreemap =
+                invalid.iter().filter(|entry| is_listed(entry)).map(|entry| entry.row.position).collect();
+            (&positions).into()
+        };
+        let change = Change::SaveRegister(Box::new(RegisterChange {
+            register: RegisterRecord::new(update),
+            set_aside: positions_of(&|_| true),
+            returned: positions_of(&|entry| Some(entry.label.origin) == own),
+        }));
+        // Twice, so that one changed bit does not bring back a removed member.
+        self.group.add_change(change.clone());
+        self.group.add_change(change);
+        self.group.set_aside.extend(invalid);
+        self.group.registers.insert(update.id);
+        self.group.saved_registers.insert(update.id);
+        Ok(())
+    }
+
+    /// Adds acknowledged positions to a cursor, and creates it where it does not exist. No position is taken back.
+    fn acknowledge(
+        &mut self,
+        name: &str,
+        acknowledged: &CursorState,
+        filter: Option<&CursorFilter>,
+    ) -> Result<Outcome, StoreFault> {
+        let contents = self.shared.contents.lock();
+        let (stored, planned) = (&contents.state.cursors, &self.group.cursors);
+        let before = planned.get(name).or_else(|| stored.get(name)).cloned();
+        let count = || stored.len() + planned.keys().filter(|name| stored.get(name).is_none()).count();
+        if before.is_none() && count() >= CURSORS_MAX {
+            return Err(StoreFault::Refused(format!(
+                "cursor '{name}' would be one more than the {CURSORS_MAX} that a peer keeps: delete one that is not needed (sorcha-peer cursors delete NAME, or DELETE /v1/cursors/NAME), or subscribe with one that exists"
+            )));
+        }
+        drop(contents);
+        // A cursor never skips transactions that are yet to arrive.
+        let (head, mut cursor) = (self.group.head, before.clone().unwrap_or_default());
+        cursor.state.add_up_to(acknowledged.position.min(head));
+        acknowledged.ahead.iter().for_each(|(from, to)| cursor.state.add((*from, (*to).min(head))));
+        if cursor.state.ahead.len() > CURSOR_RUNS_MAX {
+            return Err(StoreFault::Refused(format!(
+                "cursor '{name}' has more than {CURSOR_RUNS_MAX} separate runs acknowledged: acknowledge in the order of delivery"
+            )));
+        }
+        let has_new_filter = filter.is_some() && filter != cursor.filter.as_ref();
+        if has_new_filter {
+            cursor.filter = filter.cloned();
+        }
+        if before.as_ref() != Some(&cursor) {
+            self.group.add_change(Change::SaveCursor(cursor.to_record(name, has_new_filter)));
+            self.group.cursors.insert(name.to_owned(), cursor);
+        }
+        Ok(Outcome::default())
+    }
+
+    /// Returns whether the cursor existed.
+    fn delete_cursor(&mut self, name: &str) -> bool {
+        let existed = self.shared.contents.lock().state.cursors.get(name).is_some();
+        if existed {
+            self.group.add_change(Change::DeleteCursor(name.to_owned()));
+            self.group.is_closed = true;
+        }
+        existed
+    }
+
+    /// Stores a record, unless a newer one of the same peer is there or there are too many.
+    fn save_peer(&mut self, new: &SignedRecord) {
+        let state = &self.shared.contents.lock().state;
+        let has_room = state.peer_count() + self.group.peers.len() < KNOWN_MEMBERS_MAX;
+        if state.peer(&new.peer).map_or(has_room, |known| new.record.is_newer_than(&known.record)) {
+            let (peer, record) =
+                (new.peer.as_bytes().to_vec(), sorcha_peer_wire::encode_record_bytes(new).to_vec());
+            self.group.add_change(Change::SavePeer(PeerRecord { peer, record }));
+            self.group.peers.insert(new.peer);
+        }
+    }
+
+    fn delete_peer(&mut self, peer: PeerId) {
+        if self.shared.contents.lock().state.peer(&peer).is_some() {
+            self.group.add_change(Change::DeletePeer(peer.as_bytes().to_vec()));
+            self.group.peers.insert(peer);
+        }
+    }
+
+    /// Appends records as they are. A transaction that moves takes the place of its earlier record.
+    fn append(&mut self, records: &[Record]) -> Result<(), StoreError> {
+        let (view, mut moved) = (self.shared.view(), Vec::new());
+        for record in records {
+            if let Record::Transaction(Transaction {
+                placement: Placement { moved_from: Some(from), .. },
+                ..
+            }) = record
+            {
+                moved.extend(view.part_at(*from).map(|part| part.entry(*from)).transpose()?);
+            }
+        }
+        self.group.unindexed.extend(moved);
+        self.group.records.extend_from_slice(records);
+        self.group.is_closed = !records.is_empty();
+        Ok(())
+    }
+}
+
+/// Refuses a transaction that could not be read back once it is written.
+fn check_readable(envelope: &Envelope, body: &Body) -> Result<(), String> {
+    let (id, length) = (envelope.id(), envelope.header().body_bytes);
+    match sorcha_peer_wire::decode_header(envelope.signed().clone()) {
+        Err(error) => Err(format!("the header of {id} could not be read back: {error}")),
+        Ok(header) if header != *envelope.header() => {
+            Err(format!("the header of {id} differs from its signed bytes"))
+        }
+        Ok(_) if body.bytes().len() as u64 != length => {
+            Err(format!("the body of {id} has {} bytes, its header says {length}", body.bytes().len()))
+        }
+        Ok(_) => Ok(()),
+    }
+}

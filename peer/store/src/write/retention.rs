@@ -1,0 +1,189 @@
+//! One step of retention: finds the oldest transactions by publication time, and records that they are removed. Their bytes leave the disk
+//! later, with their segment or its compaction.
+//!
+//! The floor is the publication time before which the peer keeps and accepts nothing, so this one number replaces tombstones. Transactions
+//! in the outbox (submitted here, and not known to be held by another peer) stay. Limits and floor concern the open registers, which every
+//! peer may hold; each private register (for members only) has a cut-off time of its own.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::envelope::SyncKey;
+use sorcha_peer_core::event::{RetentionLimits, RetentionStep};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::WallTime;
+
+use super::group::Group;
+use crate::error::StoreError;
+use crate::index::entry::{Entry, RegisterKey, Row};
+use crate::index::part::{LabelReader, Part, first_key_at};
+use crate::index::table::{Order, Table};
+use crate::index::table_format::Times;
+use crate::index::view::View;
+use crate::log::change::{Change, Removal};
+use crate::shared::Shared;
+use crate::state::removed::Removed;
+
+/// Open transactions that one step removes, and as many private ones (guess: a few milliseconds, which the next group waits).
+pub(crate) const STEP_TRANSACTIONS_MAX: usize = 4096;
+
+/// Adds one step to an empty group. `private`: registers, each with the time before which its transactions are removed.
+pub(super) fn plan_step(
+    shared: &Shared,
+    group: &mut Group,
+    limits: &RetentionLimits,
+    private: &[(RegisterId, WallTime)],
+) -> Result<RetentionStep, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, outbox, old_floor) =
+        (contents.view.clone(), contents.state.outbox.clone(), contents.state.floor);
+    let with_oldest = private
+        .iter()
+        .map(|(register, before)| (*register, (contents.private.get(*register).oldest, *before)));
+    let due: BTreeMap<RegisterId, (WallTime, WallTime)> =
+        with_oldest.filter(|(_, (oldest, before))| oldest < before).collect();
+    drop(contents);
+
+    let mut step = RetentionStep { floor: limits.floor(old_floor), removed: 0, more: false };
+    let mut expired = find_open(&view, &outbox, limits, &mut step)?;
+    let (open_count, mut oldest_private) = (expired.len(), Vec::new());
+    for (register, (oldest, before)) in due {
+        let limit = STEP_TRANSACTIONS_MAX - (expired.len() - open_count);
+        let found = find_private(&view, &outbox, register, oldest..before, limit)?;
+        expired.extend(found.expired);
+        oldest_private.push((register, found.oldest_left));
+        if found.has_more {
+            step.more = true;
+            break;
+        }
+    }
+
+    let (mut positions, mut removed) = (RoaringTreemap::new(), Removed::default());
+    for entry in &expired {
+        let (position, label) = (entry.row.position, &entry.label);
+        positions.insert(position);
+        // No reader misses a transaction that was set aside.
+        if view.part_at(position).is_some_and(|part| part.held.contains(position)) {
+            step.removed += 1;
+            removed.add_label(label.origin, &label.name, label.register.is_private, position);
+            if label.register.is_private {
+                removed.add_number(label.register.id, label.origin, entry.number());
+            }
+        }
+    }
+    if expired.is_empty() && step.floor >= old_floor {
+        // A floor that only time has raised needs no record: after a crash it rises again.
+        let mut contents = shared.contents.lock();
+        contents.state.floor = step.floor;
+        for (register, oldest) in oldest_private {
+            contents.private.set_oldest(register, oldest);
+        }
+        return Ok(step);
+    }
+    group.add_change(Change::Remove(Box::new(Removal {
+        positions: (&positions).into(),
+        floor_unix_ms: step.floor.as_unix_ms(),
+        labels: removed.labels(),
+        numbers: removed.numbers(),
+    })));
+    (group.unindexed, group.oldest_private, group.expired, group.is_closed) =
+        (expired, oldest_private, step.removed, true);
+    Ok(step)
+}
+
+/// The open transactions of one part that retention may remove, the oldest first.
+struct Candidates<'a> {
+    part: &'a Part,
+    /// The ranks after `next`; `None` until the part has been looked at.
+    ranks: Option<Range<u32>>,
+    next: Option<(Row, u32)>,
+    labels: LabelReader,
+}
+
+/// The open transactions that this step removes. Raises the floor of `step` above them.
+fn find_open(
+    view: &View,
+    outbox: &RoaringTreemap,
+    limits: &RetentionLimits,
+    step: &mut RetentionStep,
+) -> Result<Vec<Entry>, StoreError> {
+    let mut bytes = view.totals().open_bytes;
+    let is_due = |part: &Part| {
+        limits.removes(part.times.oldest_open, step.floor, bytes) && !part.held.is_subset(outbox)
+    };
+    // Each part by its next key, or by a bound of its first one. Most are never looked at.
+    let mut parts: BTreeMap<(SyncKey, usize), Candidates<'_>> = BTreeMap::new();
+    let mut expired = Vec::new();
+    for (index, part) in view.open_parts().enumerate().filter(|(_, part)| is_due(part)) {
+        let candidates = Candidates { part, ranks: None, next: None, labels: LabelReader::default() };
+        parts.insert((first_key_at(part.times.oldest_open), index), candidates);
+    }
+    while let Some(((key, index), mut candidates)) = parts.pop_first() {
+        if !limits.removes(key.published, step.floor, bytes) {
+            break;
+        }
+        let part = candidates.part;
+        if let Some(found) = candidates.next.take() {
+            if expired.len() == STEP_TRANSACTIONS_MAX {
+                step.more = true;
+                break;
+            }
+            // The floor lies between milliseconds, so all transactions of this millisecond are removed.
+            step.floor = step.floor.max(WallTime::from_unix_ms(key.published.as_unix_ms() + 1));
+            bytes -= u64::from(found.0.bytes);
+            expired.push(candidates.labels.entry(part.table(), found)?);
+        }
+        let ranks = match &mut candidates.ranks {
+            Some(ranks) => ranks,
+            None => candidates.ranks.insert(part.open_ranks()?),
+        };
+        candidates.next = part.next_row(Order::Time, ranks, |position| {
+            part.held.contains(position) && !outbox.contains(position)
+        })?;
+        if let Some((row, _)) = candidates.next {
+            parts.insert((row.key, index), candidates);
+        }
+    }
+    Ok(expired)
+}
+
+/// What retention has found in a private register.
+struct PrivateStep {
+    expired: Vec<Entry>,
+    /// No transaction that stays was published earlier.
+    oldest_left: WallTime,
+    has_more: bool,
+}
+
+/// At most `limit` transactions of a private register that were published within `times`, also of those that are set aside. None was
+/// published before.
+fn find_private(
+    view: &View,
+    outbox: &RoaringTreemap,
+    register: RegisterId,
+    times: Range<WallTime>,
+    limit: usize,
+) -> Result<PrivateStep, StoreError> {
+    let mut step = PrivateStep { expired: Vec::new(), oldest_left: Times::NEVER, has_more: false };
+    for part in view.parts() {
+        let (mut ranks, mut labels) =
+            (Table::ranks_of(&part.labels_of(RegisterKey::private(register))?), LabelReader::default());
+        if !ranks.is_empty() {
+            ranks.start = part.table().rank_of(Order::Register, ranks.clone(), first_key_at(times.start))?;
+        }
+        while let Some(found) = part.next_row(Order::Register, &mut ranks, |position| part.keeps(position))? {
+            let (published, is_in_outbox) = (found.0.key.published, outbox.contains(found.0.position));
+            if published < times.end && !is_in_outbox && step.expired.len() < limit {
+                step.expired.push(labels.entry(part.table(), found)?);
+                continue;
+            }
+            step.oldest_left = step.oldest_left.min(published);
+            if published >= times.end || !is_in_outbox {
+                step.has_more |= published < times.end;
+                break;
+            }
+        }
+    }
+    Ok(step)
+}
