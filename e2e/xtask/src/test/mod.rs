@@ -139,8 +139,7 @@ mod tests {
             let checked = Command::new(script).arg("--skips").arg(log.path()).output().unwrap();
             (checked.status.success(), String::from_utf8_lossy(&checked.stdout).into_owned())
         };
-        let named = "SKIPPED: smoke_1: no cluster here: run `cargo xtask cluster test`\n\
-                     test tests::bench::commits ... ignored, benchmark of this disk\n";
+        let named = "SKIPPED: smoke_1: no cluster here: run `cargo xtask cluster test`\n";
         assert!(check(named).0);
         for (line, unnamed) in [
             ("SKIPPED: smoke_1: jq [1.6] is missing", "smoke_1: jq [1.6] is missing"),
