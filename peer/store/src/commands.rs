@@ -37,6 +37,7 @@ fn read_folder<T>(directory: &Path, read: fn(&Path, &Path) -> Result<T, OpenErro
 /// Checks the store of a state directory that no peer uses. Reads all of it, and changes nothing but the lock file.
 pub fn check(directory: &Path) -> Result<CheckReport, OpenError> {
     let _lock = lock(directory)?;
+    import::check_one_store(directory)?;
     import::open_old(directory)?
         .map_or_else(|| read_folder(directory, verify_folder), |old| Ok(inspect(old)?.0))
 }
@@ -65,12 +66,13 @@ pub fn import(
     let lock = lock(directory)?;
     let detour = via.map(|via| Detour::new(directory, via)).transpose()?;
     if let Some(detour) = &detour
-        && import::open_old(directory)?.is_some()
+        && let Some(needed_bytes) = import::open_old(directory)?.as_ref().map(import::needed_bytes)
     {
-        detour.move_old_files()?;
+        detour.move_old_files(needed_bytes)?;
     }
-    let report = open_and_compact(directory, lock, &Settings::default(), progress)?;
-    detour.inspect(Detour::remove_old_files);
+    let imported = detour.as_ref().map(Detour::linked_files).unwrap_or_default();
+    let mut report = open_and_compact(directory, lock, &Settings::default(), progress)?;
+    report.notes.extend(detour.and_then(|detour| detour.remove_imported(&imported)));
     Ok(report)
 }
 

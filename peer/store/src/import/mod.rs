@@ -52,7 +52,8 @@ pub enum ImportProgress {
 
 /// Whether a state directory has a store of any format.
 pub fn has_store(directory: &Path) -> bool {
-    directory.join(STORE_FOLDER).is_dir() || directory.join(DATABASE_FILE).is_file()
+    let database = directory.join(DATABASE_FILE);
+    directory.join(STORE_FOLDER).is_dir() || database.is_file() || database.is_symlink()
 }
 
 /// The old store of a state directory, unless that has a store of this format.
@@ -60,6 +61,32 @@ pub(crate) fn open_old(directory: &Path) -> Result<Option<OldStore>, OpenError> 
     let has_old =
         !directory.join(STORE_FOLDER).exists() && directory.join(DATABASE_FILE).symlink_metadata().is_ok();
     if has_old { OldStore::open(directory) } else { Ok(None) }
+}
+
+/// Fails where a peer would not start because an old store lies beside the one of this format.
+pub(crate) fn check_one_store(directory: &Path) -> Result<(), OpenError> {
+    let store = directory.join(STORE_FOLDER);
+    let may_have_two = store.exists() && !store.join(COPIED_FILE).exists() && !marker::exists(directory);
+    match may_have_two.then(|| OldStore::open(directory)) {
+        Some(Ok(Some(old))) if !is_empty(&old) => Err(two_stores(directory)),
+        _ => Ok(()),
+    }
+}
+
+fn is_empty(old: &OldStore) -> bool {
+    old.state.summary.head == 0 && old.journal.is_empty()
+}
+
+fn two_stores(directory: &Path) -> OpenError {
+    OpenError::Unusable(format!(
+        "{} has two stores, the folder {STORE_FOLDER} and {DATABASE_FILE} with {JOURNAL_FILE} of sorcha-peer 0.1.0: move away the one that the peer is not to use; it fetches the other's transactions from other peers",
+        directory.display()
+    ))
+}
+
+/// The free space that the import of a store needs.
+pub(crate) fn needed_bytes(old: &OldStore) -> u64 {
+    ROOM_MARGIN_BYTES + if old.state.live_bytes > 0 { old.state.live_bytes } else { old.bytes }
 }
 
 /// Makes sure that a locked state directory has a store of this format: imports an old one, or creates an empty one. Returns the damage
@@ -92,12 +119,7 @@ pub(crate) fn prepare(
             std::fs::rename(&store, directory.join(NEW_STORE_FOLDER)).map_err(failed)?;
             return import(directory, old, settings, progress);
         }
-        Some(old) if old.state.summary.head > 0 || !old.journal.is_empty() => {
-            return Err(OpenError::Unusable(format!(
-                "{} has two stores, the folder {STORE_FOLDER} and {DATABASE_FILE} with {JOURNAL_FILE} of sorcha-peer 0.1.0: move away the one that the peer is not to use; it fetches the other's transactions from other peers",
-                directory.display()
-            )));
-        }
+        Some(old) if !is_empty(&old) => return Err(two_stores(directory)),
         // The marker is missing or damaged.
         _ if store.exists() => {}
         _ => {
@@ -130,8 +152,7 @@ fn import(
     let is_of_old =
         |file| std::fs::read(new.join(file)).is_ok_and(|content| content == fingerprint.as_bytes());
     if !is_of_old(COPIED_FILE) {
-        let needed_bytes =
-            ROOM_MARGIN_BYTES + if old.state.live_bytes > 0 { old.state.live_bytes } else { old.bytes };
+        let needed_bytes = needed_bytes(&old);
         let shared = match is_of_old(COPYING_FILE).then(|| resume(&new, settings)).flatten() {
             Some(shared) => shared,
             None => begin(directory, (needed_bytes, &fingerprint), settings)?,
@@ -172,9 +193,18 @@ fn import(
 fn lack_of_room(directory: &Path, needed_bytes: u64) -> OpenError {
     const MIB: u64 = 1024 * 1024;
     let free = DiskSpace::at(directory).map_or(0, |space| space.free_bytes) / MIB;
+    let is_moved = directory.join(DATABASE_FILE).is_symlink();
     let (directory, needed) = (directory.display(), needed_bytes.div_ceil(MIB));
+    let advice = if is_moved {
+        "make room and try again; its old files are unchanged, where the links in the directory lead"
+            .to_owned()
+    } else {
+        format!(
+            "make room, or run `sorcha-peer store import {directory} --via FOLDER` with a folder on another disk; the store is unchanged"
+        )
+    };
     OpenError::Unusable(format!(
-        "the import of the store in {directory} needs {needed} MiB of free space, and its disk has {free} MiB: make room, or run `sorcha-peer store import {directory} --via FOLDER` with a folder on another disk; the store is unchanged"
+        "the import of the store in {directory} needs {needed} MiB of free space, and its disk has {free} MiB: {advice}"
     ))
 }
 

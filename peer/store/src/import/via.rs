@@ -1,9 +1,11 @@
 //! Makes room for an import on a disk that cannot hold both stores: the old files move to a folder on another disk, and links take their
 //! place. Each file is replaced in one step after its copy was compared, so that a released peer can run at any point.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use twox_hash::XxHash3_64;
@@ -35,8 +37,8 @@ impl Detour {
         Ok(Self { directory, folder })
     }
 
-    /// Moves the files that are not links yet.
-    pub(crate) fn move_old_files(&self) -> Result<(), OpenError> {
+    /// Moves the files that are not links yet, for an import that needs so many free bytes.
+    pub(crate) fn move_old_files(&self, needed_bytes: u64) -> Result<(), OpenError> {
         let via = self.folder.parent().unwrap_or(&self.folder);
         let length = |file: &str| {
             self.directory
@@ -56,8 +58,15 @@ impl Detour {
                 via.display()
             ))
         };
+        let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+        let lacks_room = DiskSpace::at(via).is_some_and(|space| space.free_bytes < needed_bytes);
+        if !files.is_empty() && lacks_room && device(via) == device(&self.directory) {
+            return Err(refuse(&"it is on the same disk"));
+        }
         for (file, length) in files {
-            ignore_missing(std::fs::remove_file(self.folder.join(file))).map_err(|error| refuse(&error))?;
+            self.check_unused(file)?;
+            ignore_missing(std::fs::remove_file(self.unfinished_copy(file)))
+                .map_err(|error| refuse(&error))?;
             if let Some(DiskSpace { free_bytes, .. }) =
                 DiskSpace::at(via).filter(|space| space.free_bytes < length)
             {
@@ -72,18 +81,37 @@ impl Detour {
         Ok(())
     }
 
+    fn unfinished_copy(&self, file: &str) -> PathBuf {
+        self.folder.join(format!("{file}{UNFINISHED_SUFFIX}"))
+    }
+
+    /// Fails if the folder has another file of this name, which may be all that is left of the store.
+    fn check_unused(&self, file: &str) -> Result<(), OpenError> {
+        let (original, moved) = (self.directory.join(file), self.folder.join(file));
+        if !moved.exists() || have_same_content(&original, &moved).unwrap_or(false) {
+            return Ok(());
+        }
+        let (original, moved) = (original.display(), moved.display());
+        Err(OpenError::Unusable(format!(
+            "an earlier import has moved a store to {moved}, and {original} is another one: to import the moved one, replace {original} with a link to it; otherwise delete the moved one"
+        )))
+    }
+
     fn move_file(&self, file: &str) -> io::Result<()> {
-        let (original, copy) = (self.directory.join(file), self.folder.join(file));
+        let (original, unfinished, copy) =
+            (self.directory.join(file), self.unfinished_copy(file), self.folder.join(file));
         sorcha_pki::files::make_directory(&self.folder).map_err(io::Error::other)?;
-        let mut written = open_or_create(&copy, true)?;
+        let mut written = open_or_create(&unfinished, true)?;
         io::copy(&mut File::open(&original)?, &mut written)?;
         written.sync_all()?;
-        sync_directory(&self.folder)?;
         // Only advice: where the system ignores it, the comparison reads its cache.
         let _dropped = rustix::fs::fadvise(&written, 0, None, rustix::fs::Advice::DontNeed);
-        if !have_same_content(&File::open(&original)?, &File::open(&copy)?)? {
+        if !have_same_content(&original, &unfinished)? {
             return Err(io::Error::other("the copy differs from the original"));
         }
+        std::fs::rename(unfinished, &copy)?;
+        sync_directory(&self.folder)?;
+        self.folder.parent().map_or(Ok(()), sync_directory)?;
         let link = self.directory.join(format!("{file}{UNFINISHED_SUFFIX}"));
         ignore_missing(std::fs::remove_file(&link))?;
         std::os::unix::fs::symlink(copy, &link)?;
@@ -91,26 +119,36 @@ impl Detour {
         sync_directory(&self.directory)
     }
 
-    /// Deletes the moved files, unless a link in the state directory still leads to one, as that of a damaged store does.
-    pub(crate) fn remove_old_files(&self) {
-        let mut links = std::fs::read_dir(&self.directory)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(|entry| entry.path().read_link().ok());
-        if !links.any(|target| target.starts_with(&self.folder)) {
-            let _stays = std::fs::remove_dir_all(&self.folder);
+    /// The moved files to which links in the state directory lead.
+    pub(crate) fn linked_files(&self) -> BTreeSet<PathBuf> {
+        let entries = std::fs::read_dir(&self.directory).into_iter().flatten().flatten();
+        let targets = entries.filter_map(|entry| entry.path().read_link().ok());
+        targets.filter(|target| target.starts_with(&self.folder)).collect()
+    }
+
+    /// Deletes the files that were imported, unless a link still leads to them, as that of a damaged store does. Returns a note if the
+    /// folder has other files.
+    pub(crate) fn remove_imported(&self, imported: &BTreeSet<PathBuf>) -> Option<String> {
+        let linked = self.linked_files();
+        for file in imported.difference(&linked) {
+            let _stays = std::fs::remove_file(file);
         }
+        let has_others = linked.is_empty() && ignore_missing(std::fs::remove_dir(&self.folder)).is_err();
+        has_others.then(|| {
+            let folder = self.folder.display();
+            format!("{folder} has files that this run has not imported: delete them if the store is complete")
+        })
     }
 }
 
-fn have_same_content(one: &File, other: &File) -> io::Result<bool> {
+fn have_same_content(one: &Path, other: &Path) -> io::Result<bool> {
+    let (one, other) = (File::open(one)?, File::open(other)?);
     let read = |file: &File| {
         let mut bytes = Vec::new();
         file.take(COMPARED_BYTES).read_to_end(&mut bytes).map(|_| bytes)
     };
     loop {
-        match (read(one)?, read(other)?) {
+        match (read(&one)?, read(&other)?) {
             (one, other) if one != other => return Ok(false),
             (end, _) if end.is_empty() => return Ok(true),
             _ => {}

@@ -19,6 +19,7 @@ use twox_hash::XxHash3_64;
 use super::faulty_disk::{Image, PAGE_BYTES, assert_intact, read_position, settings, temporary_directory};
 use super::{Transaction, open, options, persist, small, transaction, wait_until};
 use crate::directory::{NEW_STORE_FOLDER, STORE_FOLDER};
+use crate::error::catch_panic;
 use crate::import::old::journal::encode_frame;
 use crate::import::old::schema::{
     CERTIFICATES, CURSORS, DATABASE_FILE, IDEMPOTENCY_KEYS, IDS, JOURNAL_FILE, LOG, META, META_FORMAT,
@@ -378,6 +379,34 @@ fn an_import_by_way_of_another_folder_leaves_nothing_there() {
     old.assert_starts_whole(directory.path());
 }
 
+/// A released peer that starts while the other disk is away replaces the link with an empty store.
+#[test]
+fn a_moved_store_is_deleted_only_by_its_own_import() {
+    let (old, other) = (OldStore::new(20, 10).image(), OldStore::new(5, 10).image());
+    let (directory, via) = (old.restore(), temporary_directory());
+    let (link, away) = (directory.path().join(DATABASE_FILE), via.path().join("away"));
+    let import_via = || import(directory.path(), Some(via.path()), &mut |_| ());
+    let killed = catch_panic(|| import(directory.path(), Some(via.path()), &mut |_| panic!("killed")));
+    assert!(killed.is_err());
+    let moved = link.read_link().expect("a link");
+
+    std::fs::rename(&moved, &away).expect("renamed");
+    for refusal in [import_via().expect_err("refused"), check(directory.path()).expect_err("refused")] {
+        assert!(refusal.to_string().contains("mount its disk"), "{refusal}");
+    }
+    std::fs::rename(&away, &moved).expect("renamed");
+    for (file, bytes) in other.0 {
+        std::fs::remove_file(directory.path().join(&file)).expect("removed");
+        std::fs::write(directory.path().join(file), bytes).expect("written");
+    }
+    let refusal = import_via().expect_err("refused");
+    assert!(refusal.to_string().contains("an earlier import has moved"), "{refusal}");
+    import(directory.path(), None, &mut |_| ()).expect("imported");
+    let notes = import_via().expect("nothing to do").notes;
+    assert!(notes.iter().any(|note| note.contains("has not imported")), "{notes:?}");
+    assert!(std::fs::read(moved).expect("kept") == old.0[DATABASE_FILE]);
+}
+
 #[test]
 fn an_old_store_beside_a_new_one_is_refused_unchanged() {
     let directory = temporary_directory();
@@ -389,6 +418,7 @@ fn an_old_store_beside_a_new_one_is_refused_unchanged() {
     let directory = both.restore();
     let refusal = Store::open(&options(directory.path())).expect_err("refused");
     assert!(refusal.to_string().contains("has two stores"), "{refusal}");
+    assert_eq!(check(directory.path()).expect_err("refused").to_string(), refusal.to_string());
     assert!(Image::read(directory.path()) == both);
 }
 

@@ -68,6 +68,14 @@ impl OldStore {
     /// Opens the database of a state directory. `None`: it is the marker of a store of this format.
     pub(crate) fn open(directory: &Path) -> Result<Option<Self>, OpenError> {
         let (file, mut findings) = (directory.join(DATABASE_FILE), Findings::default());
+        for link in [DATABASE_FILE, JOURNAL_FILE].map(|file| directory.join(file)) {
+            if let (Ok(target), Ok(false)) = (link.read_link(), link.try_exists()) {
+                let (link, target) = (link.display(), target.display());
+                return Err(OpenError::Unusable(format!(
+                    "{link} is a link to {target}, which is missing: mount its disk, and try again"
+                )));
+            }
+        }
         let failed = |error| refuse_file(&file, &error);
         let metadata = std::fs::metadata(&file).map_err(failed)?;
         if !metadata.is_file() {
