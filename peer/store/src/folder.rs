@@ -126,17 +126,21 @@ impl Folder {
 
     /// The names in the folder, each with the length of its file.
     pub(crate) fn list(&self) -> Result<BTreeMap<String, u64>, StoreError> {
-        let list = || {
-            let mut names = BTreeMap::new();
-            for entry in std::fs::read_dir(&self.path)? {
-                let entry = entry?;
-                // A link to a file on another disk counts as that file.
-                let length = std::fs::metadata(entry.path()).map_or(0, |metadata| metadata.len());
-                names.extend(entry.file_name().into_string().map(|name| (name, length)));
+        let (mut names, failed) = (BTreeMap::new(), |error| StoreError::io(&self.path, error));
+        for entry in std::fs::read_dir(&self.path).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
+            let path = entry.path();
+            // A link to a file on another disk counts as that file.
+            match std::fs::metadata(&path) {
+                Ok(metadata) => {
+                    names.extend(entry.file_name().into_string().map(|name| (name, metadata.len())))
+                }
+                // It was deleted just now.
+                Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {}
+                Err(error) => return Err(StoreError::io(&path, error)),
             }
-            Ok(names)
-        };
-        list().map_err(|error| StoreError::io(&self.path, error))
+        }
+        Ok(names)
     }
 
     /// Creates an empty file, in place of any that has this name.

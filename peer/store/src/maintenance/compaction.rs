@@ -94,6 +94,8 @@ pub(super) struct Compactor {
     pub(super) compacts_all: bool,
     /// Since when each segment has had bytes to free, by number.
     waiting_since: BTreeMap<u64, Instant>,
+    /// Segments that are no longer used, and could not be deleted yet.
+    undeleted: Vec<FileName>,
 }
 
 impl Compactor {
@@ -105,6 +107,7 @@ impl Compactor {
         snapshot_segment: u64,
         may_seal: bool,
     ) -> Result<Option<Instant>, StoreError> {
+        self.undeleted.retain(|name| delete(shared, &[*name]).is_err());
         let (now, keys_from, (view, open)) =
             (Instant::now(), shared.keys_from(), shared.view_and_open_segment());
         let segments = view.parts().chunk_by(|one, next| one.segment.name.number == next.segment.name.number);
@@ -114,7 +117,7 @@ impl Compactor {
             segments.extract_if(.., |usage| usage.entries == 0 && usage.number() < snapshot_segment)
         {
             install(shared, &unneeded.names, None, |_, _, _| ())?;
-            delete(shared, &unneeded.names)?;
+            self.delete_unused(shared, &unneeded.names)?;
         }
 
         let is_worth_it = |usage: &Usage| {
@@ -152,10 +155,16 @@ impl Compactor {
                 shared.write(WriteOperation::Seal)?;
             }
         } else {
-            rewrite(shared, &choose_inputs(shared, &segments[..=index], free_bytes / 2))?;
+            let inputs = choose_inputs(shared, &segments[..=index], free_bytes / 2);
+            rewrite(shared, &inputs)?;
             self.waiting_since.remove(&usage.number());
+            self.delete_unused(shared, &inputs)?;
         }
         Ok(Some(now))
+    }
+
+    fn delete_unused(&mut self, shared: &Shared, names: &[FileName]) -> Result<(), StoreError> {
+        delete(shared, names).inspect_err(|_| self.undeleted.extend(names))
     }
 }
 
@@ -190,8 +199,7 @@ fn rewrite(shared: &Shared, inputs: &[FileName]) -> Result<(), StoreError> {
         install(shared, inputs, Some((name, table.write(folder, name).unwrap_or(table))), |_, _, _| ())
     });
     // Where this fails too, the next start deals with the files.
-    copied.inspect_err(|_| drop(folder.remove(&unfinished).and_then(|()| delete(shared, &[name]))))?;
-    delete(shared, inputs)
+    copied.inspect_err(|_| drop(folder.remove(&unfinished).and_then(|()| delete(shared, &[name]))))
 }
 
 /// Appends the transactions that some segments keep, and their idempotency keys that have not expired.

@@ -29,6 +29,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Passes in a row that may end in damage before the thread pauses (guess: a disk that fails every read gets a rest).
 const REPAIRS_IN_A_ROW_MAX: usize = 16;
+/// Room for one step of merging the lookup: twice what a step was measured to write.
+const MERGE_STEP_BYTES_MAX: u64 = 96 * 1024 * 1024;
 
 pub(crate) struct Maintenance {
     shared: Arc<Shared>,
@@ -145,13 +147,12 @@ impl Maintenance {
     /// Writes a run of the lookup after a segment was sealed, if enough has been collected, and takes one step of merging.
     fn update_lookup(&mut self) -> Result<(), StoreError> {
         let (lookup, (view, open)) = (self.shared.lookup(), self.shared.view_and_open_segment());
-        let has_room =
-            || self.shared.folder.space().is_none_or(|space| space.free_bytes > 2 * lookup.disk_bytes());
+        let has_room = |bytes: u64| self.shared.folder.space().is_none_or(|space| space.free_bytes > bytes);
         if open.number > self.lookup_checked_at && lookup.recent_len() >= self.shared.limits.run_entries {
             let needed = self.shared.needed_in_lookup();
             lookup.write_run(open.number - 1, &needed)?;
             self.lookup_checked_at = open.number;
-            if has_room() {
+            if has_room(lookup.disk_bytes().min(MERGE_STEP_BYTES_MAX)) {
                 lookup.merge(needed, false)?;
             }
         }
@@ -162,7 +163,10 @@ impl Maintenance {
         };
         let entries: u64 =
             view.parts().iter().map(|part| part.held.len() + part.set_aside.len() + keys(part)).sum();
-        if lookup.tree_len() > 3 * entries + 16 * self.shared.limits.run_entries as u64 && has_room() {
+        // It writes only what is needed, so the room that it asks for does not grow while it waits.
+        if lookup.tree_len() > 3 * entries + 16 * self.shared.limits.run_entries as u64
+            && has_room(entries * lookup.disk_bytes().div_ceil(lookup.tree_len()))
+        {
             lookup.merge(self.shared.needed_in_lookup(), true)?;
         }
         Ok(())

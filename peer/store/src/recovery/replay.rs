@@ -6,6 +6,7 @@
 //! A crash leaves the last group incomplete, which looks like damage. Bytes are known to have been synced, and perhaps acknowledged, if
 //! `tail` includes them or a later group follows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::findings::Findings;
@@ -15,6 +16,7 @@ use crate::error::StoreError;
 use crate::folder::Folder;
 use crate::log::change::Change;
 use crate::log::name::FileName;
+use crate::log::record::Placement;
 use crate::log::scan::Scanned;
 use crate::log::tail::Tail;
 use crate::report::FaultKind;
@@ -35,6 +37,13 @@ pub(super) struct Ending {
     pub(super) confirmed_head: u64,
 }
 
+/// A transaction that was set aside, and has got a record at a new position.
+struct Move {
+    from: u64,
+    to: u64,
+    was_in_outbox: bool,
+}
+
 pub(super) struct Replay<'a> {
     pub(super) findings: &'a mut Findings,
     state: State,
@@ -49,6 +58,8 @@ pub(super) struct Replay<'a> {
     missing_max: u64,
     /// The offset of the group that is being read, and the head before it.
     group: (u64, u64),
+    /// Those whose new record lacks its body, certificate or signature.
+    incomplete_moves: Vec<Move>,
     continues_last_segment: bool,
 }
 
@@ -75,6 +86,7 @@ impl<'a> Replay<'a> {
             next_segment,
             previous_bytes: None,
             missing_max: 0,
+            incomplete_moves: Vec::new(),
             continues_last_segment: false,
         }
     }
@@ -88,7 +100,7 @@ impl<'a> Replay<'a> {
     ) -> Result<ScannedSegment, StoreError> {
         self.note_missing_segments(name.number);
         self.group = (0, self.state.positions.head);
-        let mut offset = 0;
+        let (mut offset, mut moves) = (0, Vec::new());
         let scanned = scan_segment(folder, name, length, |scanned| match scanned {
             Scanned::GroupBegin(at) => self.group = (*at, self.state.positions.head),
             Scanned::Damage(range) => {
@@ -96,13 +108,22 @@ impl<'a> Replay<'a> {
                 offset = range.end;
             }
             Scanned::Transaction(found) => {
-                self.claim_up_to(found.record.position.saturating_sub(1), offset);
-                self.state.add_transaction(found.record.position, found.record.placement());
+                let (to, placement) = (found.record.position, found.record.placement());
+                self.claim_up_to(to.saturating_sub(1), offset);
+                let from = placement.moved_from.filter(|from| self.state.positions.set_aside.contains(*from));
+                moves.extend(from.map(|from| Move {
+                    from,
+                    to,
+                    was_in_outbox: self.state.outbox.contains(from),
+                }));
+                self.state.add_transaction(to, placement);
             }
             Scanned::Change(change, _) => self.apply(change, name, offset),
             Scanned::IdempotencyKey(_) => {}
         })?;
         (self.next_segment, self.previous_bytes) = (name.number + 1, Some(length));
+        let incomplete: BTreeSet<u64> = scanned.incomplete.iter().map(|row| row.position).collect();
+        self.incomplete_moves.extend(moves.into_iter().filter(|moved| incomplete.contains(&moved.to)));
 
         let tail = self.tail.filter(|tail| tail.segment >= name.number);
         let is_last = Some(name) == self.last_segment && tail.is_none_or(|tail| tail.segment == name.number);
@@ -193,7 +214,7 @@ impl<'a> Replay<'a> {
             .filter(|run_head| (positions.head + 1..=last).contains(run_head))
         {
             let message = format!(
-                "the record of the last start is missing: transactions after position {} and before it may be lost too",
+                "the record of the last start is missing: an unknown number of transactions between position {} and that start may be lost too",
                 positions.head
             );
             self.findings.add_unknown_loss(FaultKind::Envelope, message);
@@ -235,6 +256,12 @@ impl<'a> Replay<'a> {
         if !self.has_history {
             self.state.removed.add_unknown(self.state.positions.head);
             confirmed_head = u64::MAX;
+        }
+        // A move that a crash has interrupted has not happened.
+        for moved in self.incomplete_moves.iter().filter(|moved| moved.to > confirmed_head) {
+            let placement =
+                Placement { enters_outbox: moved.was_in_outbox, is_set_aside: true, moved_from: None };
+            self.state.add_transaction(moved.from, placement);
         }
         let ending = Ending {
             continues_last_segment: self.continues_last_segment,

@@ -32,6 +32,8 @@ pub(crate) struct State {
     pub(crate) is_outbox_lost: bool,
     /// Retention has removed all open transactions published before this time, except those in the outbox.
     pub(crate) floor: WallTime,
+    /// The floor has risen since the last record that has it.
+    pub(crate) is_floor_unrecorded: bool,
     /// The number of the last start.
     pub(crate) incarnation: u64,
     /// The lifetime of idempotency keys in the last run.
@@ -68,7 +70,8 @@ impl State {
             }
             Change::Remove(removal) => {
                 self.remove(&removal.positions.decode_positions());
-                self.floor = WallTime::from_unix_ms(removal.floor_unix_ms);
+                (self.floor, self.is_floor_unrecorded) =
+                    (WallTime::from_unix_ms(removal.floor_unix_ms), false);
                 self.removed.add(&removal.labels, &removal.numbers);
             }
             Change::Lose(positions) => self.lose(&positions.decode_positions()),

@@ -8,7 +8,7 @@ use sorcha_peer_core::event::{RetentionLimits, StoreFault};
 use sorcha_peer_core::types::WallTime;
 
 use super::faulty_disk::{Failure, FaultyDisk, Image, assert_intact, read_position, settings};
-use super::{TIMEOUT, Transaction, open, persist, small, submit, transaction, wait_until};
+use super::{TIMEOUT, Transaction, open, persist, persist_all, small, submit, transaction, wait, wait_until};
 use crate::folder::Call;
 use crate::limits::RESERVE_BYTES;
 use crate::open::Settings;
@@ -226,4 +226,40 @@ fn reads_that_fail_for_a_while_lose_nothing() {
         assert_eq!(store.stats().damaged, 0, "{errno}");
         assert_intact(disk.path());
     }
+}
+
+#[test]
+fn a_segment_whose_length_cannot_be_read_is_not_taken_for_empty() {
+    let ((disk, store), all) = (start(&settings(3)), (1..=8).map(small).collect::<Vec<_>>());
+    persist_all(&store, &all);
+    store.close();
+    let segment = disk.path().join(&Image::read(disk.path()).names(".log")[0]);
+    let elsewhere = disk.path().join("elsewhere");
+    let content = std::fs::read(&segment).expect("read");
+    std::fs::remove_file(&segment).expect("removed");
+    std::os::unix::fs::symlink(&elsewhere, &segment).expect("linked");
+
+    let error = disk.open(&settings(3)).map(drop).expect_err("the link leads nowhere").to_string();
+    assert!(error.contains(&*segment.to_string_lossy()), "{error}");
+    std::fs::write(&elsewhere, content).expect("written");
+    assert_holds(&Image::read(disk.path()), &all);
+}
+
+#[test]
+fn a_segment_that_could_not_be_deleted_is_deleted_later() {
+    let (disk, store) = start(&settings(3));
+    let all: Vec<_> = (1..=8).map(small).collect();
+    persist_all(&store, &all);
+    store.remove_from_outbox(all.iter().map(|(envelope, _)| envelope.key()).collect());
+    store.compact().expect("compacted");
+    let first = Image::read(disk.path()).names(".log").remove(0);
+    let name = first.rsplit('/').next().expect("a name");
+    disk.set_failures([Failure { times: 1, ..Failure::of(Call::Remove, name) }]);
+    let (before, keep_from) = (all[7].0.header().published, WallTime::from_unix_ms(u64::MAX));
+    let limits = RetentionLimits { before, bytes_max: u64::MAX, keep_from, ..RetentionLimits::default() };
+    assert_eq!(wait(|reply| store.apply_retention(limits, Vec::new(), reply)).removed, 7);
+    store.compact().or_else(|_| store.compact()).and_then(|()| store.compact()).expect("compacted");
+    assert_eq!(disk.control(|controls| controls.failed_calls), 1);
+    assert!(!disk.path().join(first).exists());
+    store.close();
 }

@@ -145,8 +145,8 @@ struct History {
 }
 
 impl History {
-    fn record(seed: u64, omitted_sync: Option<(Call, &'static str)>) -> Self {
-        let (steps, disk) = (plan_steps(seed), FaultyDisk::empty(seed));
+    fn record(steps: Vec<Step>, seed: u64, omitted_sync: Option<(Call, &'static str)>) -> Self {
+        let disk = FaultyDisk::empty(seed);
         disk.control(|controls| (controls.image_label, controls.omitted_sync) = (Some(0), omitted_sync));
         let store = disk.open(&settings(SEGMENT_ENTRIES)).expect("the store opens");
         let mut facts = vec![observe(&store, &steps).expect("readable")];
@@ -171,11 +171,15 @@ impl History {
         let store = disk.open(&settings(SEGMENT_ENTRIES)).map_err(|error| error.to_string())?;
         let found = store.compact().and_then(|()| observe(&store, &self.steps));
         store.close();
-        for (subject, fact) in found.map_err(|fault| fault.to_string())? {
-            let (before, after) = (&self.facts[*step][&subject], &self.facts[step + 1][&subject]);
-            if fact != *before && fact != *after {
+        let found = found.map_err(|fault| fault.to_string())?;
+        for (subject, fact) in &found {
+            let (before, after) = (&self.facts[*step][subject], &self.facts[step + 1][subject]);
+            if fact != before && fact != after {
                 return Err(format!("{subject} has ({fact}), neither ({before}) nor ({after})"));
             }
+        }
+        if found["the register"] != self.facts[*step]["the register"] && found != self.facts[step + 1] {
+            return Err("the declarations are stored without all that they change".to_owned());
         }
         if store.stats().damaged > 0 {
             return Err(format!("{} transactions are reported as lost", store.stats().damaged));
@@ -195,7 +199,7 @@ fn describe((step, image): &(usize, Image)) -> String {
 #[test]
 fn no_power_failure_loses_what_was_acknowledged_or_is_reported_as_damage() {
     for seed in seeds(2) {
-        let history = History::record(seed, None);
+        let history = History::record(plan_steps(seed), seed, None);
         assert!(history.images.len() > 100, "only {} calls were seen", history.images.len());
         for (number, first) in (seed as usize * 7..).zip(&history.images) {
             let recovered = history.recover(first, number % RECOVERY_INTERVAL == RECOVERY_INTERVAL / 2);
@@ -211,9 +215,27 @@ fn no_power_failure_loses_what_was_acknowledged_or_is_reported_as_damage() {
 }
 
 #[test]
+fn transactions_that_become_valid_again_outlast_a_power_failure() {
+    for seed in seeds(12) {
+        let members = (1..=4).map(|number| (private(REGISTER, OTHER, number, number), String::new()));
+        let steps =
+            vec![Step::Declare(ALL), Step::Submit(members.collect()), Step::Declare(1), Step::Declare(ALL)];
+        let history = History::record(steps, seed, None);
+        for image in history.images.iter().filter(|(step, _)| *step == 3) {
+            history.recover(image, false).unwrap_or_else(|fault| panic!("seed {seed}: {fault}"));
+            let disk = FaultyDisk::over(image.1.restore(), seed);
+            let store = disk.open(&settings(SEGMENT_ENTRIES)).expect("the store opens");
+            run_step(&store, &Step::Declare(ALL));
+            assert_eq!(store.stats().transactions, 4, "seed {seed}");
+            store.close();
+        }
+    }
+}
+
+#[test]
 fn the_power_failures_catch_an_omitted_sync() {
     for omitted in [(Call::Sync, ".log"), (Call::Sync, ".snapshot"), (Call::SyncFolder, "")] {
-        let history = History::record(0, Some(omitted));
+        let history = History::record(plan_steps(0), 0, Some(omitted));
         let is_caught = history.images.iter().rev().any(|image| history.recover(image, false).is_err());
         assert!(is_caught, "no power failure has noticed that {omitted:?} does nothing");
     }

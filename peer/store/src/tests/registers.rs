@@ -196,3 +196,20 @@ fn a_repair_keeps_declarations_and_transactions_set_aside() {
         close_and_check(&store, directory.path());
     }
 }
+
+#[test]
+fn many_transactions_become_valid_again_in_groups_of_one_segment() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let ((store, _), limits) = (open_small(directory.path()), small_settings().limits);
+    let count = 3 * limits.segment_entries as u64;
+    let all: Vec<_> = (4..4 + count).map(|number| private(ORDERS, OTHER, number, number)).collect();
+    save(&store, update(ORDERS, &[(OTHER, ALL)]));
+    persist_in_groups(&store, &all);
+    save(&store, update(ORDERS, &[(OTHER, 0)]));
+    let commits = store.stats().commits;
+
+    save(&store, update(ORDERS, &[(OTHER, ALL)]));
+    assert!(store.stats().commits >= commits + 4, "three groups, and the declarations");
+    assert_eq!(store.count_private(&[id_of(ORDERS)]), Ok(vec![count]));
+    close_and_check(&store, directory.path());
+}

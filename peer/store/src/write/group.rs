@@ -39,6 +39,8 @@ pub(super) struct Group {
     pub(super) peers: BTreeSet<PeerId>,
     /// It has an operation that may concern anything.
     pub(super) is_closed: bool,
+    /// Its last operation has more to write, and is planned again once the group is durable.
+    pub(super) is_unfinished: bool,
 }
 
 impl Group {

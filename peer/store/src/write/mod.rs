@@ -56,6 +56,9 @@ impl Writer {
         while let Some(requests) = self.shared.queue.take() {
             self.process(requests);
         }
+        let mut group = self.begin_group();
+        retention::plan_floor(&self.shared, &mut group);
+        self.commit(group, Replies::new());
     }
 
     fn process(&mut self, requests: Vec<Request>) {
@@ -66,7 +69,7 @@ impl Writer {
                 self.commit(group, std::mem::take(&mut replies));
                 group = self.begin_group();
             }
-            let outcome = match (&operation, &space) {
+            let mut outcome = match (&operation, &space) {
                 // Only transactions need much space. The rest is small and may use the reserve.
                 (WriteOperation::Persist { .. }, Err(fault)) => Err(fault.clone()),
                 (WriteOperation::Seal, _) => {
@@ -74,6 +77,11 @@ impl Writer {
                 }
                 _ => self.plan(&operation, &mut group),
             };
+            while group.is_unfinished {
+                let fault = self.commit(group, std::mem::take(&mut replies));
+                group = self.begin_group();
+                outcome = fault.map_or_else(|| self.plan(&operation, &mut group), Err);
+            }
             replies.extend(reply.map(|reply| (reply, outcome)));
         }
         self.commit(group, replies);
@@ -98,8 +106,9 @@ impl Writer {
         }
     }
 
-    /// Makes a group durable, and answers its operations.
-    fn commit(&mut self, group: Group, mut replies: Replies) {
+    /// Makes a group durable, and answers its operations. Returns why it has failed, if it has.
+    fn commit(&mut self, group: Group, mut replies: Replies) -> Option<StoreFault> {
+        let mut fault = None;
         if !group.records.is_empty() {
             let (started, generation) = (Instant::now(), self.shared.tasks.generation());
             match self.appender.commit(&group.records) {
@@ -118,6 +127,7 @@ impl Writer {
                     for (_, outcome) in &mut replies {
                         *outcome = Err(error.to_fault());
                     }
+                    fault = Some(error.to_fault());
                 }
             }
         }
@@ -127,6 +137,7 @@ impl Writer {
         {
             tracing::debug!(%error, "a new segment could not be begun: the last one grows further");
         }
+        fault
     }
 
     fn seal(&mut self) -> Result<(), StoreError> {

@@ -208,20 +208,16 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Restores the transactions that an update allows again, at new positions, and sets aside those that it does not allow.
+    /// Sets aside the transactions that an update does not allow. Those that it allows again are restored first, in groups of their own:
+    /// a crash then leaves the old declarations, and the update is made again.
     fn save_register(&mut self, update: &RegisterUpdate, own: Option<PeerId>) -> Result<(), StoreError> {
         let contents = self.shared.contents.lock();
         let (view, is_empty) = (contents.view.clone(), contents.private.get(update.id).is_empty());
         drop(contents);
         let (invalid, valid) = if is_empty { Default::default() } else { view.changed_by(update)? };
-        let restored = view.read(&valid.iter().map(|entry| entry.row.position).collect::<Vec<_>>())?;
-        // The declarations come last. A crash before them leaves the old ones, and the update is then made again.
-        for (stored, entry) in restored.into_iter().zip(valid) {
-            let placement = Placement { moved_from: Some(stored.position), ..Placement::default() };
-            self.group.add_transaction(
-                Transaction { position: self.group.head + 1, placement, ..stored },
-                Some(entry),
-            );
+        self.restore(&view, valid)?;
+        if self.group.is_unfinished {
+            return Ok(());
         }
         let positions_of = |is_listed: &dyn Fn(&Entry) -> bool| {
             let positions: RoaringTreemap =
@@ -239,6 +235,27 @@ impl Planner<'_> {
         self.group.set_aside.extend(invalid);
         self.group.registers.insert(update.id);
         self.group.saved_registers.insert(update.id);
+        Ok(())
+    }
+
+    /// Gives new positions to the first of these transactions that are set aside, to as many as fill a segment.
+    fn restore(&mut self, view: &View, mut entries: Vec<Entry>) -> Result<(), StoreError> {
+        let (limits, mut bytes) = (&self.shared.limits, 0);
+        let has_room = |entry: &&Entry| {
+            let bytes_before = bytes;
+            bytes += u64::from(entry.row.bytes);
+            bytes_before < limits.segment_bytes
+        };
+        entries.truncate(entries.iter().take(limits.segment_entries).take_while(has_room).count());
+        let restored = view.read(&entries.iter().map(|entry| entry.row.position).collect::<Vec<_>>())?;
+        self.group.is_unfinished = !restored.is_empty();
+        for (stored, entry) in restored.into_iter().zip(entries) {
+            let placement = Placement { moved_from: Some(stored.position), ..Placement::default() };
+            self.group.add_transaction(
+                Transaction { position: self.group.head + 1, placement, ..stored },
+                Some(entry),
+            );
+        }
         Ok(())
     }
 

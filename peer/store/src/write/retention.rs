@@ -73,8 +73,9 @@ pub(super) fn plan_step(
         }
     }
     if expired.is_empty() && step.floor >= old_floor {
-        // A floor that only time has raised needs no record: after a crash it rises again.
+        // A floor that only time has raised is recorded when the store closes. After a crash it rises again.
         let mut contents = shared.contents.lock();
+        contents.state.is_floor_unrecorded |= step.floor > old_floor;
         contents.state.floor = step.floor;
         for (register, oldest) in oldest_private {
             contents.private.set_oldest(register, oldest);
@@ -90,6 +91,15 @@ pub(super) fn plan_step(
     (group.unindexed, group.oldest_private, group.expired, group.is_closed) =
         (expired, oldest_private, step.removed, true);
     Ok(step)
+}
+
+/// Adds the floor to a group, unless the log has it.
+pub(super) fn plan_floor(shared: &Shared, group: &mut Group) {
+    let state = &shared.contents.lock().state;
+    if state.is_floor_unrecorded {
+        let removal = Removal { floor_unix_ms: state.floor.as_unix_ms(), ..Removal::default() };
+        group.add_change(Change::Remove(Box::new(removal)));
+    }
 }
 
 /// The open transactions of one part that retention may remove, the oldest first.
