@@ -133,7 +133,7 @@ impl Folder {
             // A link to a file on another disk counts as that file.
             match std::fs::metadata(&path) {
                 Ok(metadata) => {
-                    names.extend(entry.file_name().into_string().map(|name| (name, metadata.len())))
+                    names.extend(entry.file_name().into_string().map(|name| (name, metadata.len())));
                 }
                 // It was deleted just now.
                 Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => {}
