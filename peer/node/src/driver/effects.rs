@@ -1,8 +1,8 @@
 //! Carries out the I/O that the core (the protocol's state machines) asks for, and sends the results back to it as inputs. The driver calls
 //! `Effects::start` for each such request, and `Effects::flush` before it waits again.
 //!
-//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool unless they are few. The core
-//! bounds how many of each are in progress.
+//! Reads of the store run on tokio's blocking threads, writes on the store's own thread, and verifications in the signature pool unless
+//! they are few. The core bounds how many of each are in progress.
 
 use std::time::Instant;
 

@@ -38,7 +38,7 @@ const UNMERGED_RUNS: u8 = 8;
 const TABLE_BYTES: u64 = 4 * 1024 * 1024;
 const OPEN_FILES_MAX: usize = 128;
 
-/// The beginning of an id. Nobody can make a transaction whose id begins like a given one.
+/// The beginning of an id. It is so long that a hostile peer cannot make another transaction whose id begins the same.
 type ShortId = [u8; 16];
 
 fn shorten(id: &TxId) -> ShortId {

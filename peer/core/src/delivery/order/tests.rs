@@ -139,7 +139,11 @@ fn numbers_that_retention_has_taken_are_not_waited_for() {
     order.note_removed(20);
     assert_eq!(deliver(&mut order, 21, &[(3, 9)], true), ["gap 3: 7-8", "21"]);
     order.note_removed(30);
-    assert_eq!(deliver(&mut order, 31, &[(4, 8)], true), ["31"], "nobody knows how that start began");
+    assert_eq!(
+        deliver(&mut order, 31, &[(4, 8)], true),
+        ["31"],
+        "the subscription has not seen how that start began"
+    );
 }
 
 #[test]
