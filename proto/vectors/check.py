@@ -556,7 +556,27 @@ def registers():
         same([sync[8], bounds], [scope, [lower, None]], name)
 
 
-for part in [transactions, trees, grids, announcements, reconciliation, signatures, packed, frames, odd, registers]:
+def group():
+    file = load("group")
+    outer = message(bytes.fromhex(file["group"]))
+    entries = [message(entry) for _, entry in fields(outer[41])]
+    same(len(entries), len(file["frames"]), "pushes of the group")
+    previous = {1: b"", 2: b""}
+    for entry, wanted in zip(entries, (message(bytes.fromhex(frame)) for frame in file["frames"])):
+        push = message(entry[2])
+        envelope = message(push[1])
+        envelope[1] = previous[1][:entry.get(3, 0)] + envelope.get(1, b"")
+        envelope[2] = envelope.get(2, b"") + previous[2][len(previous[2]) - entry.get(4, 0):]
+        if 3 not in envelope and 6 not in envelope:
+            envelope.update({field: previous[field] for field in (3, 6) if field in previous})
+        same([entry[1], outer[2], outer[3]], [wanted[1], wanted[2], wanted[3]], "numbers of a grouped push")
+        single = message(wanted[21])
+        same({**push, 1: envelope}, {**single, 1: message(single[1])}, "a grouped push")
+        previous = envelope
+
+
+for part in [transactions, trees, grids, announcements, reconciliation, signatures, packed, frames, group, odd,
+             registers]:
     before = checked
     part()
     print(f"{part.__name__}: {checked - before} values agree")

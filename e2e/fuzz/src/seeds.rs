@@ -3,7 +3,7 @@
 
 use crate::attackers::step;
 use crate::script::Writer;
-use crate::vectors::{FRAMES, ODD, PACKED, RECORD, REGISTERS, SIGNATURES, TRANSACTION, bytes, list};
+use crate::vectors::{FRAMES, GROUP, ODD, PACKED, RECORD, REGISTERS, SIGNATURES, TRANSACTION, bytes, list};
 
 /// The seeds of a target; none if short inputs are enough for it.
 pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
@@ -41,6 +41,7 @@ fn frames() -> Vec<Vec<u8>> {
         .into_iter()
         .flat_map(|file| list(&file["frames"]))
         .map(|of| bytes(&of["frame"]))
+        .chain([bytes(&GROUP["group"])])
         .collect()
 }
 

@@ -14,6 +14,7 @@ macro_rules! vector {
 }
 
 vector!(FRAMES, "frames.json");
+vector!(GROUP, "group.json");
 vector!(ODD, "odd.json");
 vector!(PACKED, "packed.json");
 vector!(RECORD, "record.json");

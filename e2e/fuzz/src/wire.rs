@@ -12,10 +12,14 @@ use sorcha_proto::v1;
 
 use crate::script::Script;
 
-/// An encoded frame. A decoded frame must round-trip.
+/// An encoded frame. A decoded frame must round-trip, and so must each push of a group.
 pub(crate) fn frames(input: &[u8]) {
     let Ok(frame) = wire::decode_frame(Bytes::copy_from_slice(input)) else { return };
     again(&frame);
+    if let Ok(v1::Frame { body: Some(v1::frame::Body::PushGroup(group)), .. }) = v1::Frame::decode(input) {
+        let pushes = wire::split_group(group, frame.ack, frame.ack_bits).unwrap_or_default();
+        pushes.into_iter().filter_map(|push| wire::frame_from_proto(push).ok()).for_each(|push| again(&push));
+    }
 }
 
 fn again(frame: &Frame) {

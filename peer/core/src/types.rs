@@ -284,6 +284,8 @@ pub mod bounds {
     pub const PART_BITS_MAX: u32 = 16;
     /// Ids in one `Fetch`, `Unavailable`, or `Sync` list.
     pub const IDS_PER_FRAME_MAX: usize = 512;
+    /// Pushes that are sent as one frame.
+    pub const PUSHES_PER_GROUP_MAX: usize = HEADERS_PER_SIGNATURE_MAX;
     /// Chunks asked for by one request.
     pub const CHUNKS_PER_REQUEST_MAX: u32 = 64;
     /// Chunks that follow a header unrequested, at most. 64 KiB is what a receiver buffers for a transaction whose header is not

@@ -295,7 +295,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             Message::WitnessedDeclarations { declarations: registers::read_signed(&witnessed.declarations)? }
         }
         // The transport handles these without the core.
-        Body::ReportRequest(_) | Body::Reports(_) | Body::Relay(_) => Message::Unknown,
+        Body::ReportRequest(_) | Body::Reports(_) | Body::Relay(_) | Body::PushGroup(_) => Message::Unknown,
     })
 }
 

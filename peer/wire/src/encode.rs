@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::envelope::{Carried, Header, Record, SignedRecord};
 use sorcha_peer_core::message::{
-    Frame, GoodbyeReason, Message, Missing, PingNotice, Sync, SyncBound, SyncContent, SyncRange,
+    Frame, GoodbyeReason, Message, Missing, PingNotice, Push, Sync, SyncBound, SyncContent, SyncRange,
 };
 use sorcha_peer_core::payload::{Coding, Payload};
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
@@ -78,6 +78,16 @@ pub fn encode_record(record: &Record) -> Bytes {
 /// A signed record as one message, for the store.
 pub fn encode_record_bytes(record: &SignedRecord) -> Bytes {
     signed_record(record).encode_to_vec().into()
+}
+
+pub(crate) fn push_to_proto(push: &Push<Carried>) -> v1::Push {
+    v1::Push {
+        envelope: Some(carried_envelope(&push.envelope, push.body.as_ref())),
+        rows: push.rows,
+        head: push.head,
+        hops: push.hops,
+        chunks_follow: push.chunks_follow,
+    }
 }
 
 /// An envelope as it travels between peers.
@@ -166,13 +176,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
         Message::Goodbye { reason, detail } => {
             Body::Goodbye(v1::Goodbye { reason: goodbye(*reason).into(), detail: cut(detail) })
         }
-        Message::Push(push) => Body::Push(v1::Push {
-            envelope: Some(carried_envelope(&push.envelope, push.body.as_ref())),
-            rows: push.rows,
-            head: push.head,
-            hops: push.hops,
-            chunks_follow: push.chunks_follow,
-        }),
+        Message::Push(push) => Body::Push(push_to_proto(push)),
         Message::Announce { salt, short_ids } => {
             Body::Announce(v1::Announce { salt: *salt, short_ids: short_ids.concat().into() })
         }

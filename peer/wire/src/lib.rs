@@ -11,6 +11,7 @@ mod decode;
 mod encode;
 mod error;
 mod fields;
+mod push_group;
 mod registers;
 
 pub use coding::{PACK_BYTES_MIN, pack};
@@ -19,3 +20,4 @@ pub use encode::{
     encode_frame, encode_header, encode_record, encode_record_bytes, frame_len, frame_to_proto,
 };
 pub use error::FrameError;
+pub use push_group::{GROUP_BYTES_MAX, OpenGroup, PUSH_GROUP, split_group};

@@ -4,6 +4,8 @@
 #[path = "../../../proto/vectors/support.rs"]
 mod support;
 
+#[path = "vectors/push_group.rs"]
+mod push_group;
 #[path = "vectors/registers.rs"]
 mod registers;
 

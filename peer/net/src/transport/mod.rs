@@ -114,7 +114,7 @@ impl Transport {
         self.context.links.forwarder.stats()
     }
 
-    /// Queues a frame and returns its encoded length. A link whose queue is full is closed as too slow. A frame for a closed link is
+    /// Queues a frame and returns the encoded bytes that it adds. A link whose queue is full is closed as too slow. A frame for a closed link is
     /// dropped.
     pub fn send(&self, link: LinkId, class: SendPriority, frame: &Frame) -> Option<usize> {
         self.context.links.get(link)?.send(class, frame)

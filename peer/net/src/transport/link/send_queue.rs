@@ -1,4 +1,6 @@
 //! The frames that a link has still to send: a queue for each priority class (`SendPriority`), the most urgent first, bounded in bytes.
+//!
+//! A push that is queued while the previous one still waits joins that one's frame, so that nothing waits for a group to fill.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,8 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use futures::task::AtomicWaker;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
+use sorcha_peer_core::message::Frame;
+use sorcha_peer_wire::{GROUP_BYTES_MAX, OpenGroup, frame_to_proto};
 use sorcha_proto::v1;
 use tokio::sync::Notify;
 
@@ -50,12 +55,26 @@ struct State {
     classes: [ClassQueue; 4],
     /// Frames that are pushed from now on are dropped; queued ones are still sent.
     finished: bool,
+    /// The remote peer reads groups of pushes.
+    is_grouping: bool,
 }
 
 #[derive(Debug, Default)]
 struct ClassQueue {
     frames: VecDeque<(v1::Frame, usize)>,
     bytes: usize,
+    /// Set if the last of `frames` is a push or a group, and the remote peer reads groups.
+    open_group: Option<OpenGroup>,
+}
+
+impl ClassQueue {
+    /// Adds a push to the last frame, if that takes it. Returns by how many encoded bytes the frame has grown.
+    fn join_last(&mut self, push: &Frame) -> Option<usize> {
+        let (last, counted) = self.frames.back_mut()?;
+        let bytes = self.open_group.as_mut()?.append(last, push)?;
+        *counted += bytes + FRAME_OVERHEAD_BYTES;
+        Some(bytes)
+    }
 }
 
 impl Drop for SendQueue {
@@ -70,16 +89,56 @@ impl SendQueue {
         Self { state: Mutex::default(), reader: AtomicWaker::new(), total, drained: Notify::new() }
     }
 
+    /// Lets pushes share frames from now on.
+    pub(super) fn start_grouping(&self) {
+        self.state.lock().is_grouping = true;
+    }
+
     /// Queues a frame of `bytes` encoded bytes; drops it if the queue is finished. The error says which bound is exceeded.
     pub(super) fn push(&self, class: SendPriority, frame: v1::Frame, bytes: usize) -> Result<(), String> {
-        let bytes = bytes + FRAME_OVERHEAD_BYTES;
+        self.add_frame(self.state.lock(), class, (frame, bytes), None)
+    }
+
+    /// As [`Self::push`], for a frame with a transaction. Returns the encoded bytes that it adds.
+    pub(super) fn push_transaction(&self, class: SendPriority, frame: &Frame) -> Result<usize, String> {
         let mut state = self.state.lock();
+        if !state.finished
+            && self.check_room(&state, class, GROUP_BYTES_MAX + FRAME_OVERHEAD_BYTES).is_ok()
+            && let Some(bytes) = state.classes[class as usize].join_last(frame)
+        {
+            self.count(&mut state.classes[class as usize], bytes + FRAME_OVERHEAD_BYTES);
+            return Ok(bytes);
+        }
+        let (encoded, open_group) =
+            (frame_to_proto(frame), OpenGroup::after(frame).filter(|_| state.is_grouping));
+        let bytes = encoded.encoded_len();
+        self.add_frame(state, class, (encoded, bytes), open_group).map(|()| bytes)
+    }
+
+    fn add_frame(
+        &self,
+        mut state: MutexGuard<'_, State>,
+        class: SendPriority,
+        (frame, bytes): (v1::Frame, usize),
+        open_group: Option<OpenGroup>,
+    ) -> Result<(), String> {
         if state.finished {
             return Ok(());
         }
-        let queued: usize = bytes + state.classes.iter().map(|queue| queue.bytes).sum::<usize>();
+        let bytes = bytes + FRAME_OVERHEAD_BYTES;
+        self.check_room(&state, class, bytes)?;
         let queue = &mut state.classes[class as usize];
-        let (queued_of_class, max) = (queue.bytes + bytes, bytes_max(class));
+        self.count(queue, bytes);
+        queue.frames.push_back((frame, bytes));
+        queue.open_group = open_group;
+        drop(state);
+        self.reader.wake();
+        Ok(())
+    }
+
+    fn check_room(&self, state: &State, class: SendPriority, bytes: usize) -> Result<(), String> {
+        let queued: usize = bytes + state.classes.iter().map(|queue| queue.bytes).sum::<usize>();
+        let (queued_of_class, max) = (state.classes[class as usize].bytes + bytes, bytes_max(class));
         if queued_of_class > max {
             return Err(format!(
                 "the remote peer reads too slowly: {queued_of_class} bytes of class {class:?} are queued, the maximum is {max}"
@@ -91,12 +150,12 @@ impl SendQueue {
                 "the remote peer reads too slowly: {queued} bytes are queued for it and {all} for all peers, the maximum is {TOTAL_BYTES_MAX}"
             ));
         }
+        Ok(())
+    }
+
+    fn count(&self, queue: &mut ClassQueue, bytes: usize) {
         self.total.0.fetch_add(bytes, Ordering::Relaxed);
         queue.bytes += bytes;
-        queue.frames.push_back((frame, bytes));
-        drop(state);
-        self.reader.wake();
-        Ok(())
     }
 
     /// Drops frames that are pushed from now on. The reader ends after the queued ones.
@@ -123,6 +182,8 @@ impl SendQueue {
         for queue in &mut state.classes {
             if let Some((frame, bytes)) = queue.frames.pop_front() {
                 queue.bytes -= bytes;
+                // Frees the envelope that it holds.
+                queue.open_group.take_if(|_| queue.frames.is_empty());
                 self.total.0.fetch_sub(bytes, Ordering::Relaxed);
                 return Poll::Ready(Some(frame));
             }

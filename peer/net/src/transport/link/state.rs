@@ -6,9 +6,10 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures::Stream;
-use prost::Message;
+use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
-use sorcha_peer_core::message::Frame;
+use sorcha_peer_core::message::{Frame, Message};
+use sorcha_peer_wire::PUSH_GROUP;
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use tokio::sync::Notify;
@@ -75,14 +76,18 @@ impl Link {
         }
     }
 
-    /// Queues a frame and returns its encoded length. If the queue is full, closes the link as too slow.
+    /// Queues a frame and returns the encoded bytes that it adds. If the queue is full, closes the link as too slow.
     pub(crate) fn send(&self, class: SendPriority, frame: &Frame) -> Option<usize> {
-        let bytes = sorcha_peer_wire::frame_len(frame);
-        let mut frame = sorcha_peer_wire::frame_to_proto(frame);
-        reports::offer(&mut frame);
-        self.relay.offer(&mut frame);
-        match self.queue.push(class, frame, bytes) {
-            Ok(()) => {
+        let queued = if let Message::Push(_) = frame.message {
+            self.queue.push_transaction(class, frame)
+        } else {
+            let mut frame = sorcha_peer_wire::frame_to_proto(frame);
+            self.offer_extensions(&mut frame);
+            let bytes = frame.encoded_len();
+            self.queue.push(class, frame, bytes).map(|()| bytes)
+        };
+        match queued {
+            Ok(bytes) => {
                 self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
                 Some(bytes)
             }
@@ -90,6 +95,23 @@ impl Link {
                 self.abort(reason);
                 None
             }
+        }
+    }
+
+    /// Adds the frames that the transport itself reads to the extensions of a Hello; leaves other frames as they are.
+    fn offer_extensions(&self, frame: &mut v1::Frame) {
+        reports::offer(frame);
+        self.relay.offer(frame);
+        if let Some(Body::Hello(hello)) = &mut frame.body {
+            hello.extensions.push(PUSH_GROUP);
+        }
+    }
+
+    /// Looks for the remote peer's Hello among the frames that the link receives.
+    pub(super) fn note_received(&self, frame: &v1::Frame) {
+        self.relay.note_received(frame);
+        if matches!(&frame.body, Some(Body::Hello(hello)) if hello.extensions.contains(&PUSH_GROUP)) {
+            self.queue.start_grouping();
         }
     }
 

@@ -15,7 +15,9 @@ use parking_lot::Mutex;
 use prost::Message;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::event::{LinkOrigin, LinkUp};
+use sorcha_peer_core::message::Frame;
 use sorcha_peer_core::types::{Address, LinkId, PeerId};
+use sorcha_peer_wire::{FrameError, frame_from_proto, split_group};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use sorcha_proto::v1::relay::Step;
@@ -42,6 +44,9 @@ pub(crate) enum LinkEnd {
     /// Its connection broke.
     Broken,
 }
+
+/// The driver takes no more inputs.
+struct DriverEnded;
 
 #[derive(Debug)]
 pub(crate) struct LinkTable {
@@ -212,22 +217,12 @@ impl LinkTable {
                 self.forwarder.receive(&link.relay, relay, |peer| self.relay_to(peer));
                 continue;
             }
-            link.relay.note_received(&frame);
+            link.note_received(&frame);
             let Some(frame) = link.reports.receive(id, frame, &self.report_requests) else {
                 tokio::time::sleep(costs.take_report(Instant::now())).await;
                 continue;
             };
-            let input = match sorcha_peer_wire::frame_from_proto(frame) {
-                Ok(frame) => {
-                    let delay = costs.take(&frame.message, Instant::now());
-                    if !delay.is_zero() {
-                        tokio::time::sleep(delay).await;
-                    }
-                    Input::Frame { link: id, frame, bytes: bytes as u32 }
-                }
-                Err(error) => Input::BadFrame { link: id, error: error.to_string() },
-            };
-            if self.inputs.send(input).await.is_err() {
+            if self.pass_on(id, frame, bytes, &mut costs).await.is_err() {
                 return closed("the peer is shutting down");
             }
         };
@@ -236,6 +231,48 @@ impl LinkTable {
             link.flush_goodbye().await;
         }
         (LinkEnd::Closed, format!("received an invalid frame: {error}"))
+    }
+
+    /// Sends a frame of `bytes` encoded bytes to the driver, and a group as the pushes that it stands for.
+    async fn pass_on(
+        &self,
+        id: LinkId,
+        frame: v1::Frame,
+        bytes: usize,
+        costs: &mut MessageCostLimit,
+    ) -> Result<(), DriverEnded> {
+        let Some(Body::PushGroup(group)) = frame.body else {
+            return self.send_to_driver(id, frame_from_proto(frame), bytes, costs).await;
+        };
+        let pushes = match split_group(group, frame.ack, frame.ack_bits) {
+            Ok(pushes) => pushes,
+            Err(error) => return self.send_to_driver(id, Err(error), bytes, costs).await,
+        };
+        // The first push counts with all bytes of the group.
+        for (push, bytes) in pushes.into_iter().zip(std::iter::once(bytes).chain(std::iter::repeat(0))) {
+            self.send_to_driver(id, frame_from_proto(push), bytes, costs).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_to_driver(
+        &self,
+        id: LinkId,
+        frame: Result<Frame, FrameError>,
+        bytes: usize,
+        costs: &mut MessageCostLimit,
+    ) -> Result<(), DriverEnded> {
+        let input = match frame {
+            Ok(frame) => {
+                let delay = costs.take(&frame.message, Instant::now());
+                if !delay.is_zero() {
+                    tokio::time::sleep(delay).await;
+                }
+                Input::Frame { link: id, frame, bytes: bytes as u32 }
+            }
+            Err(error) => Input::BadFrame { link: id, error: error.to_string() },
+        };
+        self.inputs.send(input).await.map_err(|_| DriverEnded)
     }
 }
 

@@ -53,7 +53,7 @@ fn hello() -> Frame {
 }
 
 /// Exchanges Hellos on a link, as the cores do.
-async fn exchange_hellos(ends: [(&mut Peer, LinkId); 2]) {
+pub(super) async fn exchange_hellos(ends: [(&mut Peer, LinkId); 2]) {
     for (peer, link) in &ends {
         peer.transport.send(*link, SendPriority::Control, &hello());
     }
@@ -113,16 +113,16 @@ impl Network {
 }
 
 /// A link on which the test sends and reads frames itself.
-struct MockLink {
+pub(super) struct MockLink {
     /// Its id at the peer.
-    id: LinkId,
-    outgoing: mpsc::Sender<v1::Frame>,
-    incoming: Streaming<v1::Frame>,
+    pub(super) id: LinkId,
+    pub(super) outgoing: mpsc::Sender<v1::Frame>,
+    pub(super) incoming: Streaming<v1::Frame>,
 }
 
 impl MockLink {
     /// Links to a peer as `mock`, with a Hello that names these frames.
-    async fn open(authority: &TestAuthority, peer: &mut Peer, extensions: &[u32]) -> Self {
+    pub(super) async fn open(authority: &TestAuthority, peer: &mut Peer, extensions: &[u32]) -> Self {
         let tls = authority.tls("net", "mock", Timestamp::now(), &[]);
         let connector = TlsConnector::from(Arc::clone(&tls.current().client));
         let tcp = TcpStream::connect(peer.at).await.unwrap();

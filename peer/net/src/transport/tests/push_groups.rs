@@ -1,0 +1,76 @@
+//! Pushes that wait together share a frame, if the remote peer reads such frames.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sorcha_peer_core::Input;
+use sorcha_peer_core::envelope::{Carried, Envelope, Header};
+use sorcha_peer_core::event::SendPriority;
+use sorcha_peer_core::message::{Frame, Message, Push};
+use sorcha_peer_core::types::{Hash, PeerId, WallTime};
+use sorcha_peer_wire::{PUSH_GROUP, encode_header, frame_len, frame_to_proto};
+use sorcha_proto::v1;
+use sorcha_proto::v1::frame::Body;
+
+use super::relay::{MockLink, exchange_hellos};
+use super::{TestAuthority, link};
+
+fn push(sequence: u64) -> Frame {
+    let header = Header {
+        network: "net".into(),
+        origin: PeerId::of_uri("origin"),
+        incarnation: 1,
+        sequence,
+        register: "orders".into(),
+        private: None,
+        register_sequence: 0,
+        published: WallTime::from_unix_ms(1),
+        body_bytes: 200,
+        body_root: Hash::from_bytes([9; 32]),
+    };
+    let signed = encode_header(&header);
+    let envelope = Envelope::new(header, signed, vec![5; 71].into(), vec![7; 600].into());
+    let (envelope, body) = (Carried::Whole(Arc::new(envelope)), Some(Bytes::from(vec![1; 200]).into()));
+    let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
+    Frame { sequence, ack: 3, ack_bits: 1, message: Message::Push(push) }
+}
+
+#[tokio::test]
+async fn waiting_pushes_arrive_in_order_and_both_sides_count_the_bytes_of_their_groups() {
+    let authority = TestAuthority::new();
+    let (mut alice, mut bob) = (authority.peer("alice").await, authority.peer("bob").await);
+    let (at_alice, at_bob) = link(&mut alice, &mut bob).await;
+    exchange_hellos([(&mut alice, at_alice.link), (&mut bob, at_bob.link)]).await;
+    let send = |sequence| alice.transport.send(at_alice.link, SendPriority::Push, &push(sequence)).unwrap();
+    let (sent, mut received) = ((1..=500).map(send).sum::<usize>(), 0);
+    for sequence in 1..=500 {
+        let Input::Frame { frame, bytes, .. } = bob.next().await else { panic!("no frame") };
+        assert_eq!(frame, push(sequence));
+        received += bytes as usize;
+    }
+    assert_eq!(sent, received);
+    assert!(sent < 500 * frame_len(&push(1)) / 3, "{sent} bytes");
+}
+
+#[tokio::test]
+async fn a_peer_whose_hello_lacks_groups_gets_single_pushes() {
+    let authority = TestAuthority::new();
+    let mut alice = authority.peer("alice").await;
+    let mut mock = MockLink::open(&authority, &mut alice, &[]).await;
+    for sequence in 1..=3 {
+        alice.transport.send(mock.id, SendPriority::Push, &push(sequence));
+    }
+    for sequence in 1..=3 {
+        assert_eq!(mock.incoming.message().await.unwrap(), Some(frame_to_proto(&push(sequence))));
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_group_is_a_bad_frame() {
+    let authority = TestAuthority::new();
+    let mut alice = authority.peer("alice").await;
+    let mock = MockLink::open(&authority, &mut alice, &[PUSH_GROUP]).await;
+    let body = Some(Body::PushGroup(v1::PushGroup::default()));
+    mock.outgoing.send(v1::Frame { body, ..v1::Frame::default() }).await.unwrap();
+    assert_eq!(alice.bad_frame().await, "push_group.pushes is missing");
+}
