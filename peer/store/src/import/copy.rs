@@ -15,11 +15,15 @@ use crate::log::record::{Record, Transaction};
 use crate::log::register_record::RegisterRecord;
 use crate::operation::{Outcome, WriteOperation};
 use crate::queue::GROUP_BYTES_MAX;
+use crate::report::FaultKind;
 use crate::shared::Shared;
 use crate::state::cursors::read_state;
 
 /// Records in one group.
 const GROUP_RECORDS: usize = 2048;
+/// More than fit into a frame of an old journal, and more frames than that journal had room for.
+const JOURNAL_GROUP_TRANSACTIONS_MAX: u64 = 8192;
+const LOST_GROUPS_MAX: u64 = 65_536;
 /// No key expires during an import. This is the most that `retention.idempotencyKeys` allows; the next start sets the real lifetime.
 const KEY_AGE_MS: u64 = 365 * 24 * 60 * 60 * 1000;
 
@@ -113,7 +117,8 @@ impl<'a> Copier<'a> {
         })?;
         self.write(Change::Lose((&old.findings.lost).into()))?;
         // The key of a lost transaction is dropped, so that a retry submits it again.
-        let has_loss = old.findings.lost_count() > 0;
+        let has_loss = old.findings.lost_count() > 0
+            && old.findings.faults.iter().any(|fault| fault.kind == FaultKind::Database);
         old.visit_keys(|key| {
             let is_lost = has_loss
                 && !self.shared.read(|| self.shared.find(&key.id, true)).is_ok_and(|found| found.is_some());
@@ -140,9 +145,16 @@ impl<'a> Copier<'a> {
         self.send(
             updates.map(|update| WriteOperation::SaveRegister { update: Arc::new(update), own: None }),
         )?;
+        let has_heads = old.journal.iter().any(|group| group.head.is_some());
+        let mut last_intact = state.group;
         for group in std::mem::take(&mut old.journal) {
             self.wait()?;
-            if let Some(head) = group.head.filter(|head| *head > self.head()) {
+            // Without heads, the lost groups may have taken any number of positions, which subscribers may have acknowledged.
+            let lost_groups =
+                if has_heads { 0 } else { (group.number - last_intact - 1).min(LOST_GROUPS_MAX) };
+            last_intact = group.number - u64::from(!group.is_intact);
+            let head = group.head.unwrap_or(self.head() + lost_groups * JOURNAL_GROUP_TRANSACTIONS_MAX);
+            if head > self.head() {
                 self.skip_to(head)?;
             }
             let mut intact = Vec::new();

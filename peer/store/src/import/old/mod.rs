@@ -15,6 +15,8 @@ mod transactions;
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use redb::{Builder, Database, ReadTransaction, ReadableDatabase as _, TableHandle as _};
@@ -36,6 +38,8 @@ use crate::report::FaultKind;
 
 /// Page cache of a database that is read once.
 const CACHE_BYTES: usize = 32 * 1024 * 1024;
+/// The checksums of all pages are verified in a database of at most this size (guess: a second). After a kill redb does so itself.
+const VERIFIED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The byte of redb's header with its flags, and the flag that is set while a database is open (redb's `docs/design.md`, "god byte").
 const FLAGS_OFFSET: usize = 9;
 const RECOVERY_REQUIRED: u8 = 2;
@@ -88,9 +92,16 @@ impl OldStore {
         };
         let (database, format, state, pages) = match open_tables(&file, &mut findings)? {
             Ok((_, FORMAT, _)) => return Ok(None),
-            Ok((database, format, state)) => (database, format, state, None),
+            Ok((database, format, mut state)) => {
+                if metadata.len() <= VERIFIED_BYTES_MAX && !was_open(&file) && !has_valid_checksums(&file) {
+                    findings.add_fault(FaultKind::Database, "a page does not match its checksum".to_owned());
+                    // The rows of the outbox have no checksums of their own.
+                    state.summary.is_outbox_lost = true;
+                }
+                (database, format, state, None)
+            }
             Err(detail) => {
-                let pages = File::open(&file).and_then(PageScan::read).map_err(failed)?;
+                let pages = PageScan::read(&file, true).map_err(failed)?;
                 if pages.is_empty()
                     && journal::read_groups(&journal, None, 0).is_empty()
                     && !has_only_zeros(&file).map_err(failed)?
@@ -149,14 +160,12 @@ impl OldStore {
         let Self { file, state, findings, database, pages, .. } = self;
         let tables = database.0.as_ref().map(|(snapshot, _)| snapshot);
         let mut reader = transactions::Reader::new(tables, state, findings);
-        let Some(damaged_from) = reader.visit_intact((after, skipped), &mut visit)? else { return Ok(()) };
+        let Some(intact) = reader.visit_intact((after, skipped), &mut visit)? else { return Ok(()) };
         let pages = match pages {
             Some(pages) => pages,
-            None => pages.insert(
-                File::open(&*file).and_then(PageScan::read).map_err(|error| refuse_file(file, &error))?,
-            ),
+            None => pages.insert(PageScan::read(file, false).map_err(|error| refuse_file(file, &error))?),
         };
-        reader.visit_damaged(damaged_from, pages, &mut visit)
+        reader.visit_damaged(intact, pages, &mut visit)
     }
 
     /// Calls `visit` for each idempotency key.
@@ -212,6 +221,7 @@ fn open_tables(
     if redb::StorageBackend::len(&overlay).is_ok_and(|length| length == 0) {
         return Ok(Err("it is empty".to_owned()));
     }
+    let hides_errors = Arc::clone(&overlay.hides_errors);
     let opened = catch_panic(|| {
         let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(overlay)?;
         Ok::<_, redb::Error>(SuspectDatabase(Some((database.begin_read()?, database))))
@@ -228,6 +238,8 @@ fn open_tables(
         Ok(Err(error)) => return Ok(Err(error.to_string())),
         Err(panic) => return Ok(Err(panic)),
     };
+    // The file can be read as a whole, so further errors are those of single pages.
+    hides_errors.store(true, Ordering::Relaxed);
     let (snapshot, _) = database.0.as_ref().expect("it was just opened");
     let format = attempt(|| {
         match snapshot
@@ -258,6 +270,16 @@ fn open_tables(
         Ok(FORMAT) => Ok(Ok((database, FORMAT, OldState::default()))),
         Ok(found) => Ok(OldState::from_tables(snapshot, findings).map(|state| (database, found, state))),
     }
+}
+
+fn has_valid_checksums(file: &Path) -> bool {
+    let checked = attempt(|| {
+        let overlay = File::open(file).and_then(OverlayFile::new)?;
+        let mut builder = Builder::new();
+        builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
+        Ok(builder.create_with_backend(overlay).map(drop)?)
+    });
+    checked.is_ok()
 }
 
 /// Whether the peer of a database was killed, or the header cannot be read.

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use redb::StorageBackend;
@@ -27,13 +29,15 @@ struct State {
 pub(super) struct OverlayFile {
     file: File,
     state: Mutex<State>,
+    /// Once set, a block that the disk cannot read counts as zeroed. After an error redb would refuse to read any other page too.
+    pub(super) hides_errors: Arc<AtomicBool>,
 }
 
 impl OverlayFile {
     pub(super) fn new(file: File) -> io::Result<Self> {
         let length = file.metadata()?.len();
         let state = State { length, file_end: length, blocks: BTreeMap::new() };
-        Ok(Self { file, state: Mutex::new(state) })
+        Ok(Self { file, state: Mutex::new(state), hides_errors: Arc::default() })
     }
 
     /// A block with its written data; zeros follow the end of the file.
@@ -43,8 +47,10 @@ impl OverlayFile {
         }
         let (mut block, offset) = (vec![0; BLOCK_BYTES as usize], index * BLOCK_BYTES);
         let there = state.file_end.saturating_sub(offset).min(BLOCK_BYTES) as usize;
-        self.file.read_exact_at(&mut block[..there], offset)?;
-        Ok(block)
+        match self.file.read_exact_at(&mut block[..there], offset) {
+            Err(_) if self.hides_errors.load(Ordering::Relaxed) => Ok(vec![0; BLOCK_BYTES as usize]),
+            read => read.map(|()| block),
+        }
     }
 }
 
@@ -135,5 +141,18 @@ mod tests {
         assert!(all == expected);
         assert!(overlay.read(11_999, &mut [0; 2]).is_err());
         assert_eq!(std::fs::read(file.path()).expect("readable"), vec![7; 10_000]);
+    }
+
+    #[test]
+    fn an_unreadable_block_is_an_error_until_errors_are_hidden() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), vec![7; 8192]).expect("written");
+        let overlay = OverlayFile::new(file.reopen().expect("readable")).expect("an overlay");
+        file.as_file().set_len(5000).expect("cut");
+        let mut read = [9; 2];
+        assert!(overlay.read(4095, &mut read).is_err());
+        overlay.hides_errors.store(true, Ordering::Relaxed);
+        overlay.read(4095, &mut read).expect("readable");
+        assert_eq!(read, [7, 0]);
     }
 }

@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
@@ -99,8 +100,10 @@ fn number(bytes: &[u8]) -> Option<u64> {
 }
 
 impl PageScan {
-    /// Reads all pages of a file. Pages that the disk cannot read are skipped.
-    pub(super) fn read(file: File) -> io::Result<Self> {
+    /// Reads all pages of a file. Pages that the disk cannot read are skipped. Without `with_keys` the idempotency keys, which may be
+    /// millions, are left out.
+    pub(super) fn read(path: &Path, with_keys: bool) -> io::Result<Self> {
+        let file = File::open(path)?;
         let length = file.metadata()?.len();
         let mut scan = Self {
             file,
@@ -122,6 +125,9 @@ impl PageScan {
             let all = (length - offset).min(LEAF_BYTES_MAX as u64) as usize;
             let read = if scan.file.read_exact_at(&mut page[..all], offset).is_ok() { all } else { first };
             scan.add_page(offset, &page[..read]);
+            if !with_keys {
+                scan.idempotency_keys.clear();
+            }
         }
         scan.log.sort_by_key(|(position, _)| *position);
         Ok(scan)

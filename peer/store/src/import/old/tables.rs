@@ -41,7 +41,7 @@ pub(super) fn attempt<T>(work: impl FnOnce() -> Result<T, redb::Error>) -> Resul
 pub(crate) struct OldState {
     /// The number that ties the journal to the database, and the last group of the journal that the database has.
     pub(super) store: Option<u64>,
-    pub(super) group: u64,
+    pub(crate) group: u64,
     /// Without the positions of the transactions.
     pub(crate) summary: Summary,
     /// Those in the log and those that are set aside; `None`: not known.

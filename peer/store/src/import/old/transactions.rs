@@ -29,6 +29,8 @@ const BATCH_ROWS: usize = 1024;
 /// Certificates that stay in memory (guess: those of a large network for some days).
 const CERTIFICATES_CACHED_MAX: usize = 16_384;
 
+/// A position, and the encoded entry there.
+type LogRow = (u64, Vec<u8>);
 type Visit<'v> = dyn FnMut(OldTransaction, Placement, bool) -> Result<(), OpenError> + 'v;
 
 pub(super) struct Reader<'a> {
@@ -48,29 +50,26 @@ impl<'a> Reader<'a> {
         Self { tables, state, findings, signatures: SignatureCache::default(), certificates: HashMap::new() }
     }
 
-    /// Visits the transactions after a position, up to which there are `count`. Returns the position after which it has met damage.
+    /// Visits the transactions after a position, up to which there are `count`. If it meets damage, returns the same two
+    /// numbers for the place before it.
     pub(super) fn visit_intact(
         &mut self,
         (mut after, mut count): (u64, u64),
         visit: &mut Visit<'_>,
-    ) -> Result<Option<u64>, OpenError> {
-        let Some(tables) = self.tables else { return Ok(Some(after)) };
+    ) -> Result<Option<(u64, u64)>, OpenError> {
+        let Some(tables) = self.tables else { return Ok(Some((after, count))) };
         loop {
-            let Ok(rows) = attempt(|| read_batch(tables, after)) else { return Ok(Some(after)) };
+            let Ok(Some(rows)) = attempt(|| read_batch(tables, after, self.state.summary.head)) else {
+                return Ok(Some((after, count)));
+            };
             if rows.is_empty() {
-                if self.state.transactions != Some(count) {
-                    let message = format!(
-                        "the log has {count} transactions, which is not the number that the database has noted"
-                    );
-                    self.findings.add_unknown_loss(FaultKind::Database, message);
-                }
+                self.check_count(count);
                 return Ok(None);
             }
             for (position, row) in rows {
-                let found = Some(position)
-                    .filter(|position| *position > after)
-                    .and_then(|_| self.read_row(tables, position, &row));
-                let Some(transaction) = found else { return Ok(Some(after)) };
+                let Some(transaction) = self.read_row(tables, position, &row) else {
+                    return Ok(Some((after, count)));
+                };
                 let placement = self.placement(&transaction);
                 visit(transaction, placement, self.findings.has_damage())?;
                 (after, count) = (position, count + 1);
@@ -78,15 +77,28 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Visits the transactions after a position in a damaged store.
+    fn check_count(&mut self, count: u64) {
+        if self.state.transactions != Some(count) {
+            let message = format!(
+                "the log has {count} transactions, which is not the number that the database has noted"
+            );
+            self.findings.add_unknown_loss(FaultKind::Database, message);
+        }
+    }
+
+    /// Visits the transactions after a position in a damaged store. Up to that position there are `count`.
     pub(super) fn visit_damaged(
         &mut self,
-        after: u64,
+        (after, mut count): (u64, u64),
         pages: &PageScan,
         visit: &mut Visit<'_>,
     ) -> Result<(), OpenError> {
-        let (mut indexed, mut unreadable) = (RoaringTreemap::new(), RoaringTreemap::new());
-        let has_ids = self.visit_ids(|_, position| indexed.extend([position]));
+        let (mut indexed, mut held) = (RoaringTreemap::new(), self.state.set_aside.clone());
+        let has_ids = self.visit_ids(|_, position, is_held| {
+            indexed.insert(position);
+            held.extend(is_held.then_some(position));
+        });
+        let mut unreadable = RoaringTreemap::new();
         if self.tables.is_some() {
             let message = format!("the log cannot be read in full after position {after}");
             self.findings.add_fault(FaultKind::Database, message);
@@ -97,14 +109,14 @@ impl<'a> Reader<'a> {
         for position in positions::after(&candidates, after) {
             let row = self.tables.map(|tables| (tables, attempt(|| read_one(tables, position))));
             let from_tables = match &row {
-                Some((_, Ok(None))) => continue,
+                // A damaged position hides its row from the tables, and may hide those beside it.
+                Some((_, Ok(None))) if !held.contains(position) => continue,
                 Some((tables, Ok(Some(row)))) => self.read_row(tables, position, row),
                 _ => None,
             };
             // An old page may also show a transaction that retention has removed since.
-            let is_known = matches!(row, Some((_, Ok(_))))
-                || indexed.contains(position)
-                || self.state.set_aside.contains(position);
+            let is_known = indexed.contains(position) || held.contains(position);
+            let is_known = is_known || position <= self.state.summary.head && matches!(row, Some((_, Ok(_))));
             if !is_known && has_ids {
                 continue;
             }
@@ -120,30 +132,33 @@ impl<'a> Reader<'a> {
                 continue;
             }
             visit(transaction, placement, true)?;
+            count += 1;
         }
-        self.findings.more_may_be_lost |= !has_ids;
+        self.findings.more_may_be_lost |=
+            !has_ids || Some(count + unreadable.len()) < self.state.transactions;
         let mut ids = BTreeMap::new();
-        self.visit_ids(|id, position| ids.extend(unreadable.contains(position).then_some((position, id))));
+        self.visit_ids(|id, position, _| ids.extend(unreadable.contains(position).then_some((position, id))));
         unreadable
             .iter()
             .for_each(|position| self.findings.add_unreadable(position, ids.get(&position).copied()));
         Ok(())
     }
 
-    /// Calls `visit` for each id in the index, with its position. Returns whether all could be read.
-    fn visit_ids(&self, mut visit: impl FnMut(TxId, u64)) -> bool {
+    /// Calls `visit` for each id in the index, with its position, and whether that surely has a transaction: retention may have
+    /// removed one of [`NEW_IDS`]. Returns whether all could be read.
+    fn visit_ids(&self, mut visit: impl FnMut(TxId, u64, bool)) -> bool {
         let Some(tables) = self.tables else { return false };
         let visited = attempt(|| {
             for row in tables.open_table(IDS)?.iter()? {
                 let (id, position) = row?;
-                visit(TxId::from_bytes(*id.value()), position.value());
+                visit(TxId::from_bytes(*id.value()), position.value(), true);
             }
             let Some(new_ids) = open_if_exists(tables, NEW_IDS)? else { return Ok(()) };
             for row in new_ids.iter()? {
                 let (first, ids) = row?;
                 (first.value().0..=u64::MAX)
                     .zip(ids.value().as_chunks().0)
-                    .for_each(|(position, id)| visit(TxId::from_bytes(*id), position));
+                    .for_each(|(position, id)| visit(TxId::from_bytes(*id), position, false));
             }
             Ok(())
         });
@@ -187,19 +202,26 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The first rows after a position, of the log and of the transactions that are set aside.
-fn read_batch(tables: &ReadTransaction, after: u64) -> Result<Vec<(u64, Vec<u8>)>, redb::Error> {
+/// The first rows after a position, of the log and of the transactions that are set aside. `None`: their positions do not ascend, or
+/// go beyond the `head`.
+fn read_batch(tables: &ReadTransaction, after: u64, head: u64) -> Result<Option<Vec<LogRow>>, redb::Error> {
     let mut rows = Vec::new();
     for table in [Some(tables.open_table(LOG)?), open_if_exists(tables, SET_ASIDE_LOG)?].into_iter().flatten()
     {
-        for row in table.range(after.saturating_add(1)..)?.take(BATCH_ROWS) {
-            let (position, row) = row?;
-            rows.push((position.value(), row.value().to_vec()));
+        let mut previous = after;
+        // One more, whose position shows whether that of the last one is too high.
+        for row in table.range(after.saturating_add(1)..)?.take(BATCH_ROWS + 1) {
+            let (position, row) = row.map(|(position, row)| (position.value(), row))?;
+            if position <= previous || position > head {
+                return Ok(None);
+            }
+            rows.push((position, row.value().to_vec()));
+            previous = position;
         }
     }
     rows.sort_by_key(|(position, _)| *position);
     rows.truncate(BATCH_ROWS);
-    Ok(rows)
+    Ok(Some(rows))
 }
 
 fn read_one(tables: &ReadTransaction, position: u64) -> Result<Option<Vec<u8>>, redb::Error> {

@@ -1,6 +1,7 @@
-//! The import of stores of formats 3 to 6, which a small writer makes as the released peers did: whole, interrupted, refused or damaged.
+//! The import of stores of formats 3 to 6, which a small writer makes as the released peers did: whole, interrupted or refused.
 
-use std::collections::BTreeSet;
+mod damage;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -420,83 +421,4 @@ fn an_old_store_beside_a_new_one_is_refused_unchanged() {
     assert!(refusal.to_string().contains("has two stores"), "{refusal}");
     assert_eq!(check(directory.path()).expect_err("refused").to_string(), refusal.to_string());
     assert!(Image::read(directory.path()) == both);
-}
-
-#[test]
-fn an_old_store_without_its_first_page_keeps_everything_also_in_a_second_repair() {
-    let old = OldStore::new(102, 10_000_000);
-    let mut image = old.image();
-    image.0.get_mut(DATABASE_FILE).expect("the database")[..PAGE_BYTES].fill(0);
-    let (directory, report) = run_import(&image);
-    assert_eq!((report.transactions, report.more_may_be_lost), (102, true), "{report:?}");
-    assert!(std::fs::read(report.set_aside.expect("kept")).expect("readable") == image.0[DATABASE_FILE]);
-    let second = repair(directory.path()).expect("repaired");
-    assert_eq!((second.transactions, second.has_loss()), (102, false), "{second:?}");
-    assert_eq!(old.find_missing(directory.path()), [0; 0]);
-}
-
-#[test]
-fn a_zeroed_page_of_an_old_store_costs_only_the_transactions_on_it() {
-    for is_killed in [false, true] {
-        let old = OldStore { is_killed, ..OldStore::new(100, 10) };
-        let mut image = old.image();
-        let has = |page: &[u8], number: u64| {
-            let body = format!("pay {number} to Ann");
-            page.windows(body.len()).any(|window| window == body.as_bytes())
-        };
-        let mut pages = image.0.get_mut(DATABASE_FILE).expect("the database").chunks_mut(PAGE_BYTES);
-        let page = pages.find(|page| page[0] != 0 && has(page, 50)).expect("a leaf of the log");
-        let hit: Vec<u64> = (1..=100).filter(|number| has(page, *number)).collect();
-        page.fill(0);
-        assert_ne!(check(image.restore().path()).expect("checked").faults, []);
-        let (directory, report) = run_import(&image);
-        assert_eq!(old.find_missing(directory.path()), hit);
-        let named: BTreeSet<u64> = report.lost.iter().map(|lost| lost.position - START).collect();
-        assert!(named.iter().all(|number| hit.contains(number)), "{report:?}");
-        assert!(named.len() == hit.len() || is_killed && report.more_may_be_lost, "{report:?}");
-        assert_intact(directory.path());
-    }
-}
-
-#[test]
-fn a_journal_that_is_missing_cut_or_changed_after_a_kill_is_reported() {
-    let old = OldStore::new(20, 10);
-    let whole = old.image();
-    for missing in [&[18, 19, 20][..], &[19, 20], &[20], &[19]] {
-        let mut image = whole.clone();
-        let journal = image.0.get_mut(JOURNAL_FILE).expect("the journal");
-        match missing {
-            [18, ..] => drop(image.0.remove(JOURNAL_FILE)),
-            [19, 20] => journal.truncate(PAGE_BYTES + 50),
-            _ => journal[(missing[0] as usize - 18) * PAGE_BYTES + 100] ^= 1,
-        }
-        assert_ne!(check(image.restore().path()).expect("checked").faults, [], "{missing:?}");
-        let (directory, report) = run_import(&image);
-        assert!(report.has_loss(), "{report:?}");
-        assert_eq!(old.find_missing(directory.path()), missing);
-    }
-}
-
-#[test]
-fn a_stopped_old_store_needs_no_journal() {
-    let old = OldStore { journalled: 0, is_killed: false, ..OldStore::new(20, 10) };
-    let mut image = old.image();
-    image.0.remove(JOURNAL_FILE);
-    old.assert_starts_whole(image.restore().path());
-}
-
-#[test]
-fn a_row_of_starts_that_covers_transactions_hides_none() {
-    let old = OldStore::new(20, 10);
-    let image =
-        old.image_with(|changes| Ok(changes.open_table(STARTS)?.insert(START + 15, START + 1).map(drop)?));
-    let directory = image.restore();
-    old.assert_starts_whole(directory.path());
-    let (store, _) = open(directory.path());
-    let items = store.log_after(START, 100).expect("readable");
-    assert!(
-        items.len() == 20 && items.iter().all(|item| matches!(item, LogItem::Transaction(_))),
-        "{items:?}"
-    );
-    store.close();
 }
