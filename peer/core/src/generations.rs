@@ -6,19 +6,20 @@
 
 use std::hash::Hash;
 
+use foldhash::fast::RandomState;
 use indexmap::IndexMap;
 
 /// Keeps the last `N` new keys, and at most twice as many. A hash table grows when it is seven eighths full, so an `N` of seven eighths of
 /// a power of two wastes least memory.
 #[derive(Debug)]
 pub(crate) struct Generations<K, V, const N: usize> {
-    young: IndexMap<K, V>,
-    old: IndexMap<K, V>,
+    young: IndexMap<K, V, RandomState>,
+    old: IndexMap<K, V, RandomState>,
 }
 
 impl<K, V, const N: usize> Default for Generations<K, V, N> {
     fn default() -> Self {
-        Self { young: IndexMap::new(), old: IndexMap::new() }
+        Self { young: IndexMap::default(), old: IndexMap::default() }
     }
 }
 

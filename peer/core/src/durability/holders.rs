@@ -4,10 +4,12 @@
 //! Works on ids, peers and times, not links. A peer counts once it has acknowledged the push of a whole body, has reported that it holds
 //! the transaction, or was found to hold it by a complete reconciliation round (a comparison of both stores).
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::overload::{Overload, SubmissionQueue, WAITS_MAX};
+use foldhash::HashMap;
+
 use crate::register::{RegisterId, StoredAs};
 use crate::types::bounds::HOLDERS_MAX;
 use crate::types::{PeerId, Time, TxId};

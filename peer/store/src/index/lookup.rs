@@ -6,11 +6,11 @@
 //! A position from here is a hint: the caller checks it against the row at that position. So nothing is ever deleted. A merge drops what
 //! has become stale.
 
-use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use foldhash::HashMap;
 use lsm_tree::compaction::filter::Context;
 use lsm_tree::compaction::{CompactionFilter, Factory, ItemAccessor, Leveled, Verdict};
 use lsm_tree::config::PinningPolicy;

@@ -3,9 +3,8 @@
 //! Certificates and the common ends of batch signatures are written once for all transactions of a segment that use them. Many
 //! transactions then depend on one frame, so it is repeated until two copies lie on different pages of the disk.
 
-use std::collections::HashMap;
-
 use bytes::Bytes;
+use foldhash::HashMap;
 use prost::Message as _;
 use sorcha_peer_core::types::WallTime;
 
@@ -63,8 +62,8 @@ impl SegmentWriter {
             written_bytes: length,
             buffer: Vec::new(),
             has_failed: false,
-            certificates: HashMap::new(),
-            signature_ends: HashMap::new(),
+            certificates: HashMap::default(),
+            signature_ends: HashMap::default(),
             pending_copies: Vec::new(),
         }
     }
@@ -94,7 +93,7 @@ impl SegmentWriter {
             self.file.truncate(self.synced_bytes)?;
             self.has_failed = false;
         }
-        let mut end_users: HashMap<&[u8], usize> = HashMap::new();
+        let mut end_users: HashMap<&[u8], usize> = HashMap::default();
         for record in records {
             if let Record::Transaction(transaction) = record
                 && let Some(end) = signature_end(transaction)

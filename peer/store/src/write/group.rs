@@ -3,10 +3,11 @@
 //! The operations of a group are planned against the store as it was before the group. One that depends on an earlier operation of the same
 //! group *conflicts* with it, and begins the next group. That is rare.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use foldhash::HashSet;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 

@@ -3,9 +3,11 @@
 //!
 //! Transactions that are dated in the future are held back in a second table until their time comes.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::transfer::{SOURCES_MAX, VerifiedChunk};
+use foldhash::HashMap;
+
 use crate::envelope::SyncKey;
 use crate::message::Push;
 use crate::payload::Payload;
