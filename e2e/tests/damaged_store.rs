@@ -80,6 +80,8 @@ fn a_network_starts_by_itself_after_any_damage_to_one_store() -> anyhow::Result<
         let kept = std::fs::read_dir(state.join("damaged"))?.count();
         assert!((1..=3).contains(&kept), "{kept} files are kept");
     }
+    assert_eq!(network.status("2")?["damageUncounted"], true, "the whole store was removed last");
+    assert!(network.cli("2", &["status"])?.ok()?.text().contains("an unknown number may be lost"));
     assert_eq!(network.stop_and_compare()?, 30);
     Ok(())
 }

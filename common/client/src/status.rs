@@ -201,6 +201,10 @@ fn disk(console: &Console<'_>, status: &Status) -> String {
     let found = transactions(status.damaged);
     let (tone, state) = match (status.damaged, status.damaged_missing) {
         (0, _) => return String::new(),
+        _ if status.damage_uncounted => (
+            Tone::Bad,
+            ", and an unknown number may be lost: other peers send what they hold; check the disk".to_owned(),
+        ),
         (_, 0) => (Tone::Warning, ", none is known to be missing: check the disk".to_owned()),
         (_, missing) => (Tone::Bad, format!(", {missing} not yet restored from other peers")),
     };

@@ -206,6 +206,8 @@ fn a_disk_without_room_for_both_stores_is_imported_by_way_of_another() -> anyhow
 
 fn import_on_small_disk(peer: &Solo, contents: &Contents) -> anyhow::Result<()> {
     let before = store_files::read_files(&peer.state())?;
+    let preflight = run(programs::command("sorcha-peer").arg("preflight").arg(peer.config_file()))?.text();
+    ensure!(preflight.contains("--via FOLDER"), "{preflight}");
     let (code, log) = peer.refused()?;
     ensure!(code == Some(1) && log.contains("MiB of free space") && log.contains("--via"), "{log}");
     store_files::check_unchanged(&peer.state(), &before)?;

@@ -15,7 +15,7 @@ use sorcha_peer_api::listen;
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_peer_identity::tls::Credentials;
 use sorcha_peer_net::transport::probe;
-use sorcha_peer_store::DiskSpace;
+use sorcha_peer_store::{DiskSpace, estimate_import_bytes};
 
 use super::config_file::{self, FILE_DEFAULT};
 use super::{cert, referenced_files, tls_directory};
@@ -162,6 +162,13 @@ fn state_directory(config: &Config, checks: &mut Checks) {
     }
     let Some(DiskSpace { free_bytes: free, .. }) = DiskSpace::at(there) else { return };
     let shown = format!("{} has {} free", directory.display(), text::bytes(free));
+    if let Some(needed) = estimate_import_bytes(directory).filter(|needed| *needed > free) {
+        let (needed, directory) = (text::bytes(needed), directory.display());
+        return checks.warn(
+            "state directory",
+            format!("{shown}, but importing its store of 0.1.0 may need {needed}: add space, or run `sorcha-peer store import {directory} --via FOLDER`"),
+        );
+    }
     match config.retention_bytes {
         Some(wanted) if wanted > free => {
             checks.warn(

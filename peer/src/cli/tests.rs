@@ -399,6 +399,7 @@ async fn a_store_is_checked_while_no_peer_uses_it() {
     offline(&["store", "check", &state], 1, "is in use by").await;
     peer.store.close();
     offline(&["store", "check", &state, "-o", "json"], 0, "\"transactions\": 1").await;
+    offline(&["store", "check", &format!("{state}/store")], 2, "name the state directory around it").await;
     offline(&["store", "check", "/nowhere"], 2, "there is no store in /nowhere").await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     std::fs::create_dir_all(folder.path().join("state/store")).expect("a temporary directory");

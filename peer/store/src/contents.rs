@@ -13,6 +13,8 @@ pub(crate) struct Contents {
     pub(crate) state: State,
     pub(crate) view: View,
     pub(crate) private: PrivateTotals,
+    /// A loss has made `private` too high, until the maintenance thread has counted again.
+    pub(crate) is_private_stale: bool,
     /// The segment that is appended to. All earlier ones are sealed.
     pub(crate) open_segment: Arc<Segment>,
 }

@@ -44,6 +44,8 @@ struct State {
     missing: BTreeMap<TxId, Missing>,
     /// Damaged transactions since the start.
     found: u64,
+    /// The start has found a loss whose size it cannot tell.
+    is_uncounted: bool,
     /// Missing transactions that have returned since the start.
     returned: u64,
     waiting_readers: usize,
@@ -71,6 +73,15 @@ impl DamageTracker {
     pub(crate) fn counts(&self) -> (u64, u64) {
         let state = self.state.lock();
         (state.found, state.missing.len() as u64)
+    }
+
+    pub(crate) fn is_uncounted(&self) -> bool {
+        self.state.lock().is_uncounted
+    }
+
+    /// Notes that more may be lost than was counted.
+    pub(crate) fn note_uncounted(&self) {
+        self.state.lock().is_uncounted = true;
     }
 
     /// Notes `count` lost transactions, and has those fetched again whose ids are known. With its position a transaction returns there, and

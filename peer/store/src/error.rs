@@ -19,11 +19,16 @@ pub enum OpenError {
         detail: String,
     },
     /// There is no store where one was expected.
-    #[error("there is no store in {}: name the state directory of a peer that has run", .0.display())]
+    #[error("there is no store in {}: name the state directory {}", .0.display(), describe_wanted(.0))]
     Missing(PathBuf),
     /// The state directory or the store cannot be used, for this reason.
     #[error("{0}")]
     Unusable(String),
+}
+
+/// What to name in place of a directory without a store.
+fn describe_wanted(directory: &Path) -> &'static str {
+    if directory.ends_with("store") && directory.is_dir() { "around it" } else { "of a peer that has run" }
 }
 
 impl OpenError {
@@ -46,7 +51,7 @@ impl OpenError {
     /// Another process uses the state directory.
     pub(crate) fn in_use(directory: &Path, holder: &str) -> Self {
         Self::Unusable(format!(
-            "the state directory {} is in use by {holder}: stop that peer first, or give this one a directory of its own",
+            "the state directory {} is in use by {holder}: stop that peer first; a second peer needs a directory of its own",
             directory.display()
         ))
     }

@@ -73,7 +73,7 @@ pub use self::commands::{check, import, read_stats, repair};
 pub use self::error::OpenError;
 pub use self::filter::CursorFilter;
 pub use self::folder::DiskSpace;
-pub use self::import::{ImportProgress, has_store};
+pub use self::import::{ImportProgress, estimate_import_bytes, has_store};
 pub use self::operation::Reply;
 pub use self::private_names::PrivateNames;
 pub use self::report::{

@@ -13,6 +13,7 @@ use crate::contents::Contents;
 use crate::damage::DamageTracker;
 use crate::error::{OpenError, StoreError, Suspect};
 use crate::folder::{Folder, ignore_missing};
+use crate::index::listed::ListedPositions;
 use crate::index::lookup::{Lookup, Needed};
 use crate::limits::Limits;
 use crate::log::name::TABLE;
@@ -154,6 +155,7 @@ fn share(
         head: watch::Sender::new(contents.state.positions.head),
         contents: Mutex::new(contents),
         lookup: Mutex::new(Arc::new(lookup)),
+        listed: ListedPositions::default(),
         private_names: PrivateNames::default(),
         queue: WriteQueue::default(),
         tasks: Tasks::default(),

@@ -16,6 +16,7 @@ use crate::damage::DamageTracker;
 use crate::error::StoreError;
 use crate::folder::Folder;
 use crate::index::entry::Entry;
+use crate::index::listed::ListedPositions;
 use crate::index::lookup::{Lookup, Needed};
 use crate::index::view::View;
 use crate::limits::Limits;
@@ -50,6 +51,7 @@ pub(crate) struct Shared {
     pub(crate) contents: Mutex<Contents>,
     /// Replaced only by a repair. Lock `contents` first: the writer adds to both under that lock.
     pub(crate) lookup: Mutex<Arc<Lookup>>,
+    pub(crate) listed: ListedPositions,
     pub(crate) private_names: PrivateNames,
     pub(crate) queue: WriteQueue,
     pub(crate) tasks: Tasks,
@@ -202,6 +204,7 @@ impl Shared {
             removed: count(&self.counters.removed),
             damaged,
             damaged_missing,
+            is_damage_uncounted: self.damage.is_uncounted(),
         }
     }
 }

@@ -49,6 +49,9 @@ pub(crate) fn open_directory(
     let (shared, later) = open_folder(folder, settings, Some(lock))?;
     findings.extend(later);
     shared.damage.note_lost(findings.lost_ids().map(|(id, _)| (id, None)), findings.lost_count());
+    if findings.more_may_be_lost {
+        shared.damage.note_uncounted();
+    }
     if let Err(error) = begin_run(&shared, options, begin) {
         shared.close();
         return Err(error.to_open_error(directory));

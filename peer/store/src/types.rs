@@ -148,4 +148,6 @@ pub struct StoreStats {
     pub damaged: u64,
     /// Damaged transactions that other peers have not sent again yet.
     pub damaged_missing: u64,
+    /// More may be lost than `damaged` counts: the start could not tell how much.
+    pub is_damage_uncounted: bool,
 }

@@ -107,6 +107,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         certificate_fault: readiness.certificate_fault(wall_now()).unwrap_or_default(),
         damaged: stats.damaged,
         damaged_missing: stats.damaged_missing,
+        damage_uncounted: stats.is_damage_uncounted,
         removed_while_away: node.removed_while_away().count(),
         clock_fault: view.clock.fault.clone().unwrap_or_default(),
         clock_offset_ms: view.clock.offset_ms.unwrap_or_default(),

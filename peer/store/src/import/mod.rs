@@ -89,6 +89,14 @@ pub(crate) fn needed_bytes(old: &OldStore) -> u64 {
     ROOM_MARGIN_BYTES + if old.state.live_bytes > 0 { old.state.live_bytes } else { old.bytes }
 }
 
+/// The most free space that the first start needs to import the store of a state directory; `None`: there is nothing to import. Reads no
+/// file, so the released peer may be running.
+pub fn estimate_import_bytes(directory: &Path) -> Option<u64> {
+    let database =
+        directory.join(DATABASE_FILE).metadata().ok().filter(|_| !directory.join(STORE_FOLDER).exists())?;
+    Some(ROOM_MARGIN_BYTES + database.len())
+}
+
 /// Makes sure that a locked state directory has a store of this format: imports an old one, or creates an empty one. Returns the damage
 /// that it has found.
 pub(crate) fn prepare(

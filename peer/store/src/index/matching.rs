@@ -1,16 +1,24 @@
 //! Finds and counts the transactions that match a subscriber's filter, from the labels of each segment and without reading a record.
 
+use std::collections::hash_map::Entry;
+
+use foldhash::HashMap;
 use roaring::RoaringTreemap;
 use sorcha_peer_core::delivery::{CursorState, Run, SequenceRun, SkippedNumbers};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_registers::wildcard::matches_any;
 
-use super::entry::RegisterKey;
+use super::entry::{RegisterKey, Row};
 use super::part::Part;
 use super::table::Table;
+use super::table_format::LabelRow;
 use super::view::View;
 use crate::error::StoreError;
 use crate::filter::CursorFilter;
+
+/// With more labels than this in a table, a pattern is matched only against those of the rows that are read. A reader would otherwise match
+/// all of them for each of its batches (guess: as many as a scan reads rows at a time).
+const LABELS_AT_ONCE_MAX: u32 = 1024;
 
 /// A filter whose names are resolved to registers.
 pub(crate) struct Matcher<'a> {
@@ -24,6 +32,29 @@ struct MatchingLabels {
     is_match: Vec<bool>,
     /// The rows that have one of them.
     rows: u64,
+}
+
+/// What has been concluded from the labels of one table, each when a row first named it.
+struct LabelCache<'a, T> {
+    table: &'a Table,
+    known: HashMap<u32, T>,
+}
+
+impl<'a, T: Copy> LabelCache<'a, T> {
+    fn new(table: &'a Table) -> Self {
+        Self { table, known: HashMap::default() }
+    }
+
+    fn get(
+        &mut self,
+        index: u32,
+        conclude: impl FnOnce(&LabelRow) -> Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        Ok(match self.known.entry(index) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(unknown) => *unknown.insert(conclude(&self.table.label_row(index)?)?),
+        })
+    }
 }
 
 impl<'a> Matcher<'a> {
@@ -41,11 +72,23 @@ impl<'a> Matcher<'a> {
         matcher
     }
 
+    /// Whether a table's index finds the labels that may match.
+    fn is_by_name(&self) -> bool {
+        !self.filter.matches_all_registers() && self.filter.patterns.is_empty()
+    }
+
+    fn matches(&self, table: &Table, label: &LabelRow) -> Result<bool, StoreError> {
+        Ok(self.filter.matches_origin(&label.origin)
+            && (self.filter.matches_all_registers()
+                || self.named.contains(&label.register)
+                || !self.filter.patterns.is_empty()
+                    && matches_any(&self.filter.patterns, &table.name_of(label)?)))
+    }
+
     fn labels(&self, table: &Table) -> Result<MatchingLabels, StoreError> {
         let mut matching = MatchingLabels { is_match: vec![false; table.label_count() as usize], rows: 0 };
-        let is_by_name = !self.filter.matches_all_registers() && self.filter.patterns.is_empty();
         let mut candidates = Vec::new();
-        if is_by_name {
+        if self.is_by_name() {
             for register in &self.named {
                 candidates.push(table.labels_of(*register)?);
             }
@@ -54,11 +97,9 @@ impl<'a> Matcher<'a> {
         }
         for indices in candidates {
             for (index, label) in indices.clone().zip(table.label_rows(indices)?) {
-                let is_match = self.filter.matches_origin(&label.origin)
-                    && (self.filter.patterns.is_empty()
-                        || self.named.contains(&label.register)
-                        || matches_any(&self.filter.patterns, &table.name_of(&label)?));
-                if is_match && !std::mem::replace(&mut matching.is_match[index as usize], true) {
+                if self.matches(table, &label)?
+                    && !std::mem::replace(&mut matching.is_match[index as usize], true)
+                {
                     matching.rows += label.fingerprint.count;
                 }
             }
@@ -123,16 +164,20 @@ impl<'a> Matcher<'a> {
         is_backward: bool,
     ) -> Result<Vec<u64>, StoreError> {
         let (table, mut found) = (part.table(), Vec::new());
-        let labels = self.labels(table)?;
+        let is_cheap = self.is_by_name() || table.label_count() <= LABELS_AT_ONCE_MAX;
+        let (labels, mut cache) = (is_cheap.then(|| self.labels(table)).transpose()?, LabelCache::new(table));
+        let limit = labels.as_ref().map_or(limit, |labels| limit.min(labels.rows as usize));
         let mut steps = Table::scan_steps(table.slots(from, to));
-        while found.len() < limit.min(labels.rows as usize)
+        while found.len() < limit
             && let Some(slots) = if is_backward { steps.next_back() } else { steps.next() }
         {
-            let matching =
-                table.rows(slots)?.into_iter().filter(|(_, label)| labels.is_match[*label as usize]);
-            found.extend(
-                matching.map(|(row, _)| row.position).filter(|position| part.held.contains(*position)),
-            );
+            for (row, label) in table.rows(slots)? {
+                let is_match = match &labels {
+                    Some(labels) => labels.is_match[label as usize],
+                    None => cache.get(label, |label| self.matches(table, label))?,
+                };
+                found.extend((is_match && part.held.contains(row.position)).then_some(row.position));
+            }
         }
         Ok(found)
     }
@@ -144,33 +189,35 @@ impl<'a> Matcher<'a> {
             return Ok(skipped);
         }
         for part in view.open_parts().filter(|part| holds_any(part, (from, to))) {
-            let (table, labels) = (part.table(), self.labels(part.table())?);
-            if labels.rows == 0 && table.header.has_runs && from <= part.first && part.last <= to {
+            let table = part.table();
+            if table.header.has_runs && from <= part.first && part.last <= to && self.labels(table)?.rows == 0
+            {
                 let runs = table.sequence_runs()?.into_iter();
                 runs.filter(|run| self.filter.matches_origin(&run.origin))
                     .for_each(|run| skipped.numbers.add(run));
                 skipped.has_reconciled |= table.header.has_reconciled;
                 continue;
             }
-            let open_labels =
-                table.label_rows(0..table.private_labels()?.start)?.into_iter().zip(labels.is_match);
-            let skipped_labels: Vec<_> = open_labels
-                .map(|(label, is_match)| {
-                    (!is_match && self.filter.matches_origin(&label.origin)).then_some(label)
-                })
-                .collect();
-            table.scan(from, to, |row, label| {
-                if let Some(Some(label)) = skipped_labels.get(label as usize) {
-                    let (origin, incarnation) = (label.origin, label.incarnation);
-                    skipped.numbers.add(SequenceRun {
-                        origin,
-                        incarnation,
-                        from: row.sequence,
-                        to: row.sequence,
-                    });
-                    skipped.has_reconciled |= row.is_reconciled;
+            let origin_if_skipped = |label: &LabelRow| {
+                let is_skipped = !label.register.is_private
+                    && self.filter.matches_origin(&label.origin)
+                    && !self.matches(table, label)?;
+                Ok(is_skipped.then_some((label.origin, label.incarnation)))
+            };
+            let mut cache = LabelCache::new(table);
+            for slots in Table::scan_steps(table.slots(from, to)) {
+                for (Row { sequence, is_reconciled, .. }, label) in table.rows(slots)? {
+                    if let Some((origin, incarnation)) = cache.get(label, origin_if_skipped)? {
+                        skipped.numbers.add(SequenceRun {
+                            origin,
+                            incarnation,
+                            from: sequence,
+                            to: sequence,
+                        });
+                        skipped.has_reconciled |= is_reconciled;
+                    }
                 }
-            })?;
+            }
         }
         Ok(skipped)
     }

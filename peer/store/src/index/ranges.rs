@@ -12,7 +12,8 @@ use sorcha_peer_core::message::{Fingerprint, SyncBound};
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
 
-use super::entry::RegisterKey;
+use super::entry::{RegisterKey, Row};
+use super::listed::ListedPositions;
 use super::part::{Part, first_key_at};
 use super::private_totals::PrivateTotal;
 use super::table::{Order, Table};
@@ -27,7 +28,7 @@ pub(crate) struct Selected {
     pub(crate) register: RegisterKey,
     /// Its transactions before this time are left out.
     pub(crate) floor: WallTime,
-    /// Of a private register.
+    /// Of a private register, if it is known.
     pub(crate) total: Option<PrivateTotal>,
 }
 
@@ -52,30 +53,33 @@ struct Slice<'a> {
     fingerprint: Fingerprint,
 }
 
-/// Answers a query about the open transactions, or about registers that are sorted by id.
+/// Answers a query about the open transactions, or about registers that are sorted by id. Adds the ids that it lists to `listed`.
 pub(crate) fn inspect(
     view: &View,
     query: &RangeQuery,
     selection: Option<&[Selected]>,
+    listed: &ListedPositions,
 ) -> Result<RangeView, StoreError> {
     let spans = find_spans(view, query, selection)?;
     let mut fingerprint = Fingerprint::default();
     for (_, part) in &spans {
         fingerprint.merge(part);
     }
+    let list = |rows: &[(Span, Row)]| {
+        listed.add(rows.iter().map(|(_, row)| (row.key.id, row.position)));
+        rows.iter().map(|(_, row)| row.key.id).collect()
+    };
     let detail = if query.unless == Some(fingerprint) {
         RangeDetail::Parts(Vec::new())
     } else if fingerprint.count <= u64::from(query.ids_max) {
-        RangeDetail::Ids(
-            first_keys(view, &spans, query.ids_max as usize)?.iter().map(|(_, key)| key.id).collect(),
-        )
+        RangeDetail::Ids(list(&first_rows(view, &spans, query.ids_max as usize)?))
     } else if query.parts == 0 {
-        let mut keys = first_keys(view, &spans, query.ids_max as usize + 1)?;
-        let until = keys.pop().map_or(query.upper, |(span, next)| {
-            let previous = keys.last().filter(|(other, _)| other.register == span.register);
-            span.bound(separator(previous.map_or(span.from, |(_, key)| *key), next))
+        let mut rows = first_rows(view, &spans, query.ids_max as usize + 1)?;
+        let until = rows.pop().map_or(query.upper, |(span, next)| {
+            let previous = rows.last().filter(|(other, _)| other.register == span.register);
+            span.bound(separator(previous.map_or(span.from, |(_, row)| row.key), next.key))
         });
-        RangeDetail::First { ids: keys.iter().map(|(_, key)| key.id).collect(), until }
+        RangeDetail::First { ids: list(&rows), until }
     } else {
         RangeDetail::Parts(split(view, query, &spans, fingerprint.count)?)
     };
@@ -224,33 +228,33 @@ impl Slice<'_> {
     }
 }
 
-/// The first `limit` keys of the spans.
-fn first_keys(
+/// The first `limit` rows of the spans.
+fn first_rows(
     view: &View,
     spans: &[(Span, Fingerprint)],
     limit: usize,
-) -> Result<Vec<(Span, SyncKey)>, StoreError> {
+) -> Result<Vec<(Span, Row)>, StoreError> {
     let mut all = Vec::new();
     for (span, _) in spans.iter().filter(|(_, fingerprint)| fingerprint.count > 0) {
-        let (wanted, mut keys) = (limit - all.len(), Vec::<SyncKey>::new());
+        let (wanted, mut rows) = (limit - all.len(), Vec::<Row>::new());
         if wanted == 0 {
             break;
         }
         for Slice { part, order, mut ranks, oldest, .. } in span.slices(view)? {
-            let last_wanted = keys.get(wanted - 1).copied();
+            let last_wanted = rows.get(wanted - 1).map(|row| row.key);
             if last_wanted.is_some_and(|last| last.published < oldest) {
                 break;
             }
             for _ in 0..wanted {
                 match part.next_row(order, &mut ranks, |position| part.held.contains(position))? {
-                    Some((row, _)) if last_wanted.is_none_or(|last| row.key < last) => keys.push(row.key),
+                    Some((row, _)) if last_wanted.is_none_or(|last| row.key < last) => rows.push(row),
                     _ => break,
                 }
             }
-            keys.sort();
-            keys.truncate(wanted);
+            rows.sort_by_key(|row| row.key);
+            rows.truncate(wanted);
         }
-        all.extend(keys.into_iter().map(|key| (*span, key)));
+        all.extend(rows.into_iter().map(|row| (*span, row)));
     }
     Ok(all)
 }

@@ -223,6 +223,10 @@ impl Table {
         self.count::<LabelRow>(Section::Labels)
     }
 
+    pub(crate) fn label_row(&self, index: u32) -> Result<LabelRow, StoreError> {
+        self.item(Section::Labels, index)
+    }
+
     pub(crate) fn label_rows(&self, indices: Range<u32>) -> Result<Vec<LabelRow>, StoreError> {
         self.items(Section::Labels, indices)
     }
@@ -234,7 +238,7 @@ impl Table {
     }
 
     pub(crate) fn label(&self, index: u32) -> Result<Label, StoreError> {
-        let row: LabelRow = self.item(Section::Labels, index)?;
+        let row = self.label_row(index)?;
         Ok(Label {
             name: self.name_of(&row)?,
             register: row.register,
@@ -248,7 +252,7 @@ impl Table {
         from: u32,
         is_reached: impl Fn(RegisterKey) -> bool,
     ) -> Result<u32, StoreError> {
-        let is_before = |index| Ok(!is_reached(self.item::<LabelRow>(Section::Labels, index)?.register));
+        let is_before = |index| Ok(!is_reached(self.label_row(index)?.register));
         partition_point(from..self.label_count(), is_before)
     }
 

@@ -114,8 +114,11 @@ impl View {
         (held, set_aside)
     }
 
+    /// Searches from both ends: most reads are of the newest parts, and retention takes from the oldest.
     fn index_of(&self, position: u64) -> Option<usize> {
-        self.0.iter().rposition(|part| part.keeps(position))
+        let count = self.0.len();
+        let mut indices = (0..count).map(|step| if step % 2 == 0 { count - 1 - step / 2 } else { step / 2 });
+        indices.find(|index| self.0[*index].keeps(position))
     }
 
     /// The part with the transaction at a position, which may be set aside.

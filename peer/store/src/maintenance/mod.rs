@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use self::compaction::Compactor;
 use self::install::install;
-use self::repair::Repairer;
 use crate::error::{StoreError, Suspect};
 use crate::index::entry::Entries;
 use crate::index::part::Part;
@@ -40,7 +39,6 @@ pub(crate) struct Maintenance {
     snapshot: Option<Snapshot>,
     suspects: BTreeSet<Suspect>,
     compactor: Compactor,
-    repairer: Repairer,
     /// The open segment when the lookup was last looked at.
     lookup_checked_at: u64,
 }
@@ -49,15 +47,7 @@ impl Maintenance {
     pub(crate) fn new(shared: Arc<Shared>, snapshot_segment: u64) -> Self {
         let (suspects, compactor) = (BTreeSet::new(), Compactor::default());
         let lookup_checked_at = shared.contents.lock().open_segment.name.number;
-        Self {
-            shared,
-            snapshot_segment,
-            snapshot: None,
-            suspects,
-            compactor,
-            lookup_checked_at,
-            repairer: Repairer::default(),
-        }
+        Self { shared, snapshot_segment, snapshot: None, suspects, compactor, lookup_checked_at }
     }
 
     /// Runs until the store is closed.
@@ -102,9 +92,9 @@ impl Maintenance {
     /// Does what is due, but one compaction at most. Returns when more is due.
     fn pass(&mut self) -> Result<Option<Instant>, StoreError> {
         while let Some(suspect) = self.suspects.pop_first() {
-            self.repairer.repair(&self.shared, suspect)?;
+            repair::repair(&self.shared, suspect)?;
         }
-        self.repairer.count_private(&self.shared)?;
+        repair::count_private(&self.shared)?;
         // On a full disk these fail, and only the compaction can make room.
         let indexed =
             self.write_snapshot().and_then(|()| self.write_tables()).and_then(|()| self.update_lookup());

@@ -33,8 +33,26 @@ pub(crate) fn read_for_peer(
     ids: &[TxId],
     body_bytes_max: u64,
 ) -> Result<Vec<Option<StoredTransaction>>, StoreError> {
+    let mut found = read_at_hints(shared, ids, shared.listed.positions_of(ids), body_bytes_max)?;
     let lookup = shared.lookup();
-    let hints = ids.iter().map(|id| lookup.position_of(id, true)).collect::<Result<Vec<_>, _>>()?;
+    let hints = ids.iter().zip(&found).map(|(id, found)| match found {
+        Some(_) => Ok(None),
+        None => lookup.position_of(id, true),
+    });
+    let looked_up = read_at_hints(shared, ids, hints.collect::<Result<_, _>>()?, body_bytes_max)?;
+    for (found, looked_up) in found.iter_mut().zip(looked_up).filter(|(found, _)| found.is_none()) {
+        *found = looked_up;
+    }
+    Ok(found)
+}
+
+/// Reads each transaction that is held at its probable position.
+fn read_at_hints(
+    shared: &Shared,
+    ids: &[TxId],
+    hints: Vec<Option<u64>>,
+    body_bytes_max: u64,
+) -> Result<Vec<Option<StoredTransaction>>, StoreError> {
     // Other peers ask for neighbours, which are then read with one call.
     let (view, sorted) = (shared.view(), hints.iter().flatten().copied().collect::<BTreeSet<u64>>());
     let is_held = |position: &u64| view.part_at(*position).is_some_and(|part| part.held.contains(*position));

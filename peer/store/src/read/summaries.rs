@@ -24,7 +24,7 @@ pub(crate) fn inspect_ranges(
         let select = |&(id, floor): &(RegisterId, _)| Selected {
             register: RegisterKey { is_private: !is_open, id },
             floor,
-            total: (!is_open).then(|| contents.private.get(id)),
+            total: (!is_open && !contents.is_private_stale).then(|| contents.private.get(id)),
         };
         let mut selected: Vec<Selected> = registers.iter().map(select).collect();
         selected.sort_by_key(|selected| selected.register);
@@ -33,7 +33,7 @@ pub(crate) fn inspect_ranges(
     });
     let view = contents.view.clone();
     drop(contents);
-    queries.iter().map(|query| inspect(&view, query, selected.as_deref())).collect()
+    queries.iter().map(|query| inspect(&view, query, selected.as_deref(), &shared.listed)).collect()
 }
 
 /// The highest valid number of each origin in a private register, by origin.

@@ -121,7 +121,7 @@ pub(crate) fn load(folder: &Arc<Folder>, listing: &Listing, rescan: &Rescan) -> 
 
     let private = PrivateTotals::count(&view)?;
     Ok(Loaded {
-        contents: Contents { state, view, private, open_segment },
+        contents: Contents { state, view, private, is_private_stale: false, open_segment },
         open_bytes,
         snapshot_segment,
         findings,

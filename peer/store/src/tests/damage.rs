@@ -256,6 +256,7 @@ impl Fixture {
             assert_eq!(stats.damaged, missing.len() as u64);
         } else {
             assert_eq!(missing, hit);
+            assert_eq!(stats.is_damage_uncounted, cannot_tell && !is_repaired);
             assert_eq!(
                 stats.damaged,
                 if is_repaired { 0 } else { (hit.len() as u64).max(cannot_tell.into()) }

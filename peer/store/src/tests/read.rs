@@ -1,5 +1,7 @@
 //! Transactions, cursors and records are read back as they were stored, in this run and the next.
 
+use sorcha_peer_core::event::RangeQuery;
+use sorcha_peer_core::register::Selection;
 use sorcha_peer_core::tree;
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 
@@ -175,5 +177,43 @@ async fn a_closed_store_refuses_operations_and_reads() {
     assert_eq!(refused.to_string(), "the store failed: the store is closed: the peer is shutting down");
     assert!(store.acknowledge("billing", 1).await.is_err());
     assert!(store.transactions_after(0, 1).is_err());
+    store.close();
+}
+
+#[test]
+fn a_transaction_is_read_by_its_id_though_it_has_moved_or_left_since_it_was_listed() {
+    const ORDERS: &str = "test/orders";
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, _) = open_small(directory.path());
+    let all: Vec<_> = (1..=60).map(|number| private(ORDERS, OTHER, number, number)).collect();
+    let ids: Vec<TxId> = all.iter().map(|(envelope, _)| envelope.id()).collect();
+    save(&store, update(ORDERS, &[(OTHER, ALL)]));
+    persist_in_groups(&store, &all);
+    let selection = Selection { is_open: false, registers: vec![(id_of(ORDERS), at(0))] };
+    let query = RangeQuery { ids_max: 100, ..ranges::EVERYTHING };
+    store.inspect_ranges(&[query], Some(&selection)).expect("readable");
+    assert_eq!(store.shared.listed.positions_of(&ids), (1..=60).map(Some).collect::<Vec<_>>());
+
+    save(&store, update(ORDERS, &[(OTHER, 20)]));
+    save(&store, update(ORDERS, &[(OTHER, 40)]));
+    let found = store.transactions(&ids, 100).expect("readable");
+    let positions: Vec<_> = found.iter().map(|found| found.as_ref().map(|found| found.position)).collect();
+    assert_eq!(positions, (1..=20).chain(61..=80).map(Some).chain([None; 20]).collect::<Vec<_>>());
+    store.close();
+}
+
+#[test]
+fn a_pattern_finds_its_transactions_among_more_registers_than_are_matched_at_once() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, _) = open(directory.path());
+    let name = |number: u64| format!("{}/{number}", if number.is_multiple_of(3) { "orders" } else { "news" });
+    let named = |number| with_header(small(number), |header| header.register = name(number));
+    persist_in_groups(&store, &(1..=3000).map(named).collect::<Vec<_>>());
+    store.shared.write(crate::operation::WriteOperation::Seal).expect("sealed");
+    store.compact().expect("indexed");
+    let filter = crate::CursorFilter { patterns: vec!["orders/*".to_owned()], ..Default::default() };
+    let log = store.filtered_log_after(1500, 3000, 100, &filter, true).expect("readable").expect("no gap");
+    let positions: Vec<u64> = log.transactions.iter().map(|stored| stored.position).collect();
+    assert_eq!((positions, log.to), ((1503..=1800).step_by(3).collect(), 1800));
     store.close();
 }

@@ -120,3 +120,19 @@ fn open_registers_are_answered_as_by_a_scan_also_after_a_restart() {
         assert_eq!(check(directory.path()).expect("checked").faults, []);
     }
 }
+
+#[test]
+fn a_private_register_is_answered_without_the_transactions_that_a_repair_has_just_lost() {
+    let (directory, name) = (tempfile::tempdir().expect("a directory"), "test/orders");
+    let (store, _) = open_small(directory.path());
+    let all: Vec<_> = (1..=100).map(|number| private(name, OTHER, number, number)).collect();
+    all.iter().for_each(|one| drop(persist(&store, one.clone())));
+    store.compact().expect("indexed");
+    std::fs::write(&files_with_extension(directory.path(), "log")[0], []).expect("emptied");
+    assert!(store.transactions(&[all[0].0.id()], 0).expect("repaired")[0].is_none());
+
+    let selection = Selection { is_open: false, registers: vec![(id_of(name), at(0))] };
+    let view = store.inspect_ranges(&[EVERYTHING], Some(&selection)).expect("readable").remove(0);
+    assert_eq!(view.fingerprint.count, store.stats().transactions);
+    store.close();
+}
