@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::is_reconciled;
+use sorcha_peer_core::delivery::{Run, is_reconciled};
 use sorcha_peer_core::envelope::{Header, SyncKey};
 use sorcha_peer_core::register::{RegisterId, TransactionNumber};
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -134,6 +134,12 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
+    /// The transactions at the positions `from..=to`.
+    pub(crate) fn within(&self, (from, to): Run) -> &[Entry] {
+        let rest = &self.transactions[self.transactions.partition_point(|entry| entry.row.position < from)..];
+        &rest[..rest.partition_point(|entry| entry.row.position <= to)]
+    }
+
     /// Adds a transaction. A position below the last one takes time for each entry after it.
     pub(crate) fn insert(&mut self, entry: Entry) {
         self.transaction_bytes += u64::from(entry.row.bytes);

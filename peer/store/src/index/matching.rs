@@ -1,15 +1,16 @@
 //! Finds and counts the transactions that match a subscriber's filter, from the labels of each segment and without reading a record.
+//!
+//! The entries of the open segment are matched one by one, which is quicker than sorting them into a table.
 
-use std::collections::hash_map::Entry;
-
-use foldhash::HashMap;
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::{CursorState, Run, SequenceRun, SkippedNumbers};
+use sorcha_peer_core::delivery::{CursorState, Run, SkippedNumbers};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::PeerId;
 use sorcha_registers::wildcard::matches_any;
 
-use super::entry::{RegisterKey, Row};
+use super::entry::{Entry, RegisterKey};
 use super::part::Part;
+use super::skipped_runs::SkippedRuns;
 use super::table::Table;
 use super::table_format::LabelRow;
 use super::view::View;
@@ -37,12 +38,13 @@ struct MatchingLabels {
 /// What has been concluded from the labels of one table, each when a row first named it.
 struct LabelCache<'a, T> {
     table: &'a Table,
-    known: HashMap<u32, T>,
+    /// By the index of a label.
+    known: Vec<Option<T>>,
 }
 
 impl<'a, T: Copy> LabelCache<'a, T> {
     fn new(table: &'a Table) -> Self {
-        Self { table, known: HashMap::default() }
+        Self { table, known: vec![None; table.label_count() as usize] }
     }
 
     fn get(
@@ -50,10 +52,10 @@ impl<'a, T: Copy> LabelCache<'a, T> {
         index: u32,
         conclude: impl FnOnce(&LabelRow) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        Ok(match self.known.entry(index) {
-            Entry::Occupied(known) => *known.get(),
-            Entry::Vacant(unknown) => *unknown.insert(conclude(&self.table.label_row(index)?)?),
-        })
+        match &mut self.known[index as usize] {
+            Some(known) => Ok(*known),
+            unknown => Ok(*unknown.insert(conclude(&self.table.label_row(index)?)?)),
+        }
     }
 }
 
@@ -77,12 +79,31 @@ impl<'a> Matcher<'a> {
         !self.filter.matches_all_registers() && self.filter.patterns.is_empty()
     }
 
+    /// Whether a label with this origin and register matches; `None`: that depends on the register's name.
+    fn matches_key(&self, origin: &PeerId, register: RegisterKey) -> Option<bool> {
+        if !self.filter.matches_origin(origin) {
+            return Some(false);
+        }
+        let is_match = self.filter.matches_all_registers() || self.named.contains(&register);
+        (is_match || self.filter.patterns.is_empty()).then_some(is_match)
+    }
+
     fn matches(&self, table: &Table, label: &LabelRow) -> Result<bool, StoreError> {
-        Ok(self.filter.matches_origin(&label.origin)
-            && (self.filter.matches_all_registers()
-                || self.named.contains(&label.register)
-                || !self.filter.patterns.is_empty()
-                    && matches_any(&self.filter.patterns, &table.name_of(label)?)))
+        match self.matches_key(&label.origin, label.register) {
+            Some(is_match) => Ok(is_match),
+            None => Ok(matches_any(&self.filter.patterns, &table.name_of(label)?)),
+        }
+    }
+
+    fn matches_entry(&self, Entry { label, .. }: &Entry) -> bool {
+        self.matches_key(&label.origin, label.register)
+            .unwrap_or_else(|| matches_any(&self.filter.patterns, &label.name))
+    }
+
+    /// The positions of the matching entries in a run of a part in memory; `None`: the part is sealed.
+    fn match_entries(&self, part: &Part, run: Run) -> Option<impl Iterator<Item = u64>> {
+        let matching = part.entries()?.within(run).iter().filter(|entry| self.matches_entry(entry));
+        Some(matching.map(|entry| entry.row.position))
     }
 
     fn labels(&self, table: &Table) -> Result<MatchingLabels, StoreError> {
@@ -113,6 +134,10 @@ impl<'a> Matcher<'a> {
         for part in view.parts().iter().filter(|part| part.last > cursor.position) {
             let unread = unacknowledged(&part.held, cursor);
             let (Some(first), Some(last)) = (unread.min(), unread.max()) else { continue };
+            if let Some(matching) = self.match_entries(part, (first, last)) {
+                count += matching.filter(|position| unread.contains(*position)).count() as u64;
+                continue;
+            }
             let (table, labels) = (part.table(), self.labels(part.table())?);
             if labels.rows == table.positions.len() {
                 count += unread.len();
@@ -163,6 +188,9 @@ impl<'a> Matcher<'a> {
         limit: usize,
         is_backward: bool,
     ) -> Result<Vec<u64>, StoreError> {
+        if let Some(matching) = self.match_entries(part, (from, to)) {
+            return Ok(matching.filter(|position| part.held.contains(*position)).collect());
+        }
         let (table, mut found) = (part.table(), Vec::new());
         let is_cheap = self.is_by_name() || table.label_count() <= LABELS_AT_ONCE_MAX;
         let (labels, mut cache) = (is_cheap.then(|| self.labels(table)).transpose()?, LabelCache::new(table));
@@ -184,42 +212,59 @@ impl<'a> Matcher<'a> {
 
     /// The sequence numbers of the open transactions in a run that the filter leaves out because of their register.
     pub(crate) fn skipped_numbers(&self, view: &View, (from, to): Run) -> Result<SkippedNumbers, StoreError> {
-        let mut skipped = SkippedNumbers::default();
         if self.filter.matches_all_registers() {
-            return Ok(skipped);
+            return Ok(SkippedNumbers::default());
         }
+        let mut runs = SkippedRuns::default();
         for part in view.open_parts().filter(|part| holds_any(part, (from, to))) {
-            let table = part.table();
-            if table.header.has_runs && from <= part.first && part.last <= to && self.labels(table)?.rows == 0
-            {
-                let runs = table.sequence_runs()?.into_iter();
-                runs.filter(|run| self.filter.matches_origin(&run.origin))
-                    .for_each(|run| skipped.numbers.add(run));
-                skipped.has_reconciled |= table.header.has_reconciled;
+            let Some(entries) = part.entries() else {
+                self.add_skipped_of_table(part, (from, to), &mut runs)?;
                 continue;
-            }
-            let origin_if_skipped = |label: &LabelRow| {
-                let is_skipped = !label.register.is_private
-                    && self.filter.matches_origin(&label.origin)
-                    && !self.matches(table, label)?;
-                Ok(is_skipped.then_some((label.origin, label.incarnation)))
             };
-            let mut cache = LabelCache::new(table);
-            for slots in Table::scan_steps(table.slots(from, to)) {
-                for (Row { sequence, is_reconciled, .. }, label) in table.rows(slots)? {
-                    if let Some((origin, incarnation)) = cache.get(label, origin_if_skipped)? {
-                        skipped.numbers.add(SequenceRun {
-                            origin,
-                            incarnation,
-                            from: sequence,
-                            to: sequence,
-                        });
-                        skipped.has_reconciled |= is_reconciled;
-                    }
+            for entry @ Entry { row, label } in entries.within((from, to)) {
+                if self.is_numbered_with(&label.origin, label.register) && !self.matches_entry(entry) {
+                    let series = runs.series_of(label.origin, label.incarnation);
+                    runs.add_row(series, row);
                 }
             }
         }
-        Ok(skipped)
+        Ok(runs.finish())
+    }
+
+    fn add_skipped_of_table(
+        &self,
+        part: &Part,
+        (from, to): Run,
+        runs: &mut SkippedRuns,
+    ) -> Result<(), StoreError> {
+        let table = part.table();
+        if table.header.has_runs && from <= part.first && part.last <= to && self.labels(table)?.rows == 0 {
+            let all = table.sequence_runs()?.into_iter();
+            runs.add_runs(
+                all.filter(|run| self.filter.matches_origin(&run.origin)),
+                table.header.has_reconciled,
+            );
+            return Ok(());
+        }
+        let mut cache = LabelCache::new(table);
+        for slots in Table::scan_steps(table.slots(from, to)) {
+            for (row, label) in table.rows(slots)? {
+                let series_if_skipped = |label: &LabelRow| {
+                    let is_skipped = self.is_numbered_with(&label.origin, label.register)
+                        && !self.matches(table, label)?;
+                    Ok(is_skipped.then(|| runs.series_of(label.origin, label.incarnation)))
+                };
+                if let Some(series) = cache.get(label, series_if_skipped)? {
+                    runs.add_row(series, &row);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether such transactions share a series of sequence numbers with those that the filter may want.
+    fn is_numbered_with(&self, origin: &PeerId, register: RegisterKey) -> bool {
+        !register.is_private && self.filter.matches_origin(origin)
     }
 }
 

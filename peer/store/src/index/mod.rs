@@ -14,6 +14,7 @@ mod pages;
 pub(crate) mod part;
 pub(crate) mod private_totals;
 pub(crate) mod ranges;
+mod skipped_runs;
 pub(crate) mod table;
 mod table_builder;
 pub(crate) mod table_format;

@@ -1,0 +1,65 @@
+//! Joins the sequence numbers of the rows that a filter leaves out. A scan passes tens of thousands, so a row costs one comparison.
+
+use foldhash::HashMap;
+use sorcha_peer_core::delivery::{SequenceRun, SkippedNumbers};
+use sorcha_peer_core::types::PeerId;
+
+use super::entry::Row;
+
+/// One start of one origin, among those of a [`SkippedRuns`].
+#[derive(Clone, Copy)]
+pub(super) struct SeriesIndex(u32);
+
+struct Series {
+    origin: PeerId,
+    incarnation: u64,
+    /// The first and the last number of the run that further rows may continue.
+    open: Option<(u64, u64)>,
+}
+
+#[derive(Default)]
+pub(super) struct SkippedRuns {
+    series: Vec<Series>,
+    indices: HashMap<(PeerId, u64), SeriesIndex>,
+    skipped: SkippedNumbers,
+}
+
+impl Series {
+    fn end_run(&mut self, skipped: &mut SkippedNumbers) {
+        if let Some((from, to)) = self.open.take() {
+            skipped.numbers.add(SequenceRun { origin: self.origin, incarnation: self.incarnation, from, to });
+        }
+    }
+}
+
+impl SkippedRuns {
+    pub(super) fn series_of(&mut self, origin: PeerId, incarnation: u64) -> SeriesIndex {
+        *self.indices.entry((origin, incarnation)).or_insert_with(|| {
+            self.series.push(Series { origin, incarnation, open: None });
+            SeriesIndex(self.series.len() as u32 - 1)
+        })
+    }
+
+    pub(super) fn add_row(&mut self, index: SeriesIndex, row: &Row) {
+        self.skipped.has_reconciled |= row.is_reconciled;
+        let series = &mut self.series[index.0 as usize];
+        match &mut series.open {
+            Some((_, last)) if last.checked_add(1) == Some(row.sequence) => *last = row.sequence,
+            _ => {
+                series.end_run(&mut self.skipped);
+                series.open = Some((row.sequence, row.sequence));
+            }
+        }
+    }
+
+    /// Adds the runs of a whole table.
+    pub(super) fn add_runs(&mut self, runs: impl Iterator<Item = SequenceRun>, has_reconciled: bool) {
+        runs.for_each(|run| self.skipped.numbers.add(run));
+        self.skipped.has_reconciled |= has_reconciled;
+    }
+
+    pub(super) fn finish(mut self) -> SkippedNumbers {
+        self.series.iter_mut().for_each(|series| series.end_run(&mut self.skipped));
+        self.skipped
+    }
+}
