@@ -126,7 +126,9 @@ fn a_private_register_is_answered_without_the_transactions_that_a_repair_has_jus
     let (directory, name) = (tempfile::tempdir().expect("a directory"), "test/orders");
     let (store, _) = open_small(directory.path());
     let all: Vec<_> = (1..=100).map(|number| private(name, OTHER, number, number)).collect();
-    all.iter().for_each(|one| drop(persist(&store, one.clone())));
+    for one in &all {
+        persist(&store, one.clone()).expect("durable");
+    }
     store.compact().expect("indexed");
     std::fs::write(&files_with_extension(directory.path(), "log")[0], []).expect("emptied");
     assert!(store.transactions(&[all[0].0.id()], 0).expect("repaired")[0].is_none());
