@@ -132,6 +132,10 @@ fn a_single_push_stays_a_push_and_another_frame_ends_a_group() {
     assert_eq!(group(&frames), frames.each_ref().map(frame_to_proto));
 }
 
+fn envelope(entry: &mut v1::GroupedPush) -> &mut v1::Envelope {
+    entry.push.as_mut().and_then(|push| push.envelope.as_mut()).expect("an envelope")
+}
+
 #[test]
 fn a_group_beyond_a_bound_is_refused_with_the_field() {
     let refused = |spoil: fn(&mut Vec<v1::GroupedPush>)| {
@@ -140,9 +144,6 @@ fn a_group_beyond_a_bound_is_refused_with_the_field() {
         spoil(&mut group.pushes);
         split_group(group, 0, 0).expect_err("refused").to_string()
     };
-    fn envelope(entry: &mut v1::GroupedPush) -> &mut v1::Envelope {
-        entry.push.as_mut().and_then(|push| push.envelope.as_mut()).expect("an envelope")
-    }
     let cases = [
         (refused(Vec::clear), "push_group.pushes is missing"),
         (refused(|pushes| pushes.resize(257, pushes[1].clone())), "push_group.pushes is 257, more than 256"),
