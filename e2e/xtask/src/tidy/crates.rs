@@ -42,6 +42,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
             "sorcha-peer-wire",
             "sorcha-pki",
             "sorcha-roster",
+            "sorcha-service-accounts",
         ],
         &[NETWORK, CLUSTER_CLIENT, DATABASE],
     ),

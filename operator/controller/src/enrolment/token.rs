@@ -8,8 +8,9 @@ use kube::{Api, Client};
 use sorcha_operator_kube::{DEADLINE, ask};
 use sorcha_operator_services::enrolment::Refusal;
 use sorcha_pki::enrolment::AUDIENCE;
+use sorcha_service_accounts::Token;
 
-use super::keys::{Claims, IssuerKeys};
+use super::keys::{IssuerKeys, refuse};
 
 /// The pod that a token belongs to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +36,7 @@ impl TokenVerifier {
 
     pub(super) async fn pod_of(&self, token: &str, now: Timestamp) -> Result<TokenPod, Refusal> {
         // A token for another audience must not be passed on.
-        if !Claims::of(token)?.is_for(AUDIENCE) {
+        if !Token::parse(token).map_err(refuse)?.unverified_claims().is_for(AUDIENCE) {
             return Err(Refusal::Audience { wanted: AUDIENCE });
         }
         match self {
