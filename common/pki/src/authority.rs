@@ -301,7 +301,7 @@ impl Authority {
 }
 
 /// A root's key with its key identifier, but without its name, which rcgen cannot always read.
-fn issuer_of(root: &X509Certificate<'_>, key: KeyPair) -> Issuer<'static, KeyPair> {
+pub(crate) fn issuer_of(root: &X509Certificate<'_>, key: KeyPair) -> Issuer<'static, KeyPair> {
     let mut params = CertificateParams::default();
     params.key_identifier_method = key_identifier(root);
     Issuer::new(params, key)
@@ -367,7 +367,7 @@ pub fn certificate_to_pem(certificate: &[u8]) -> String {
     pem::encode_config(&pem::Pem::new("CERTIFICATE", certificate), lines)
 }
 
-fn name(common: &str) -> DistinguishedName {
+pub(crate) fn name(common: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common);
     name
@@ -378,7 +378,10 @@ fn uri_name(uri: &str) -> Result<SanType, AuthorityError> {
 }
 
 /// The parameters of a certificate with this validity and a random serial number.
-fn new_params(not_before: Timestamp, not_after: Timestamp) -> Result<CertificateParams, AuthorityError> {
+pub(crate) fn new_params(
+    not_before: Timestamp,
+    not_after: Timestamp,
+) -> Result<CertificateParams, AuthorityError> {
     let mut params = CertificateParams::default();
     let calendar = |at: Timestamp| {
         rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(at.as_second()).unwrap_or(0))
@@ -394,7 +397,11 @@ fn new_params(not_before: Timestamp, not_after: Timestamp) -> Result<Certificate
 }
 
 /// Checks that a certificate ends after it begins.
-fn check_validity(not_before: Timestamp, not_after: Timestamp, ca: Timestamp) -> Result<(), AuthorityError> {
+pub(crate) fn check_validity(
+    not_before: Timestamp,
+    not_after: Timestamp,
+    ca: Timestamp,
+) -> Result<(), AuthorityError> {
     if not_before < not_after {
         return Ok(());
     }
@@ -403,6 +410,6 @@ fn check_validity(not_before: Timestamp, not_after: Timestamp, ca: Timestamp) ->
     )))
 }
 
-fn cut(text: &str, bytes_max: usize) -> &str {
+pub(crate) fn cut(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }

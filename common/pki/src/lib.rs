@@ -6,6 +6,7 @@
 //!
 //! This crate reads no clock: callers pass the time. Only [`files`] reads and writes files.
 
+pub mod applications;
 pub mod authority;
 mod certificate;
 mod constraints;
