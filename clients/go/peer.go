@@ -1,231 +1,216 @@
-// Package peer is a client of the Sorcha peer beside your application.
+// Package peer is a client of a Sorcha network: of the peer beside your application, or of several peers with TLS and failover.
 package peer
 
 import (
 	"cmp"
-	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
-	"iter"
 	"log/slog"
-	"net/http"
 	"net/url"
-	"strconv"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
-	// takeWait is how long the peer waits for the first transaction of a batch.
-	takeWait     = 20 * time.Second
-	defaultLease = time.Minute
-	defaultSize  = 1000
+	defaultAddress = "127.0.0.1:7451"
+	// idleMax is how many connections are kept for later submissions. Guess: the goroutines of a busy publisher.
+	idleMax = 256
+	// warningPause is the time before a warning is logged again.
+	warningPause = time.Minute
 )
 
-// Client talks to one peer.
+// Options are those of NewWithOptions.
+type Options struct {
+	// Token is that of an application.
+	Token string
+	// TokenFile has the token instead. It is read for each request, so the token may change.
+	TokenFile string
+	// CA has root certificates in PEM. With it or CAFile, only these are trusted; otherwise those of the system.
+	CA string
+	// CAFile is a file with more of them.
+	CAFile string
+}
+
+// Client talks to one peer at a time. Any number of goroutines may use it.
 type Client struct {
 	// Token is needed from another machine, and at a peer that restricts applications.
 	Token string
 
-	address string
-	http    *http.Client
+	// addresses are URLs without a path of the API.
+	addresses []string
+	// tls is nil with plain HTTP, which has no failover.
+	tls       *tls.Config
+	tokenFile string
+	// invalid is the error of New, which every request returns.
+	invalid error
+
+	// preferred is the index of the address at which new connections start.
+	preferred      atomic.Int64
+	connectTimeout atomic.Int64
+
+	mutex     sync.Mutex
+	idle      []*connection
+	fileToken string
+	warned    map[string]time.Time
 }
 
-// New returns a client of the peer that answers at an address, HOST:PORT.
+// New returns a client of the peer that answers at an address. If the address is not valid, every request says so.
 func New(address string) *Client {
-	return &Client{address: address, http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}}}
+	client, err := NewWithOptions(address, Options{})
+	if err != nil {
+		return &Client{addresses: []string{address}, invalid: err}
+	}
+	return client
 }
 
-// SubscribeOptions are those of Subscribe and Batches.
-type SubscribeOptions struct {
-	// Registers selects transactions; without any, all are delivered.
-	Registers []string
-	// Start is where a new cursor starts: earliest, latest, or a time such as 2026-01-31T12:00:00Z. Empty: earliest.
-	Start string
-	// OnMissed gets each gap. Without it, transactions that were removed end the iteration with a MissedError.
-	OnMissed func(Gap)
-	// Lease is after what time a batch that is not processed goes to another consumer of the cursor. 0: a minute.
-	Lease time.Duration
-	// Size is the largest batch. 0: 1,000.
-	Size int
+// FromEnv returns the client that SORCHA_API, SORCHA_TOKEN, SORCHA_TOKEN_FILE, SORCHA_CA and SORCHA_CA_FILE describe.
+func FromEnv() (*Client, error) {
+	return NewWithOptions(cmp.Or(os.Getenv("SORCHA_API"), defaultAddress), Options{
+		Token: os.Getenv("SORCHA_TOKEN"), TokenFile: os.Getenv("SORCHA_TOKEN_FILE"),
+		CA: os.Getenv("SORCHA_CA"), CAFile: os.Getenv("SORCHA_CA_FILE"),
+	})
 }
 
-// Subscribe delivers every transaction, one at a time, until ctx ends. The peer keeps the place under the name of the cursor.
-// A transaction counts as processed when the next one is asked for, which must be within the lease.
-func (client *Client) Subscribe(ctx context.Context, cursor string, options SubscribeOptions) iter.Seq2[*Transaction, error] {
-	if options.Size == 0 {
-		options.Size = 100
+// NewWithOptions returns a client of HOST:PORT, of http://HOST:PORT, or of one or more https://HOST:PORT with commas between them.
+func NewWithOptions(address string, options Options) (*Client, error) {
+	addresses, err := parseAddresses(address)
+	if err != nil {
+		return nil, err
 	}
-	if options.Lease == 0 {
-		options.Lease = defaultLease
-	}
-	return func(yield func(*Transaction, error) bool) {
-		err := client.deliver(ctx, cursor, options, func(batch Batch, received time.Time) (int, bool) {
-			for index, transaction := range batch {
-				if !yield(transaction, nil) {
-					return index, false
-				}
-				if time.Since(received) > options.Lease/2 {
-					// The rest is asked for again, so that a slow program keeps it.
-					return index + 1, true
-				}
-			}
-			return len(batch), true
-		})
+	client := &Client{Token: options.Token, addresses: addresses, tokenFile: options.TokenFile}
+	client.connectTimeout.Store(int64(connectTimeoutMin))
+	if strings.HasPrefix(addresses[0], "https://") {
+		roots, err := loadRoots(options)
 		if err != nil {
-			yield(nil, err)
+			return nil, err
 		}
+		client.tls = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
+	} else if options.CA != "" || options.CAFile != "" {
+		return nil, fmt.Errorf("root certificates are given, but '%s' is without TLS: write https://HOST:PORT", address)
+	}
+	if _, err := client.readToken(); err != nil {
+		return nil, err
+	}
+	return client, nil
+}
+
+// Close closes the connections that are kept for later submissions. The client stays usable.
+func (client *Client) Close() {
+	client.mutex.Lock()
+	idle := client.idle
+	client.idle = nil
+	client.mutex.Unlock()
+	for _, connection := range idle {
+		connection.close()
 	}
 }
 
-// Batches delivers every transaction, in batches, until ctx ends. Several programs may use the same cursor: each batch goes to
-// one of them, and to another one if it is not processed within the lease.
-func (client *Client) Batches(ctx context.Context, cursor string, options SubscribeOptions) iter.Seq2[Batch, error] {
-	return func(yield func(Batch, error) bool) {
-		err := client.deliver(ctx, cursor, options, func(batch Batch, _ time.Time) (int, bool) {
-			if !yield(batch, nil) {
-				return 0, false
-			}
-			return len(batch), true
-		})
+func parseAddresses(text string) ([]string, error) {
+	addresses := strings.Split(text, ",")
+	for index, address := range addresses {
+		address = strings.TrimRight(strings.TrimSpace(address), "/")
+		if !strings.Contains(address, "://") {
+			address = "http://" + address
+		}
+		parsed, err := url.Parse(address)
+		if err != nil || parsed.Host == "" || (parsed.Scheme != "http" && parsed.Scheme != "https") {
+			return nil, fmt.Errorf("'%s' is no address of a peer: write HOST:PORT or https://HOST:PORT", addresses[index])
+		}
+		if len(addresses) > 1 && parsed.Scheme != "https" {
+			return nil, fmt.Errorf("'%s' has several addresses: write each as https://HOST:PORT, because only that port shares cursors", text)
+		}
+		addresses[index] = parsed.String()
+	}
+	return addresses, nil
+}
+
+// loadRoots returns nil for the roots of the system.
+func loadRoots(options Options) (*x509.CertPool, error) {
+	if options.CA == "" && options.CAFile == "" {
+		return nil, nil
+	}
+	text := options.CA
+	if options.CAFile != "" {
+		file, err := os.ReadFile(options.CAFile)
 		if err != nil {
-			yield(nil, err)
+			return nil, fmt.Errorf("the root certificates cannot be read: %w", err)
 		}
+		text += "\n" + string(file)
+	}
+	roots := x509.NewCertPool()
+	if !roots.AppendCertsFromPEM([]byte(text)) {
+		return nil, errors.New("the root certificates are not in PEM: give text with BEGIN CERTIFICATE")
+	}
+	return roots, nil
+}
+
+// readToken returns the last token while its file is being replaced.
+func (client *Client) readToken() (string, error) {
+	token := client.Token
+	if client.tokenFile != "" {
+		text, err := os.ReadFile(client.tokenFile)
+		client.mutex.Lock()
+		client.fileToken = cmp.Or(strings.Trim(string(text), "\ufeff \t\r\n"), client.fileToken)
+		token = client.fileToken
+		client.mutex.Unlock()
+		if token == "" {
+			return "", fmt.Errorf("the token file %s cannot be read: %w", client.tokenFile, cmp.Or(err, errors.New("it is empty")))
+		}
+	}
+	if token = strings.TrimSpace(token); !isHeaderValue(token) {
+		return "", errors.New("the token has characters other than visible ASCII: check where it comes from")
+	}
+	return token, nil
+}
+
+func isHeaderValue(text string) bool {
+	return !strings.ContainsFunc(text, func(each rune) bool { return (each < ' ' && each != '\t') || each > '~' })
+}
+
+// acquire returns a connection that no other goroutine uses.
+func (client *Client) acquire() *connection {
+	client.mutex.Lock()
+	defer client.mutex.Unlock()
+	if last := len(client.idle) - 1; last >= 0 {
+		connection := client.idle[last]
+		client.idle = client.idle[:last]
+		return connection
+	}
+	return newConnection(client)
+}
+
+func (client *Client) release(connection *connection) {
+	client.mutex.Lock()
+	defer client.mutex.Unlock()
+	if len(client.idle) < idleMax && connection.failingSince.IsZero() {
+		client.idle = append(client.idle, connection)
+	} else {
+		connection.close()
 	}
 }
 
-// event is one of the peer's answer: a transaction, a gap, or an origin-gap.
-type event struct {
-	Event string
-
-	ID              string
-	Register        string
-	Private         bool
-	Origin          string
-	PublishedUnixMs int64
-	Position        uint64
-	BodyBytes       int64
-	Late            bool
-	Body            []byte
-
-	From, To uint64
-
-	FromSequence, ToSequence uint64
-	Removed                  bool
-}
-
-// deliver passes runs of transactions to process, which returns how many are processed, and whether to continue.
-func (client *Client) deliver(
-	ctx context.Context, cursor string, options SubscribeOptions, process func(Batch, time.Time) (int, bool),
-) error {
-	query := url.Values{"from": {"earliest"}, "register": options.Registers}
-	if options.Start != "" {
-		query.Set("from", options.Start)
-	}
-	lease := options.Lease
-	if lease == 0 {
-		lease = defaultLease
-	}
-	query.Set("lease", strconv.FormatInt(lease.Milliseconds(), 10))
-	size := options.Size
-	if size == 0 {
-		size = defaultSize
-	}
-	path := "/v1/cursors/" + url.PathEscape(cursor) + "/take?" + query.Encode()
-	done := ""
-	defer func() {
-		if done != "" {
-			// What is not processed goes to another consumer at once, instead of after the lease.
-			var ignored struct{}
-			_ = client.call(context.WithoutCancel(ctx), http.MethodPost, path+"&max=0"+done, 0, &ignored)
-		}
-	}()
-	var pauses backoff
-	for {
-		var answer struct {
-			Batch  string
-			Cursor string
-			Events []event
-		}
-		next := fmt.Sprintf("%s&max=%d&wait=%d%s", path, size, takeWait.Milliseconds(), done)
-		err := client.call(ctx, http.MethodPost, next, takeWait, &answer)
-		if err == nil && answer.Events == nil {
-			err = &UnavailableError{Reason: "the answer has no events: check that the address is that of a peer"}
-		}
-		if err != nil {
-			var unavailable *UnavailableError
-			if !errors.As(err, &unavailable) {
-				return err
-			}
-			if err := pauses.wait(ctx, unavailable); err != nil {
-				return err
-			}
-			continue
-		}
-		pauses = backoff{}
-		processed, goesOn, err := client.processEvents(answer.Events, cmp.Or(answer.Cursor, cursor), options.OnMissed, time.Now(), process)
-		done = ""
-		if answer.Batch != "" {
-			done = fmt.Sprintf("&done=%s&processed=%d", answer.Batch, processed)
-		}
-		if err != nil || !goesOn {
-			return err
+// warnRarely logs a text unless it was logged within the warningPause.
+func (client *Client) warnRarely(text string, details ...any) {
+	client.mutex.Lock()
+	for known, at := range client.warned {
+		if time.Since(at) > warningPause {
+			delete(client.warned, known)
 		}
 	}
-}
-
-// processEvents returns how many events are processed.
-func (client *Client) processEvents(
-	events []event, cursor string, onMissed func(Gap), received time.Time, process func(Batch, time.Time) (int, bool),
-) (int, bool, error) {
-	for begin := 0; begin < len(events); {
-		if events[begin].Event != "transaction" {
-			if err := report(events[begin].gap(), onMissed); err != nil {
-				return begin, false, err
-			}
-			begin++
-			continue
-		}
-		var run Batch
-		for _, event := range events[begin:] {
-			if event.Event != "transaction" {
-				break
-			}
-			run = append(run, event.transaction(client, cursor))
-		}
-		processed, goesOn := process(run, received)
-		begin += processed
-		if processed < len(run) || !goesOn {
-			return begin, goesOn, nil
-		}
+	_, isRecent := client.warned[text]
+	if client.warned == nil {
+		client.warned = map[string]time.Time{}
 	}
-	return len(events), true, nil
-}
-
-func (event *event) transaction(client *Client, cursor string) *Transaction {
-	return &Transaction{
-		ID: event.ID, Register: event.Register, Origin: event.Origin, Published: time.UnixMilli(event.PublishedUnixMs),
-		Position: event.Position, Size: event.BodyBytes, Late: event.Late, Private: event.Private,
-		client: client, cursor: cursor, body: event.Body,
+	if !isRecent {
+		client.warned[text] = time.Now()
 	}
-}
-
-func (event *event) gap() Gap {
-	if event.Event == "gap" {
-		return Gap{First: event.From, Last: event.To, Final: true}
+	client.mutex.Unlock()
+	if !isRecent {
+		slog.Warn(text, details...)
 	}
-	return Gap{
-		First: event.FromSequence, Last: event.ToSequence, Origin: event.Origin, Register: event.Register, Final: event.Removed,
-	}
-}
-
-func report(gap Gap, onMissed func(Gap)) error {
-	switch {
-	case onMissed != nil:
-		onMissed(gap)
-	case gap.Final:
-		return &MissedError{Gap: gap}
-	default:
-		slog.Warn("transactions are delayed, and perhaps lost", "origin", gap.Origin, "first", gap.First, "last", gap.Last)
-	}
-	return nil
 }

@@ -1,34 +1,45 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // The tables that record which cursor has processed which transaction are the same in all client libraries;
 // clients/README.md describes them.
-var tables = []string{
-	"CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)",
-	"CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))",
-}
-
 const (
+	createIDs     = "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)"
+	createCursors = "CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))"
+	createKeys    = "CREATE TABLE IF NOT EXISTS sorcha_processed_keys " +
+		"(key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name))"
+
 	addID            = "INSERT INTO sorcha_processed (id) VALUES (%s) ON CONFLICT DO NOTHING"
 	addFirstCursor   = "INSERT INTO sorcha_processed_by (id, cursor_name) VALUES (%s, %s) ON CONFLICT DO NOTHING"
 	findCursor       = "UPDATE sorcha_processed_by SET id = id WHERE id = %s AND cursor_name IN (%s, %s)"
 	addFurtherCursor = "INSERT INTO sorcha_processed_by (id, cursor_name) " +
 		"SELECT id, %s FROM sorcha_processed_by WHERE id = %s ON CONFLICT DO NOTHING"
+	// addKey changes no row for a duplicate, and one for a new key or for its reuse after the peer has forgotten it.
+	addKey = "INSERT INTO sorcha_processed_keys (key_hash, cursor_name, published_ms) VALUES (%s, %s, %s) " +
+		"ON CONFLICT (key_hash, cursor_name) DO UPDATE SET published_ms = excluded.published_ms " +
+		"WHERE abs(excluded.published_ms - sorcha_processed_keys.published_ms) >= %s"
 )
 
-// Once returns the transactions that their cursor has not processed with this database before. It records them within tx:
-// store your own results with it, too, and commit. The placeholder is that of the driver, such as "?" or "$1".
+// Once returns the transactions that their cursor has not processed with this database before, without the duplicates that a
+// failover can cause. It records them within tx: store your own results with it, too, and commit. The placeholder is that of the
+// driver, such as "?" or "$1".
 func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Batch, error) {
+	tables := []string{createIDs, createCursors}
+	if slices.ContainsFunc(batch, func(each *Transaction) bool { return each.idempotencyHash != "" }) {
+		tables = append(tables, createKeys)
+	}
 	for _, table := range tables {
-		if _, err := tx.ExecContext(ctx, table); err != nil {
+		if err := createTable(ctx, tx, table); err != nil {
 			return nil, err
 		}
 	}
@@ -36,18 +47,22 @@ func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Ba
 	var fresh Batch
 	withoutCursor := 0
 	for _, transaction := range batch {
-		id, cursor := transaction.ID, transaction.cursor
+		run := cmp.Or(transaction.delivery, &delivery{})
+		id, cursor, hash, isNew := transaction.ID, run.cursor, transaction.idempotencyHash, false
 		// The cursor's name without an application, from before the peer named one.
 		shortCursor := cursor[strings.LastIndex(cursor, ":")+1:]
 		switch {
 		case records.changesRows(ctx, addID, id):
 			records.changesRows(ctx, addFirstCursor, id, cursor)
-			fresh = append(fresh, transaction)
+			isNew = true
 		case records.changesRows(ctx, findCursor, id, cursor, shortCursor):
 		case records.changesRows(ctx, addFurtherCursor, cursor, id):
-			fresh = append(fresh, transaction)
+			isNew = true
 		default:
 			withoutCursor++
+		}
+		if isNew && (hash == "" || records.changesRows(ctx, addKey, hash, cursor, transaction.Published.UnixMilli(), run.duplicateWindowMs)) {
+			fresh = append(fresh, transaction)
 		}
 		if records.err != nil {
 			return nil, records.err
@@ -58,6 +73,21 @@ func (batch Batch) Once(ctx context.Context, tx *sql.Tx, placeholder string) (Ba
 			"if another application processed them, assign them to its cursor as clients/README.md shows", withoutCursor))
 	}
 	return fresh, nil
+}
+
+// createTable tries twice, because in PostgreSQL the statement fails if another worker creates the table at the same time.
+func createTable(ctx context.Context, tx *sql.Tx, create string) error {
+	run := func(statement string) error {
+		_, err := tx.ExecContext(ctx, statement)
+		return err
+	}
+	if err := run("SAVEPOINT sorcha"); err != nil {
+		return err
+	}
+	if first := run(create); first != nil && (run("ROLLBACK TO SAVEPOINT sorcha") != nil || run(create) != nil) {
+		return first
+	}
+	return run("RELEASE SAVEPOINT sorcha")
 }
 
 // recorder runs statements until one fails, and keeps its error.

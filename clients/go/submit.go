@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"sync"
 	"time"
 )
 
@@ -26,6 +24,7 @@ type SubmitOptions struct {
 	// Key makes a second submission with the same key return the id of the first. At most 64 characters.
 	Key string
 	// Ack is how many other peers must hold the transaction. If fewer do after Wait, the error is a *PendingError.
+	// 0: the default of the peer, which is none if its storage is durable.
 	Ack int
 	// Patience is how long a peer that is busy or away is tried again. 0: a minute.
 	Patience time.Duration
@@ -60,86 +59,100 @@ func (pending *PendingError) Error() string {
 		pending.ID, pending.Holders, pending.Wanted, pending.Key)
 }
 
-// Submit publishes a transaction, once, and returns its id, also with a *PendingError. A body that is no io.Seeker is sent
-// only once, even if the peer is busy.
+// Submit publishes a transaction, once, and returns its id, also with a *PendingError. A body that cannot seek, such as a pipe,
+// is sent only once, even if the peer is busy.
 func (client *Client) Submit(ctx context.Context, body io.Reader, options SubmitOptions) (string, error) {
 	receipt, err := client.SubmitWithReceipt(ctx, body, options)
 	return receipt.ID, err
 }
 
+// submitted is the peer's answer to a submission.
+type submitted struct {
+	Receipt
+	Pending       bool
+	Warning       string
+	OtherRegister *string
+}
+
 // SubmitWithReceipt is like Submit, and also says whether the transaction is private, a duplicate, and held by other peers.
 func (client *Client) SubmitWithReceipt(ctx context.Context, body io.Reader, options SubmitOptions) (Receipt, error) {
 	options.Key = cmp.Or(options.Key, rand.Text())
-	until := time.Now().Add(cmp.Or(options.Patience, time.Minute))
-	seeker, _ := body.(io.Seeker)
-	var begin int64
-	if seeker != nil {
-		var err error
-		if begin, err = seeker.Seek(0, io.SeekCurrent); err != nil {
-			return Receipt{}, err
-		}
+	if !isHeaderValue(options.Key) {
+		reason := fmt.Sprintf("the key %q has characters other than visible ASCII: encode or hash it", options.Key)
+		return Receipt{}, &RefusedError{Status: http.StatusBadRequest, Reason: reason}
 	}
-	var pauses backoff
-	for {
-		attempt := &attemptReader{body: body}
-		receipt, err := client.submitOnce(ctx, attempt, options)
-		var unavailable *UnavailableError
-		if !errors.As(err, &unavailable) || seeker == nil || time.Now().After(until) {
-			return receipt, err
-		}
-		attempt.detach()
-		if err := pauses.wait(ctx, unavailable); err != nil {
-			return Receipt{}, err
-		}
-		if _, err := seeker.Seek(begin, io.SeekStart); err != nil {
-			return Receipt{}, err
-		}
-	}
-}
-
-func (client *Client) submitOnce(ctx context.Context, body io.Reader, options SubmitOptions) (Receipt, error) {
-	query := url.Values{"register": {options.Register}, "ack": {"local"}}
-	if options.Ack > 0 {
-		query.Set("ack", strconv.Itoa(options.Ack))
-	}
-	if options.Wait > 0 {
-		query.Set("wait", strconv.FormatInt(max(options.Wait.Milliseconds(), 1), 10))
-	}
-	path := "/v1/transactions"
-	if options.Private {
-		path = privateRoute
-	}
-	headers := map[string]string{"Idempotency-Key": options.Key, "Content-Type": "application/octet-stream"}
-	answer, err := client.send(ctx, http.MethodPost, path+"?"+query.Encode(), body, headers)
-	if options.Private && err != nil {
-		err = client.explainPrivateFailure(ctx, err)
-	}
+	source, err := newSource(body)
 	if err != nil {
 		return Receipt{}, err
 	}
-	defer answer.Body.Close()
-	var submitted struct {
-		Receipt
-		Pending bool
-		Warning string
+	connection := client.acquire()
+	defer client.release(connection)
+	var last submitted
+	for left := cmp.Or(max(options.Wait, 0), 30*time.Second); left > 0 && (last.ID == "" || last.Pending); {
+		wait := left
+		if client.tls != nil && source.canRepeat() {
+			// A long wait would hide a silent peer. Each repetition sends the body again, so a MiB adds a second.
+			wait = min(left, failoverWait+time.Duration(source.size>>20)*time.Second)
+		}
+		answer, err := connection.submit(ctx, source, options, wait)
+		if err != nil {
+			return last.Receipt, err
+		}
+		if answer.OtherRegister != nil {
+			reason := fmt.Sprintf("the key '%s' belongs to transaction %s in the register '%s': use another key for '%s'",
+				options.Key, answer.ID, *answer.OtherRegister, options.Register)
+			return Receipt{}, &RefusedError{Status: http.StatusConflict, Reason: reason}
+		}
+		if answer.ID == last.ID {
+			answer.Duplicate = last.Duplicate
+		} else if answer.Warning != "" {
+			slog.Warn(answer.Warning)
+		}
+		last, left = answer, left-wait
 	}
-	if err := json.NewDecoder(answer.Body).Decode(&submitted); err != nil {
-		return Receipt{}, &UnavailableError{Reason: fmt.Sprintf("the peer's answer cannot be read: %v", err)}
+	if last.Pending {
+		return last.Receipt, &PendingError{Receipt: last.Receipt, Wanted: max(options.Ack, 1), Key: options.Key}
 	}
-	if submitted.ID == "" {
-		return Receipt{}, &UnavailableError{Reason: "the answer has no id: check that the address is that of a peer"}
+	return last.Receipt, nil
+}
+
+// submit sends the submission until a peer answers.
+func (connection *connection) submit(ctx context.Context, source *source, options SubmitOptions, wait time.Duration) (submitted, error) {
+	query := url.Values{"register": {options.Register}, "wait": {milliseconds(max(wait, time.Millisecond))}}
+	if options.Ack > 0 {
+		query.Set("ack", strconv.Itoa(options.Ack))
 	}
-	if submitted.Warning != "" {
-		slog.Warn(submitted.Warning)
+	post := request{method: http.MethodPost, path: "/v1/transactions?" + query.Encode(), key: options.Key, wait: wait}
+	if options.Private {
+		post.path = privateRoute + "?" + query.Encode()
 	}
-	if submitted.Pending {
-		return submitted.Receipt, &PendingError{Receipt: submitted.Receipt, Wanted: options.Ack, Key: options.Key}
-	}
-	return submitted.Receipt, nil
+	var answer submitted
+	var final error
+	retrying, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	err := connection.retry(retrying, cmp.Or(options.Patience, time.Minute), func() (err error) {
+		if post.body, err = source.open(); err != nil {
+			return err
+		}
+		answer = submitted{}
+		if err = connection.call(ctx, post, &answer); err == nil && answer.ID == "" {
+			err = &UnavailableError{Reason: "the answer has no id: check that the address is that of a peer"}
+		}
+		// Every peer with TLS has the route.
+		if options.Private && err != nil && connection.client.tls == nil {
+			err = connection.explainPrivateFailure(ctx, err)
+		}
+		if isReusable, unreadable := source.detach(); err != nil && (unreadable != nil || !isReusable) {
+			final = cmp.Or(unreadable, err)
+			giveUp()
+		}
+		return err
+	})
+	return answer, cmp.Or(final, err)
 }
 
 // explainPrivateFailure returns the error of a private submission, or a better one if the peer lacks the route.
-func (client *Client) explainPrivateFailure(ctx context.Context, err error) error {
+func (connection *connection) explainPrivateFailure(ctx context.Context, err error) error {
 	var (
 		refused     *RefusedError
 		unavailable *UnavailableError
@@ -147,7 +160,7 @@ func (client *Client) explainPrivateFailure(ctx context.Context, err error) erro
 	lacksRoute := errors.As(err, &refused) && (refused.Status == http.StatusNotFound || refused.Status == http.StatusMethodNotAllowed)
 	if errors.As(err, &unavailable) {
 		// The refusal is lost when an old peer closes the connection during a large body.
-		asked := client.call(ctx, http.MethodGet, privateRoute, 0, &struct{}{})
+		asked := connection.call(ctx, request{method: http.MethodGet, path: privateRoute}, &struct{}{})
 		lacksRoute = errors.As(asked, &refused) && refused.Status == http.StatusNotFound
 	}
 	if !lacksRoute {
@@ -155,28 +168,4 @@ func (client *Client) explainPrivateFailure(ctx context.Context, err error) erro
 	}
 	refused.Reason = "this peer is older than 0.2.0 and cannot promise that a submission stays private: upgrade it"
 	return refused
-}
-
-// attemptReader is the body of one attempt. The HTTP transport may read on after the attempt has failed, and would take bytes
-// away from the next one. It is no io.Closer, so that the transport leaves a file open.
-type attemptReader struct {
-	mutex      sync.Mutex
-	body       io.Reader
-	isDetached bool
-}
-
-func (attempt *attemptReader) Read(buffer []byte) (int, error) {
-	attempt.mutex.Lock()
-	defer attempt.mutex.Unlock()
-	if attempt.isDetached {
-		return 0, io.ErrClosedPipe
-	}
-	return attempt.body.Read(buffer)
-}
-
-// detach waits for a read in progress, and fails all later ones.
-func (attempt *attemptReader) detach() {
-	attempt.mutex.Lock()
-	defer attempt.mutex.Unlock()
-	attempt.isDetached = true
 }

@@ -3,11 +3,16 @@ package peer
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
+
+// bodyWait is how long the peer may take to read a part of a body from its disk. Guess.
+const bodyWait = 5 * time.Second
 
 // Transaction is one transaction of the network.
 type Transaction struct {
@@ -27,12 +32,31 @@ type Transaction struct {
 	Size int64
 	// Late says that it comes after later ones of its origin.
 	Late bool
+	// Attempt is 1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count.
+	Attempt int
 
-	client *Client
-	// cursor delivered it; with the token of an application it is application:cursor.
-	cursor string
+	delivery        *delivery
+	idempotencyHash string
 	// body is nil if the peer left it out because of its size.
 	body []byte
+}
+
+// delivery is what the transactions share that the caller gets together.
+type delivery struct {
+	client *Client
+	// address is that of the peer that delivered them.
+	address string
+	// cursor is application:cursor with the token of an application.
+	cursor            string
+	duplicateWindowMs int64
+	failure           atomic.Pointer[string]
+}
+
+// Fail keeps the transaction from counting as processed, so that it comes again. In a Batch, all of the batch does.
+func (transaction *Transaction) Fail(reason error) {
+	if text := fmt.Sprint(reason); transaction.delivery != nil {
+		transaction.delivery.failure.Store(&text)
+	}
 }
 
 // Open returns the body as a stream, which fails with io.ErrUnexpectedEOF if it ends early. Close it after use.
@@ -40,26 +64,59 @@ func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error)
 	if transaction.body != nil {
 		return io.NopCloser(bytes.NewReader(transaction.body)), nil
 	}
-	answer, err := transaction.client.send(ctx, http.MethodGet, "/v1/transactions/"+transaction.ID+"/body", nil, nil)
+	client := transaction.delivery.client
+	reader := &countingReader{connection: client.acquire(), size: transaction.Size}
+	connection, patience := reader.connection, time.Duration(0)
+	if client.tls != nil {
+		patience = failoverPeriod
+		if connection.address() != transaction.delivery.address {
+			connection.close()
+			connection.redirect = transaction.delivery.address
+		}
+	}
+	var refused *RefusedError
+	err := connection.retry(ctx, patience, func() (err error) {
+		get := request{method: http.MethodGet, path: "/v1/transactions/" + transaction.ID + "/body", wait: bodyWait}
+		reader.body, err = connection.send(ctx, get)
+		if refused = nil; errors.As(err, &refused) && refused.Status == http.StatusNotFound {
+			// Another peer than the one that delivered the transaction may not have it yet.
+			return &UnavailableError{Reason: refused.Reason}
+		}
+		return err
+	})
 	if err != nil {
+		connection.close()
+		if refused != nil {
+			return nil, refused
+		}
 		return nil, err
 	}
-	return &countingReader{ReadCloser: answer.Body, size: transaction.Size}, nil
+	return reader, nil
 }
 
 // countingReader compares the length with the transaction's, because a proxy may leave it out of its answer.
 type countingReader struct {
-	io.ReadCloser
+	connection     *connection
+	body           io.ReadCloser
 	received, size int64
+	isClosed       atomic.Bool
 }
 
 func (reader *countingReader) Read(buffer []byte) (int, error) {
-	count, err := reader.ReadCloser.Read(buffer)
+	count, err := reader.body.Read(buffer)
 	reader.received += int64(count)
-	if err == io.EOF && reader.received != reader.size {
+	if (err == io.EOF && reader.received != reader.size) || errors.Is(err, errSilent) {
 		err = io.ErrUnexpectedEOF
 	}
 	return count, err
+}
+
+func (reader *countingReader) Close() error {
+	if reader.isClosed.Swap(true) {
+		return nil
+	}
+	defer reader.connection.client.release(reader.connection)
+	return reader.body.Close()
 }
 
 // Body returns the whole body. Large ones are fetched each time: use Open for them.
@@ -100,3 +157,10 @@ func (missed *MissedError) Error() string {
 
 // Batch has transactions that were delivered together. It counts as processed when the next batch is asked for.
 type Batch []*Transaction
+
+// Fail keeps the batch from counting as processed, so that its transactions come again.
+func (batch Batch) Fail(reason error) {
+	for _, transaction := range batch {
+		transaction.Fail(reason)
+	}
+}
