@@ -84,6 +84,26 @@ spec:
     - everything-large-*
     retention:
       age: 365d
+  applications:
+  - name: shop
+    serviceAccount:
+      namespace: shop
+      name: web
+    write: [prices]
+    writePrivate: [ledger.example/orders]
+    read: [ledger.example/orders, "news-*"]
+    submissionsPerSecond: 500
+    pool: large
+  - name: till
+    tokenSecret: till-token
+    read: [prices]
+    pool: large
+  exposeApplications:
+    pool: large
+    type: LoadBalancer
+    annotations:
+      external-dns.alpha.kubernetes.io/hostname: api.ledger.example
+    hosts: [api.ledger.example, 192.0.2.10]
   pools:
   - name: large
     replicas: 2

@@ -13,6 +13,7 @@
     reason = "the derive of KubeSchema copies each struct into a function, `pub` included"
 )]
 
+mod application;
 pub mod bounds;
 mod crd;
 mod default;
@@ -29,6 +30,7 @@ mod spec;
 mod status;
 mod tls;
 
+pub use application::{Application, ExposeApplications, ServiceAccountRef};
 pub use crd::{crd, crd_yaml, spec_schema};
 pub use doubts::doubtful_values;
 pub use duration::DurationText;

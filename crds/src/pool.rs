@@ -320,7 +320,7 @@ pub(crate) fn labels(_: &mut SchemaGenerator) -> Schema {
 }
 
 /// Schema of a map of annotations.
-fn annotations(_: &mut SchemaGenerator) -> Schema {
+pub(crate) fn annotations(_: &mut SchemaGenerator) -> Schema {
     text_map(1024)
 }
 

@@ -14,6 +14,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::application::{Application, ExposeApplications};
 use crate::duration::DurationText;
 use crate::pool::{Expose, Placement, PodTemplate, Pool, Resources, Storage, labels};
 use crate::quantity::Size;
@@ -158,6 +159,17 @@ pub struct SorchaPeerNetworkSpec {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub registers: Vec<Register>,
 
+    /// Programs that run apart from the peers and call them over TLS, each with its identity and rights. A change applies within seconds;
+    /// only the first application of a pool restarts its peers. At most 128; default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub applications: Vec<Application>,
+
+    /// How applications outside the cluster reach the peers of one pool. Default: not at all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expose_applications: Option<ExposeApplications>,
+
     /// Peers of other installations to contact first. Default: the network's own peers only.
     pub bootstrap: Bootstrap,
 
@@ -241,6 +253,8 @@ impl Default for SorchaPeerNetworkSpec {
             only_listed_registers: false,
             pools: Vec::new(),
             registers: Vec::new(),
+            applications: Vec::new(),
+            expose_applications: None,
             bootstrap: Bootstrap::default(),
             discovery: Discovery::default(),
             retention: Retention::default(),

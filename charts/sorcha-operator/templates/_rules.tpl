@@ -3,7 +3,8 @@ All permissions of the operator: exactly the calls that its code makes. The same
 an installation for all namespaces and in the Role of each watched one.
 
 Kubernetes cannot restrict `list` and `watch` to an object's metadata, nor to objects with a label: the operator watches
-Secrets by metadata and label alone, and reads (`get`) only those of its own networks; the rules have to allow more.
+Secrets by metadata and label alone, and reads (`get`) only those of its own networks and
+those that they name as `tokenSecret`; the rules have to allow more.
 */}}
 {{- define "sorcha-operator.rules" -}}
 # The networks. The operator writes only their status.
@@ -38,10 +39,11 @@ Secrets by metadata and label alone, and reads (`get`) only those of its own net
 - apiGroups: [cert-manager.io]
   resources: [certificaterequests]
   verbs: [get, create, delete]
-# The operator deletes a pod to have its StatefulSet replace it, and reads a pod that requests a certificate.
+# The operator deletes a pod to have its StatefulSet replace it, and reads a pod that requests a certificate. It annotates a
+# pod so that the kubelet writes changed applications into it at once.
 - apiGroups: [""]
   resources: [pods]
-  verbs: [get, list, watch, delete]
+  verbs: [get, list, watch, patch, delete]
 # The operator expands and annotates volume claims, and confirms that one is gone before it forgets the peer. The
 # StatefulSet's retention policy decides whether they are deleted.
 - apiGroups: [""]

@@ -49,6 +49,97 @@ spec:
           spec:
             description: What the network should be.
             properties:
+              applications:
+                description: "Programs that run apart from the peers and call them over TLS, each with its identity and rights. A change applies within seconds; only the first application of a pool restarts its peers. At most 128; default: none."
+                items:
+                  description: A program that uses the network.
+                  properties:
+                    name:
+                      description: >-
+                        Its name in metrics, messages and the names of its cursors. A DNS label of 1 to
+                        63 characters. Under a new name it has no cursors.
+                      maxLength: 63
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    pool:
+                      description: "The pool whose peers serve it and keep its cursors. In another pool it has no cursors. Default: the default pool, `peers`."
+                      maxLength: 11
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[a-z]([-a-z0-9]*[a-z])?$
+                      type: string
+                    read:
+                      description: "The registers that it may read, written like `write`. The right to write does not include it. At most 64; default: none."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                    serviceAccount:
+                      description: "The ServiceAccount of its pods, which prove it with a projected token. Default: none, and tokenSecret is needed."
+                      nullable: true
+                      properties:
+                        name:
+                          description: Its name.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        namespace:
+                          description: "Its namespace. Default: that of the network."
+                          maxLength: 63
+                          minLength: 1
+                          nullable: true
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - name
+                      type: object
+                    submissionsPerSecond:
+                      description: "What each peer accepts from it in a second. 1 to 1000000 submissions; default: no limit."
+                      format: int32
+                      maximum: 1000000.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
+                    tokenSecret:
+                      description: "A Secret in the namespace of the network whose key `token` holds the application's token, for callers outside the cluster. Default: none, and serviceAccount is needed."
+                      maxLength: 253
+                      minLength: 1
+                      nullable: true
+                      pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                      type: string
+                    write:
+                      description: "The registers that it may publish in: labels, or full names of private registers; `*` stands for any text. At most 64; default: none."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                    writePrivate:
+                      description: "As `write`, but a submission is refused unless its register is private. At most 64; default: none."
+                      items:
+                        maxLength: 128
+                        minLength: 1
+                        type: string
+                      maxItems: 64
+                      type: array
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: >-
+                      give either serviceAccount, for pods of this cluster, or tokenSecret, for other
+                      callers.
+                    rule: has(self.serviceAccount) != has(self.tokenSecret)
+                maxItems: 128
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               bans:
                 description: "Peers and networks from which every peer refuses connections, within seconds and without a restart: `peer-3`, the SPIFFE URI of a peer of another network, `192.0.2.7`, `10.0.0.0/8`. Transactions of a banned peer still arrive through other peers. At most 256, each once; default: none."
                 items:
@@ -179,6 +270,41 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                 - message: annotations have no effect for type ClusterIP without an address.
                   rule: self.type != 'ClusterIP' || has(self.address) || !has(self.annotations)
+              exposeApplications:
+                description: "How applications outside the cluster reach the peers of one pool. Default: not at all."
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 1024
+                      type: string
+                    description: "Annotations of the Service, such as those that configure a load balancer or external-dns. At most 32, values up to 1024 characters; default: none."
+                    maxProperties: 32
+                    type: object
+                  hosts:
+                    description: "DNS names and IP addresses by which callers reach the Service; they are added to the peers' certificate. DNS records are not created. At most 16; default: only the names in the cluster."
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 16
+                    type: array
+                  pool:
+                    description: "The pool whose Service for applications is meant. Default: the default pool, `peers`."
+                    maxLength: 11
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z]([-a-z0-9]*[a-z])?$
+                    type: string
+                  type:
+                    default: ClusterIP
+                    description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`; default ClusterIP."
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                type: object
               hold:
                 description: "The open registers that the peers of the default pool store, by label; the register of test transactions is added. Private registers go by their members. A change restarts these peers. At most 256 labels; default: all open registers."
                 items:

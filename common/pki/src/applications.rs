@@ -153,15 +153,14 @@ impl ApplicationRoot {
             not_after,
         })
     }
+}
 
-    /// Whether this root has signed the certificate (DER).
-    pub fn has_issued(&self, certificate: &[u8]) -> bool {
-        let (Ok(root), Ok(leaf)) = (certificate::parse(&self.certificate), certificate::parse(certificate))
-        else {
-            return false;
-        };
-        leaf.issuer() == root.subject() && leaf.verify_signature(Some(root.public_key())).is_ok()
-    }
+/// Whether this root has signed the certificate. Both are DER.
+pub fn is_issued_by(certificate: &[u8], root: &[u8]) -> bool {
+    let (Ok(root), Ok(leaf)) = (certificate::parse(root), certificate::parse(certificate)) else {
+        return false;
+    };
+    leaf.issuer() == root.subject() && leaf.verify_signature(Some(root.public_key())).is_ok()
 }
 
 fn alternative_name(name: &str) -> Result<SanType, AuthorityError> {
@@ -202,8 +201,9 @@ mod tests {
         let fields = describe(&certificate).expect("readable");
         assert_eq!((fields.dns_names.as_slice(), fields.ip_addresses.len()), (&names[..2], 1));
         assert_eq!((fields.not_after, server.not_after), (NOW + SERVER_VALIDITY, fields.not_after));
-        assert!(first.has_issued(&certificate));
-        assert!(!ApplicationRoot::generate("ledger", NOW).expect("a root").has_issued(&certificate));
+        assert!(is_issued_by(&certificate, &der(first.certificate_pem())));
+        let other = ApplicationRoot::generate("ledger", NOW).expect("a root");
+        assert!(!is_issued_by(&certificate, &der(other.certificate_pem())));
     }
 
     #[test]

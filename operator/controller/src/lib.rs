@@ -3,9 +3,11 @@
 //! A network is a set of peers that a `SorchaPeerNetwork` object, its manifest, describes. [`run`] runs the process: leader election and
 //! probes. While the replica leads, watches fill a cache and a queue, and workers reconcile the networks that are due.
 
+mod applications;
 mod apply;
 mod backoff;
 mod ca;
+mod cluster_keys;
 mod dashboard;
 mod enrolment;
 mod health;

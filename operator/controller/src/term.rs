@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use crate::applications::Applications;
 use crate::ca::Authorities;
 use crate::health::Health;
 use crate::metrics::Metrics;
@@ -133,6 +134,7 @@ impl Replica {
             diagnostics: Diagnostics::new(client()),
             peers: Peers::new(Arc::clone(&authorities), PORT_PEER),
             authorities,
+            applications: Applications::new(client(), Arc::clone(&watches.queue)),
             reporter: Reporter::new(client(), &self.identity),
             options: Arc::clone(&self.options),
             assigns_ids,

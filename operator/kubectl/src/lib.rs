@@ -2,6 +2,7 @@
 //!
 //! This crate selects a peer and connects to it through the API server. `sorcha-client` has the commands themselves.
 
+mod application;
 mod bans;
 mod bundle;
 mod certificates;
@@ -120,6 +121,9 @@ enum Verb {
     /// Private registers of a peer, and who could read them
     #[command(subcommand)]
     Register(RegisterReadVerb),
+    /// The applications that call the network over TLS, and what they need to connect
+    #[command(subcommand)]
+    Application(application::ApplicationVerb),
     /// List bans: who is banned, by whom, and until when
     Bans,
     /// Ban a peer or an address: in the network's manifest, or temporarily at its running peers
@@ -208,6 +212,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Register(verb) => registers::read(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Holders(args) => outbox::holders(&cluster.selected_peer().await?, &args, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,
+        Verb::Application(verb) => application::run(&cluster, &verb, console).await,
         Verb::Bans => sorcha_client::bans::list(&cluster.selected_peer().await?, console).await,
         Verb::Ban(args) => bans::ban(&cluster, &args, console).await,
         Verb::Unban(args) => bans::unban(&cluster, &args, console).await,

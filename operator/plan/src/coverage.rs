@@ -14,8 +14,14 @@ pub struct Notice {
 }
 
 /// Fields and groups of fields without effect, each with its notice.
-const IGNORED: [(&str, &str); 17] = [
+const IGNORED: [(&str, &str); 19] = [
+    (
+        "spec.applications",
+        "is ignored on this machine: programs call the local API of a peer, without a token and without failover; set SORCHA_API \
+         to its address.",
+    ),
     ("spec.expose", "is ignored on this machine: the peers listen on its loopback address only."),
+    ("spec.exposeApplications", "is ignored on this machine: the peers listen on its loopback address only."),
     (
         "spec.image",
         "is ignored on this machine: the peers run the sorcha-peer program found here, not an image.",
@@ -159,7 +165,9 @@ mod tests {
         let manifest = sorcha_crds::load(sorcha_crds::EVERYTHING).expect("the example is right");
         let fields: Vec<String> = notices(&manifest.spec).into_iter().map(|notice| notice.field).collect();
         let expected = [
+            "spec.applications",
             "spec.expose",
+            "spec.exposeApplications",
             "spec.image",
             "spec.monitoring",
             "spec.nat.answerStun",

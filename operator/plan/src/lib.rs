@@ -4,6 +4,7 @@
 //! This crate is pure: it calls no Kubernetes API, starts no process and reads no clock. `sorcha-operator render`, `local` and `run`
 //! execute its plans and make no decisions of their own.
 
+pub mod applications;
 pub mod check;
 pub mod coverage;
 mod decisions;

@@ -29,6 +29,10 @@ pub const ANNOTATION_UNUSED: &str = "sorcha.org/unused-at-version";
 pub const ANNOTATION_ROTATE: &str = "sorcha.org/rotate-authority";
 /// Annotation of a manifest: names of peers, separated by commas, that a rotation does not wait for.
 pub const ANNOTATION_ROTATE_WITHOUT: &str = "sorcha.org/rotate-authority-without";
+/// Annotation of pods: digest of their directory for applications. Changing it makes the kubelet write that directory at once.
+pub const ANNOTATION_APPLICATIONS: &str = "sorcha.org/applications-digest";
+/// The volume with that directory.
+pub(crate) const APPLICATIONS_VOLUME: &str = "sorcha-applications";
 /// The peer's container in its pod.
 pub const CONTAINER: &str = "peer";
 /// Variable of that container with the peer's ordinal, for its address outside the cluster.
@@ -40,6 +44,8 @@ pub const PORT_PEER: u16 = 7450;
 pub const PORT_API: u16 = 7451;
 /// Metrics, health and dashboard.
 pub const PORT_ADMIN: u16 = 7452;
+/// TLS for applications.
+pub const PORT_APPLICATIONS: u16 = 7453;
 /// Dashboard of all networks, served by the operator.
 pub const PORT_DASHBOARD: u16 = 7462;
 
@@ -73,6 +79,27 @@ pub fn authority_secret(network: &str) -> String {
 /// Name of the ConfigMap with the roots that peers trust: `<network>-trust`. Keys: `ca.crt`, and more if peers enrol.
 pub fn trust_bundle(network: &str) -> String {
     format!("{network}-trust")
+}
+
+/// Name of a pool's Service for applications, of its NetworkPolicy, and of the Secret with its peers' directory: `<network>-<pool>-api`.
+pub fn application_service(network: &str, pool: &str) -> String {
+    format!("{network}-{pool}-api")
+}
+
+/// Name of the Secret with the root for applications: `<network>-applications-root`. Keys: `tls.crt`, `tls.key`; while the root is being
+/// replaced also `next.crt` and `next.key`.
+pub fn application_root_secret(network: &str) -> String {
+    format!("{network}-applications-root")
+}
+
+/// Name of the ConfigMap with the roots that applications trust: `<network>-applications`. No pool has a name that long.
+pub fn application_trust(network: &str) -> String {
+    format!("{network}-applications")
+}
+
+/// The audience of the service-account tokens that a network's peers accept, so that they cannot use them elsewhere.
+pub fn audience(namespace: &str, network: &str) -> String {
+    format!("sorcha.org/{namespace}/{network}")
 }
 
 /// Name of a peer's volume claim: `state-<peer>`.

@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use crate::decisions::{
-    certificates, handover, import_room, prune, refresh, rollout, rotation, scale, volumes,
+    applications, certificates, handover, import_room, prune, refresh, rollout, rotation, scale, volumes,
 };
 use crate::kubernetes::{Objects, Sizes};
+use crate::model::applications::ApplicationsPlan;
 use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
@@ -27,6 +28,8 @@ pub struct NetworkPlan {
     pub authority: AuthorityPlan,
     /// What the pools' Secrets must hold. Empty while no certificate can be issued.
     pub certificates: Vec<CertificatePlan>,
+    /// What is written to the Secrets for applications.
+    pub applications: ApplicationsPlan,
     /// Other steps, in this order.
     pub steps: Vec<Step>,
     /// Time to the next reconcile, even if no change is observed.
@@ -52,6 +55,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let members = Members::new(network, observed);
     let (authority, certificates, issuing) = certificates::decide(network, observed);
     let reload = refresh::reload(network, observed, &members);
+    let (applications, serving) = applications::decide(network, observed, &members);
     // The issuer that the manifest names has not signed the next root certificate yet.
     let awaits_root = !observed.pending_root.is_empty();
     let has_active_peers = network.peers() > 0 && !network.spec.paused;
@@ -71,9 +75,10 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         objects: Objects::default(),
         authority,
         certificates,
-        steps: reload.steps,
+        applications,
+        steps: [serving.steps.as_slice(), &reload.steps].concat(),
         requeue_after: requeue.into_iter().flatten().min(),
-        findings: [issuing.findings, reload.findings].concat(),
+        findings: [issuing.findings, reload.findings, serving.findings].concat(),
     };
     if network.spec.paused {
         return Ok(plan);
@@ -88,12 +93,21 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     plan.objects = Objects::build(network, observed, &Sizes { replicas, stopped });
     let resume = refresh::resume(&members, &rollout.steps);
     let prune = prune::decide(network, observed, &plan.objects);
-    let reload_steps = plan.steps;
     // A step that fails ends the reconcile, so the hand-over comes first: it records which volumes may hold the only copy of a transaction.
+    // The steps for applications cannot end it.
     let unused = handover::mark_unused(observed, &members);
-    plan.steps =
-        [handover.steps, rollout.steps, resume, scale.steps, prune, reload_steps, unused, volumes.steps]
-            .concat();
+    plan.steps = [
+        serving.steps,
+        handover.steps,
+        rollout.steps,
+        resume,
+        scale.steps,
+        prune,
+        reload.steps,
+        unused,
+        volumes.steps,
+    ]
+    .concat();
     plan.findings.extend(rotation_finding);
     plan.findings.extend(rollout.findings);
     plan.findings.extend(room_finding);

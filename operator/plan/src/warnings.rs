@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use sorcha_crds::{Pool, Problem, ServiceType};
+use sorcha_crds::{Application, Pool, Problem, ServiceType};
 
+use crate::applications::pool_of;
 use crate::model::network::{Validated, pool_path};
-use crate::names::CONTAINER;
+use crate::model::wanted_register::{self, WantedRegister};
+use crate::names::{self, CONTAINER};
 
 /// The prefix of the variables that override a peer's configuration file.
 const VARIABLE_PREFIX: &str = "SORCHA_";
@@ -23,7 +25,43 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         let earlier = network.pools[..index].iter();
         warnings.extend(earlier.filter_map(|other| shared_node_port(&path, pool, other)));
     }
+    let private = wanted_register::wanted(network);
+    for (index, application) in network.spec.applications.iter().enumerate() {
+        let Application { write, write_private, read, .. } = application;
+        let Some(pool) = network.pool(pool_of(application)) else { continue };
+        for (field, registers) in [("write", write), ("writePrivate", write_private), ("read", read)] {
+            let messages = registers.iter().filter_map(|it| doubtful_right(network, pool, &private, it));
+            warnings
+                .extend(messages.map(|it| Problem::new(format!("spec.applications[{index}].{field}"), it)));
+        }
+    }
     warnings
+}
+
+/// Why an application's right for this register will not do what it seems to at the peers of its pool.
+fn doubtful_right(
+    network: &Validated,
+    pool: &Pool,
+    private: &[WantedRegister],
+    name: &str,
+) -> Option<String> {
+    let full_name = format!("{}/{name}", network.spec.tls.trust_domain);
+    if private.iter().any(|register| register.name == full_name) {
+        return Some(format!(
+            "'{name}' is an open register, which every peer may read: write {full_name} for the private one."
+        ));
+    }
+    if let Some(register) = private.iter().find(|register| register.name == name) {
+        let mut peers = (0..pool.peers()).map(|ordinal| names::peer(&network.name, &pool.name, ordinal));
+        let outsider = peers.find(|peer| !register.has_member(&network.peer_uri(peer)))?;
+        return Some(format!(
+            "{outsider} serves the application, but is no member of '{name}': add all peers of its pool."
+        ));
+    }
+    let is_held =
+        name.contains(['*', '/']) || pool.hold.as_ref().is_none_or(|held| held.iter().any(|it| it == name));
+    (!is_held)
+        .then(|| format!("the peers of pool {} do not store '{name}': add it to their hold.", pool.name))
 }
 
 /// The entries of a list in `value`, each with its path.

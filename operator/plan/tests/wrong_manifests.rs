@@ -342,3 +342,36 @@ fn an_empty_value_beside_operator_exists_is_accepted_as_in_a_pod() {
     let text = format!("apiVersion: {API_VERSION}\nkind: {KIND}\nmetadata: {{name: test}}\nspec: {spec}\n");
     validate(&load(&text).expect("it loads")).expect("it is valid");
 }
+
+#[test]
+fn applications_that_peers_could_not_serve_are_refused() {
+    let either = "spec.applications[0]: give either serviceAccount, for pods of this cluster, or tokenSecret, for other callers.";
+    check("applications: [{name: a}]", either);
+    check("applications: [{name: a, tokenSecret: a, serviceAccount: {name: a}}]", either);
+    check(
+        "applications: [{name: a, serviceAccount: {name: web}}, {name: b, serviceAccount: {namespace: default, name: web}}]",
+        "spec.applications[1].serviceAccount: 'default/web' is that of application a too: give each its own.",
+    );
+    check(
+        "applications: [{name: a, tokenSecret: t}, {name: a, tokenSecret: u}]",
+        "spec.applications[1].name: 'a' is given twice: remove one.",
+    );
+    check(
+        "applications: [{name: a, tokenSecret: t, pool: edge}]",
+        "spec.applications[0].pool: 'edge' is no pool of this network: write one of peers.",
+    );
+    check(
+        "exposeApplications: {hosts: ['api.example:7453']}",
+        "spec.exposeApplications.hosts[0]: 'api.example:7453' is neither a DNS name in lower case nor an IP address: write the host \
+         alone, such as ledger.example.org.",
+    );
+    check(
+        "pools: [{name: peers-api}], applications: [{name: a, tokenSecret: t}]",
+        "spec.pools[0].name: 'peers-api' gives this pool the name of the Service for the applications of pool peers: serve them by \
+         another pool.",
+    );
+    check(
+        "podTemplate: {spec: {containers: [{name: c, ports: [{containerPort: 7453}]}]}}, applications: [{name: a, tokenSecret: t}]",
+        "spec.podTemplate: has a container on port 7453, on which the peer serves applications: choose another.",
+    );
+}

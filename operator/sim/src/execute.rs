@@ -99,6 +99,7 @@ fn request_of(step: &Step) -> Option<(&str, &str)> {
             ("patch", "PersistentVolumeClaim")
         }
         Step::ReplacePod { .. } | Step::RemovePod { .. } => ("delete", "Pod"),
+        Step::RefreshApplications { .. } => ("patch", "Pod"),
         Step::Prune(object) => ("delete", object.kind.as_str()),
         Step::Drain { .. } | Step::Resume(_) | Step::Reload { .. } => return None,
     })
@@ -292,6 +293,8 @@ impl Executor<'_> {
             Step::Prune(object) => {
                 send_write(self.world, &object.name, |world| prune(world, self.manifest, object))
             }
+            // The simulated manifests have no applications.
+            Step::RefreshApplications { .. } => Ok(()),
             Step::Drain { peer, leaving, leave } => self.drain(peer, leaving, *leave),
             Step::Resume(peer) => {
                 self.memory.drains.remove(&peer.pod_uid);

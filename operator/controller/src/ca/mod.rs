@@ -9,8 +9,8 @@ mod authority;
 mod cache;
 mod cert_manager;
 mod pool;
-mod retention;
-mod secret;
+pub(crate) mod retention;
+pub(crate) mod secret;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -95,7 +95,7 @@ pub(crate) enum CaError {
     Changed { secret: String },
     /// A Secret of another owner has the name that a pool's Secret needs.
     #[error(
-        "Secret {secret} belongs to {owner}: the certificates of the pool need that name. Delete or rename that \
+        "Secret {secret} belongs to {owner}: the peers of a pool need that name. Delete or rename that \
          Secret, or rename the network"
     )]
     Foreign { secret: String, owner: String },

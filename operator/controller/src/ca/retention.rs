@@ -11,7 +11,7 @@ use crate::observe::is_kept;
 
 /// The patch that sets owner and annotations as planned; `None` if they already match. Also `None` for a Secret that the operator did not
 /// create, or that another object controls, such as an ExternalSecret that restored it from a backup.
-pub(super) fn patch(metadata: &ObjectMeta, scope: &CaScope, plan: &AuthorityPlan) -> Option<SecretPatch> {
+pub(crate) fn patch(metadata: &ObjectMeta, scope: &CaScope, plan: &AuthorityPlan) -> Option<SecretPatch> {
     let owners = metadata.owner_references.as_deref().unwrap_or_default();
     // The network's reference is matched by name, because it may have the uid of an earlier manifest. Other owners stay.
     let is_network = |it: &OwnerReference| it.kind == sorcha_crds::KIND && it.name == scope.network;

@@ -16,23 +16,23 @@ use super::{CaError, CaScope};
 
 /// A Secret. Its values are wiped from memory when it is dropped.
 #[derive(Default)]
-pub(super) struct StoredSecret {
-    pub(super) metadata: ObjectMeta,
-    pub(super) data: BTreeMap<String, ByteString>,
+pub(crate) struct StoredSecret {
+    pub(crate) metadata: ObjectMeta,
+    pub(crate) data: BTreeMap<String, ByteString>,
 }
 
 impl StoredSecret {
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.metadata.name.clone().unwrap_or_default()
     }
 
     /// Resource version; empty if it does not exist yet.
-    pub(super) fn version(&self) -> &str {
+    pub(crate) fn version(&self) -> &str {
         self.metadata.resource_version.as_deref().unwrap_or_default()
     }
 
     /// A value; none if it is missing or empty.
-    pub(super) fn value(&self, key: &str) -> Option<&[u8]> {
+    pub(crate) fn value(&self, key: &str) -> Option<&[u8]> {
         self.data.get(key).map(|value| &*value.0).filter(|value| !value.is_empty())
     }
 }
@@ -50,12 +50,12 @@ impl Drop for StoredSecret {
 }
 
 /// Converts text to a Secret value.
-pub(super) fn text(text: &str) -> ByteString {
+pub(crate) fn text(text: &str) -> ByteString {
     ByteString(text.as_bytes().to_vec())
 }
 
 /// Whether the operator has created an object.
-pub(super) fn is_own(metadata: &ObjectMeta) -> bool {
+pub(crate) fn is_own(metadata: &ObjectMeta) -> bool {
     manager_of(metadata).is_some_and(|manager| manager == MANAGER)
 }
 
@@ -64,7 +64,7 @@ fn manager_of(metadata: &ObjectMeta) -> Option<&String> {
 }
 
 /// Whether it belongs to this network, by its label or its owner.
-pub(super) fn is_of(stored: &StoredSecret, scope: &CaScope) -> bool {
+pub(crate) fn is_of(stored: &StoredSecret, scope: &CaScope) -> bool {
     let labelled = || stored.metadata.labels.as_ref()?.get(LABEL_NETWORK);
     let owners = stored.metadata.owner_references.iter().flatten();
     labelled().is_some_and(|of| *of == scope.network)
@@ -72,7 +72,7 @@ pub(super) fn is_of(stored: &StoredSecret, scope: &CaScope) -> bool {
 }
 
 /// Whether it has these labels and the network as its owner.
-pub(super) fn is_marked(stored: &StoredSecret, scope: &CaScope, labels: &BTreeMap<String, String>) -> bool {
+pub(crate) fn is_marked(stored: &StoredSecret, scope: &CaScope, labels: &BTreeMap<String, String>) -> bool {
     let there = stored.metadata.labels.clone().unwrap_or_default();
     let owners = stored.metadata.owner_references.clone().unwrap_or_default();
     labels.iter().all(|(key, value)| there.get(key) == Some(value))
@@ -80,42 +80,42 @@ pub(super) fn is_marked(stored: &StoredSecret, scope: &CaScope, labels: &BTreeMa
 }
 
 /// Its owner, for messages.
-pub(super) fn owner_of(stored: &StoredSecret) -> String {
+pub(crate) fn owner_of(stored: &StoredSecret) -> String {
     let owner = stored.metadata.owner_references.iter().flatten().next();
     let owner = owner.map(|owner| format!("{} {}", owner.kind, owner.name));
     owner.or(manager_of(&stored.metadata).cloned()).unwrap_or_else(|| "another program".to_owned())
 }
 
 /// The owner reference to the manifest, so that Kubernetes deletes the Secret with it.
-pub(super) fn owner(scope: &CaScope) -> Option<Vec<OwnerReference>> {
+pub(crate) fn owner(scope: &CaScope) -> Option<Vec<OwnerReference>> {
     Some(vec![owner_reference(&scope.network, scope.uid.as_ref()?)])
 }
 
 /// A merge patch of some values of a Secret (RFC 7396). It is wiped when it is dropped.
 #[derive(serde::Serialize)]
-pub(super) struct SecretPatch {
+pub(crate) struct SecretPatch {
     metadata: ObjectMeta,
     data: BTreeMap<&'static str, Option<ByteString>>,
 }
 
 impl SecretPatch {
     /// An empty patch. The API server refuses it if the Secret has changed since `stored` was read.
-    pub(super) fn of(stored: &ObjectMeta) -> Self {
+    pub(crate) fn of(stored: &ObjectMeta) -> Self {
         let resource_version = stored.resource_version.clone();
         Self { metadata: ObjectMeta { resource_version, ..ObjectMeta::default() }, data: BTreeMap::new() }
     }
 
     /// Sets a value, or removes it.
-    pub(super) fn set(&mut self, key: &'static str, value: Option<ByteString>) {
+    pub(crate) fn set(&mut self, key: &'static str, value: Option<ByteString>) {
         self.data.insert(key, value);
     }
 
     /// Replaces all owners.
-    pub(super) fn set_owners(&mut self, owners: Vec<OwnerReference>) {
+    pub(crate) fn set_owners(&mut self, owners: Vec<OwnerReference>) {
         self.metadata.owner_references = Some(owners);
     }
 
-    pub(super) fn annotate(&mut self, key: &str, text: &str) {
+    pub(crate) fn annotate(&mut self, key: &str, text: &str) {
         self.metadata.annotations.get_or_insert_default().insert(key.to_owned(), text.to_owned());
     }
 }
@@ -133,12 +133,12 @@ impl Drop for SecretPatch {
 }
 
 /// Secrets at the API server.
-pub(super) struct Secrets {
+pub(crate) struct Secrets {
     client: Client,
 }
 
 impl Secrets {
-    pub(super) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client) -> Self {
         Self { client }
     }
 
@@ -146,14 +146,14 @@ impl Secrets {
         Api::namespaced(self.client.clone(), namespace)
     }
 
-    pub(super) async fn get(&self, namespace: &str, name: &str) -> Result<Option<StoredSecret>, ApiError> {
+    pub(crate) async fn get(&self, namespace: &str, name: &str) -> Result<Option<StoredSecret>, ApiError> {
         let api = self.api(namespace);
         let found = ask(format!("get Secret {name}"), REQUEST_DEADLINE, api.get_opt(name)).await?;
         Ok(found.map(StoredSecret::from))
     }
 
     /// Creates a Secret. Returns whether it did not exist yet.
-    pub(super) async fn create(&self, namespace: &str, secret: Secret) -> Result<bool, ApiError> {
+    pub(crate) async fn create(&self, namespace: &str, secret: Secret) -> Result<bool, ApiError> {
         let what = format!("create Secret {}", secret.metadata.name.as_deref().unwrap_or_default());
         let api = self.api(namespace);
         let params = PostParams { field_manager: Some(MANAGER.to_owned()), ..PostParams::default() };
@@ -163,7 +163,7 @@ impl Secrets {
     }
 
     /// Patches a Secret, if it has not changed since it was read.
-    pub(super) async fn patch(&self, namespace: &str, name: &str, patch: SecretPatch) -> Result<(), CaError> {
+    pub(crate) async fn patch(&self, namespace: &str, name: &str, patch: SecretPatch) -> Result<(), CaError> {
         let api = self.api(namespace);
         let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
         let patch = Patch::Merge(&patch);
@@ -173,7 +173,7 @@ impl Secrets {
     }
 
     /// Applies a Secret as the only owner of its fields, if its version has not changed.
-    pub(super) async fn apply(&self, scope: &CaScope, secret: Secret) -> Result<StoredSecret, CaError> {
+    pub(crate) async fn apply(&self, scope: &CaScope, secret: Secret) -> Result<StoredSecret, CaError> {
         let name = secret.metadata.name.clone().unwrap_or_default();
         let api = self.api(&scope.namespace);
         let params = PatchParams::apply(MANAGER).force();

@@ -7,10 +7,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube::Client;
 use parking_lot::Mutex;
-use sorcha_operator_kube::{DEADLINE, ask};
 use sorcha_operator_services::enrolment::Refusal;
 use sorcha_service_accounts::{Claims, KeySet, Token, TokenError};
 use tokio::time::Instant;
+
+use crate::cluster_keys;
 
 /// How long the keys are cached (guess). The API server publishes a key before it signs with it (`--service-account-key-file`). A removed
 /// key is refused after this time.
@@ -45,19 +46,12 @@ impl IssuerKeys {
             read.elapsed() > CACHED || !token.has_key_in(keys) && read.elapsed() > REREAD_INTERVAL
         });
         if is_stale {
-            let read = self.read().await?;
-            *self.known.lock() = Some(read);
+            let keys = cluster_keys::fetch(&self.client).await?;
+            *self.known.lock() = Some(Known { keys, read: Instant::now() });
         }
         let known = self.known.lock();
         let known = known.as_ref().ok_or(TokenError::Unsigned).map_err(refuse)?;
         token.verify(&known.keys, now.as_second()).map_err(refuse)
-    }
-
-    async fn read(&self) -> Result<Known, Refusal> {
-        let path = "/openid/v1/jwks";
-        let request = http::Request::get(path).body(Vec::new()).expect("the path is well-formed");
-        let keys = ask(format!("get {path}"), DEADLINE, self.client.request(request)).await?;
-        Ok(Known { keys, read: Instant::now() })
     }
 }
 
@@ -109,6 +103,8 @@ mod tests {
         assert_eq!(reads(), 2);
         published.lock().0 = json!({"keys": [new.public_key()]});
         tokio::time::sleep(CACHED + Duration::from_secs(1)).await;
-        assert!(check(&token(&old, "https://first", 60)).await.unwrap_err().contains("no key of the cluster"));
+        assert!(
+            check(&token(&old, "https://first", 60)).await.unwrap_err().contains("no key of the cluster")
+        );
     }
 }

@@ -13,4 +13,4 @@ pub(crate) use diagnostics::Diagnostics;
 pub(crate) use discovery::assigns_ids;
 pub(crate) use pod::{has_served, is_kept, read_answer};
 pub(crate) use started_peers::StartedPeers;
-pub(crate) use watch::Watches;
+pub(crate) use watch::{WATCH_SECONDS, Watches};

@@ -100,6 +100,11 @@ pub(super) fn pod(pod: &Pod) -> Option<CachedPod> {
             node: pod.spec.node_name.clone(),
             delivery: delivery(&pod.spec),
             revision: metadata.labels.as_ref().and_then(|it| it.get(LABEL_REVISION)).cloned(),
+            applications_digest: metadata
+                .annotations
+                .as_ref()
+                .and_then(|it| it.get(names::ANNOTATION_APPLICATIONS))
+                .cloned(),
             is_ready: ready.is_some_and(|it| it.status == "True"),
             ready_changed_unix_ms: ready
                 .and_then(|it| it.last_transition_time.as_ref())

@@ -36,7 +36,7 @@ const LABELS_PEERS: &str = "app.kubernetes.io/name=sorcha-peer,sorcha.org/pool";
 const PAGE_OBJECTS: u32 = 100;
 /// Watch timeout in seconds; a lost connection is noticed 5 s after it. With kube's default of 290 s, changes could go unnoticed for too
 /// long, and a renewal every two minutes costs almost nothing (a guess).
-const WATCH_SECONDS: u32 = 120;
+pub(crate) const WATCH_SECONDS: u32 = 120;
 /// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that closes idle connections would
 /// cause a gap of half a minute each time. client-go's reflector uses the same time.
 const SUCCESS_AFTER: Duration = Duration::from_secs(1);

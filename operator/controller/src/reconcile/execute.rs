@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use sorcha_operator_kube::{ErrorClass, Kind, StoredManifest};
-use sorcha_operator_plan::names::{ANNOTATION_HANDED_OVER, ANNOTATION_UNUSED};
+use sorcha_operator_kube::{ErrorClass, Kind, StoredManifest, none_if_status};
+use sorcha_operator_plan::names::{ANNOTATION_APPLICATIONS, ANNOTATION_HANDED_OVER, ANNOTATION_UNUSED};
 use sorcha_operator_plan::observed::ObservedNetwork;
 use sorcha_operator_plan::step::Step;
 use sorcha_operator_plan::{NetworkPlan, names};
@@ -152,6 +152,15 @@ impl Execution<'_> {
                     self.state.drains.remove(uid.as_str());
                     self.state.deleted_pods.insert(uid.clone());
                     self.events.record_normal(reason, why).await;
+                }
+            }
+            Step::RefreshApplications { pod, digest } => {
+                let change = json!({"metadata": {"annotations": {ANNOTATION_APPLICATIONS: digest}}});
+                let Executor { objects, key, .. } = self.executor;
+                let patched = objects.merge(Kind::Pod, &key.namespace, pod, &change).await;
+                if let Err(error) = none_if_status(404, patched) {
+                    warn!(network = %key, pod, "changed applications may take a minute to reach this peer: {}", error_chain(&error));
+                    return Ok(());
                 }
             }
             Step::Prune(object) => prune(&self.executor, object).await?,

@@ -17,6 +17,7 @@ use sorcha_operator_plan::ClaimHistory;
 use sorcha_operator_plan::observed::{FailureReason, ForeignObject, RefusedObject};
 use sorcha_pki::enrolment::NetworkRef;
 
+use crate::applications::{ApplicationCache, Applications};
 use crate::backoff::Backoff;
 use crate::ca::Authorities;
 use crate::health::WatchStates;
@@ -47,6 +48,7 @@ struct NetworkState {
     refused_generation: Option<i64>,
     /// The last written status, until the watch shows it.
     written_status: Option<WrittenStatus>,
+    applications: ApplicationCache,
     drains: Drains,
     disk_spaces: DiskSpaces,
     /// uids of the pods that were deleted, until the watch shows it.
@@ -67,6 +69,8 @@ pub(crate) struct Context {
     pub(crate) diagnostics: Diagnostics,
     /// Certificates.
     pub(crate) authorities: Arc<Authorities>,
+    /// The Secrets for applications.
+    pub(crate) applications: Applications,
     /// Calls to peers.
     pub(crate) peers: Peers,
     /// Events.

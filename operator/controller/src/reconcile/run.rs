@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use sorcha_crds::{Delivery, SorchaPeerNetworkStatus};
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, StoredManifest};
+use sorcha_operator_plan::applications::ObservedApplications;
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::observed::{ForeignObject, ObjectName, ObservedNetwork, RefusedObject, RootChange};
 use sorcha_operator_plan::status::{self, Note};
@@ -19,6 +20,7 @@ use super::execute::Execution;
 use super::peers::{collect_disk_space, collect_reports};
 use super::registers::declare_registers;
 use super::{Context, NetworkMetrics, NetworkState, ReconcileError};
+use crate::applications::WriteError;
 use crate::apply::Executor;
 use crate::ca::{CaError, CaScope};
 use crate::observe::Network;
@@ -32,7 +34,7 @@ const REQUEUE_SHORT: Duration = Duration::from_secs(10);
 const REQUEUE_REFUSED_MAX: Duration = Duration::from_secs(60);
 /// If an outdated CRD dropped fields of the status, it is written again after this time, in case the CRD was updated (a guess).
 const REWRITE_TRUNCATED_AFTER: Duration = Duration::from_secs(600);
-/// Maximum rounds of Secret writes in one reconcile: a rotation step, then the pools' certificates.
+/// Maximum rounds of Secret writes in one reconcile: a new root or a rotation step, then the pools' certificates.
 const CERTIFICATE_ROUNDS_MAX: usize = 3;
 
 /// The result of writing a plan's Secrets.
@@ -143,7 +145,9 @@ impl<'a> Reconcile<'a> {
             refused: if is_refused { self.state.refused.clone() } else { Vec::new() },
             failure: context.sources.forbidden(),
             registers: None,
+            applications: ObservedApplications::default(),
         };
+        self.observe_applications(network, validated, &mut observed).await?;
         self.state.claims.update(&mut observed, context.started.take(self.key));
         let were_deleted = std::mem::take(&mut self.state.deleted_pods);
         for pod in observed.pools.values_mut().flat_map(|pool| pool.pods.values_mut()) {
@@ -156,6 +160,17 @@ impl<'a> Reconcile<'a> {
         collect_reports(&context.peers, &mut self.state.drains, scope, &mut observed).await;
         collect_disk_space(&context.peers, &mut self.state.disk_spaces, &mut observed).await;
         Ok(observed)
+    }
+
+    async fn observe_applications(
+        &mut self,
+        network: &Network,
+        validated: &Validated,
+        observed: &mut ObservedNetwork,
+    ) -> Result<(), ReconcileError> {
+        let (applications, cache) = (&self.context.applications, &mut self.state.applications);
+        observed.applications = applications.observe(cache, validated, observed, &network.secrets()).await?;
+        Ok(())
     }
 
     /// Plans and writes the certificate Secrets. The other objects depend on them, so it plans again until the Secrets match the plan.
@@ -180,7 +195,40 @@ impl<'a> Reconcile<'a> {
                 break;
             }
         }
+        for _ in 0..CERTIFICATE_ROUNDS_MAX {
+            let Ok(plan) = &planned else { break };
+            let secrets = self.write_application_secrets(scope, plan, observed).await?;
+            if secrets == Secrets::Unchanged {
+                break;
+            }
+            self.observe_applications(network, validated, observed).await?;
+            planned = sorcha_operator_plan::plan(validated, observed);
+            if secrets == Secrets::Refused {
+                break;
+            }
+        }
         Ok(planned)
+    }
+
+    async fn write_application_secrets(
+        &mut self,
+        scope: &CaScope,
+        plan: &NetworkPlan,
+        observed: &mut ObservedNetwork,
+    ) -> Result<Secrets, ReconcileError> {
+        match self.context.applications.ensure(&mut self.state.applications, scope, &plan.applications).await
+        {
+            Ok(0) => Ok(Secrets::Unchanged),
+            Ok(writes) => {
+                self.writes += writes;
+                Ok(Secrets::Written)
+            }
+            Err(WriteError { secret, error }) if error.class() == ErrorClass::Refused => {
+                add_refused_secret(error, &secret, observed);
+                Ok(Secrets::Refused)
+            }
+            Err(WriteError { error, .. }) => Err(error.into()),
+        }
     }
 
     async fn write_secrets(
@@ -203,7 +251,7 @@ impl<'a> Reconcile<'a> {
                 Ok(Secrets::Refused)
             }
             Err(error) if error.class() == ErrorClass::Refused => {
-                add_refused_secret(error, plan, observed);
+                add_refused_secret(error, &plan.authority.secret, observed);
                 Ok(Secrets::Refused)
             }
             Err(error) => Err(error.into()),
@@ -304,8 +352,8 @@ fn next_reconcile(
     times.into_iter().flatten().min()
 }
 
-/// Adds a Secret that could not be written to the foreign or refused objects.
-fn add_refused_secret(error: CaError, plan: &NetworkPlan, observed: &mut ObservedNetwork) {
+/// Adds a Secret that could not be written to the foreign or refused objects. `default_secret` is meant if the error names none.
+fn add_refused_secret(error: CaError, default_secret: &str, observed: &mut ObservedNetwork) {
     let object = |name: &str| ObjectName { kind: Kind::Secret.name().to_owned(), name: name.to_owned() };
     if let CaError::Foreign { secret, owner } = error {
         observed.foreign.retain(|foreign| foreign.object.name != secret);
@@ -314,7 +362,7 @@ fn add_refused_secret(error: CaError, plan: &NetworkPlan, observed: &mut Observe
     }
     let secret = match &error {
         CaError::NoAuthority { secret, .. } | CaError::TooLarge { secret, .. } => secret,
-        _ => &plan.authority.secret,
+        _ => default_secret,
     };
     let reason = match &error {
         CaError::Api(ApiError::Answered { reason, .. }) => reason.clone(),

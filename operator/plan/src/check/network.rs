@@ -166,10 +166,12 @@ impl<'a> Check<'a> {
             }
         }
         for service in self.of_kind("Service") {
-            let leads = list(service, "/spec/ports").iter().all(|port| port["targetPort"] == 7450);
+            let target = |port: &Value| if port["name"] == "applications" { 7453 } else { 7450 };
+            let leads = list(service, "/spec/ports").iter().all(|port| port["targetPort"] == target(port));
             self.require(service, [(leads, "leads to another port than the peers' TLS port.")]);
         }
-        for policy in self.of_kind("NetworkPolicy") {
+        // The policy of a pool only adds to that of the network.
+        for policy in self.of_kind("NetworkPolicy").into_iter().filter(|it| pool_of(it).is_empty()) {
             let tls_is_open = list(policy, "/spec/ingress").iter().any(|rule| {
                 rule.get("from").is_none() && list(rule, "/ports").iter().any(|port| port["port"] == 7450)
             });

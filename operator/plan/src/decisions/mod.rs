@@ -1,6 +1,7 @@
 //! The parts of the planner for a network in a cluster. Each file decides one topic, such as scaling or rollout, from the manifest and the
 //! observed state. [`crate::plan()`] combines the results.
 
+pub(crate) mod applications;
 pub(crate) mod certificates;
 pub(crate) mod handover;
 pub(crate) mod import_room;

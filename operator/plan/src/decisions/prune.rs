@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::applications::{ApplicationRootSecret, serving_pools};
 use crate::decisions::certificates::needs_secret;
 use crate::decisions::handover::keeps_config_map;
 use crate::kubernetes::{Objects, name_of};
@@ -37,8 +38,18 @@ fn is_kept(network: &Validated, observed: &ObservedNetwork, object: &ObjectName)
     let name = object.name.as_str();
     let is_secret_of = |pool: &str| name == names::tls_secret(&network.name, pool);
     let pool_of_secret = network.pools.iter().find(|pool| is_secret_of(&pool.name));
+    let serving = || serving_pools(network, observed).into_iter();
     match (object.kind.as_str(), pool_of_secret) {
         ("Secret", _) if name == names::authority_secret(&network.name) => true,
+        // Applications that are added later trust the same root.
+        ("Secret", _) if name == names::application_root_secret(&network.name) => true,
+        ("Secret", _) if serving().any(|pool| name == names::application_service(&network.name, pool)) => {
+            true
+        }
+        ("ConfigMap", _) if name == names::application_trust(&network.name) => {
+            !matches!(observed.applications.root, ApplicationRootSecret::Usable { .. })
+                && serving().next().is_some()
+        }
         ("Secret", Some(pool)) => needs_secret(network, observed, &pool.name),
         // The last trust bundle stays published while the authority cannot be read.
         ("ConfigMap", _) if name == names::trust_bundle(&network.name) => {

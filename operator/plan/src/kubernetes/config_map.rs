@@ -5,13 +5,15 @@ use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
 use sorcha_crds::{Delivery, Pool};
 
-use super::pod_template::{OWN_TLS_DIRECTORY, PROXY_DIRECTORY, STATE_DIRECTORY, TLS_DIRECTORY};
+use super::pod_template::{
+    APPLICATIONS_DIRECTORY, OWN_TLS_DIRECTORY, PROXY_DIRECTORY, STATE_DIRECTORY, TLS_DIRECTORY,
+};
 use super::pool_metadata;
 use crate::model::delivery;
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RenderedPool};
-use crate::names::{self, PORT_ADMIN, PORT_API, PORT_PEER};
-use crate::{denied, peer_config};
+use crate::names::{self, PORT_ADMIN, PORT_API, PORT_APPLICATIONS, PORT_PEER};
+use crate::{applications, denied, peer_config};
 
 pub(super) fn build(
     network: &Validated,
@@ -37,7 +39,7 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
         format!("{}:{PORT_PEER}", names::host(&peer, &network.name, pool, &observed.namespace))
     };
     let seeds = peer_config::seeds(&pool.name).into_iter().map(seed);
-    let file = peer_config::shared(network)
+    let mut file = peer_config::shared(network)
         // Probes use the pod's first address, of either family. `[::]` is avoided because earlier images do not start with it on nodes
         // without IPv6.
         .with("listen.peer", format!("0.0.0.0:{PORT_PEER}"))
@@ -47,6 +49,11 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
         .with("listen.admin", format!("0.0.0.0:{PORT_ADMIN}"))
         .with("bootstrap.addresses", peer_config::bootstrap(seeds, network))
         .with("state.directory", STATE_DIRECTORY);
+    if applications::has_any(&network.spec, &pool.name) {
+        file = file
+            .with("listen.applications", format!("0.0.0.0:{PORT_APPLICATIONS}"))
+            .with("listen.applicationsDirectory", APPLICATIONS_DIRECTORY);
+    }
     let file = peer_config::with_registers(file, Some(pool), !network.spec.registers.is_empty());
     let file = match delivery::of(network, observed) {
         Delivery::Secret => file.with("tls.directory", TLS_DIRECTORY),

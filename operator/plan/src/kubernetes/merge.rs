@@ -82,7 +82,7 @@ fn overlay(base: &mut Value, over: &Value) {
 }
 
 /// Port and protocol of each port of the containers beside the peer.
-pub(super) fn container_ports(template: &Value) -> impl Iterator<Item = (i32, &str)> {
+pub(crate) fn container_ports(template: &Value) -> impl Iterator<Item = (i32, &str)> {
     let lists = ["containers", "initContainers"].map(|kind| template["spec"][kind].as_array());
     let containers = lists.into_iter().flatten().flatten();
     containers.filter_map(|container| container["ports"].as_array()).flatten().filter_map(|port| {

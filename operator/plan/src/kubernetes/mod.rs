@@ -1,8 +1,9 @@
 //! Builds the Kubernetes objects of a network: some for the whole network, and some for each pool (a group of peers with the same
 //! settings). They are untyped JSON, because the manifest's `podTemplate` may have fields that no Rust type here knows.
 
+mod applications;
 pub(crate) mod config_map;
-mod merge;
+pub(crate) mod merge;
 mod network_policy;
 pub(crate) mod pod_template;
 pub(crate) mod rendered;
@@ -35,7 +36,7 @@ pub struct Objects {
 pub struct PoolObjects {
     /// The pool's name.
     pub pool: String,
-    /// The ConfigMap with the peers' configuration file, and the Services.
+    /// The ConfigMap with the peers' configuration file, the Services, and the NetworkPolicy for applications.
     pub referenced: Vec<Value>,
     /// The StatefulSet that runs the pool's peers.
     pub stateful_set: Value,
@@ -54,6 +55,7 @@ impl Objects {
         let shared = [
             Some(service_account(network, observed)),
             trust_bundle::build(network, observed),
+            applications::trust(network, observed),
             Some(service::shared(network, observed)),
             network_policy::build(network, observed),
             Some(disruption_budget(network, observed)),
@@ -66,6 +68,7 @@ impl Objects {
                 service::headless(network, observed, pool),
             ];
             referenced.extend(service::for_each_peer(network, observed, pool));
+            referenced.extend(applications::of_pool(network, observed, pool));
             let stateful_set = stateful_set::build(network, observed, pool, &rendered, sizes);
             PoolObjects { pool: pool.name.clone(), referenced, stateful_set }
         };

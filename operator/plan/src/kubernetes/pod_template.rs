@@ -7,10 +7,14 @@ use serde_json::{Value, json};
 use sorcha_crds::{Delivery, Pool, Quantities, Size, Spread, SpreadRule};
 
 use super::{merge, trust_bundle, without_empty};
+use crate::applications;
 use crate::model::delivery;
 use crate::model::network::{Validated, grace_seconds};
 use crate::model::observed::ObservedNetwork;
-use crate::names::{self, ANNOTATION_CONFIG, CONTAINER, ORDINAL_VARIABLE, PORT_ADMIN, PORT_PEER};
+use crate::names::{
+    self, ANNOTATION_CONFIG, APPLICATIONS_VOLUME, CONTAINER, ORDINAL_VARIABLE, PORT_ADMIN, PORT_APPLICATIONS,
+    PORT_PEER,
+};
 
 /// Default CPU request of a peer (a guess).
 const CPU_REQUEST: &str = "50m";
@@ -26,6 +30,8 @@ pub(super) const TLS_DIRECTORY: &str = "/run/sorcha/tls";
 pub(super) const OWN_TLS_DIRECTORY: &str = "/var/lib/sorcha/tls";
 /// Mount path of the credentials for the proxy.
 pub(super) const PROXY_DIRECTORY: &str = "/run/sorcha/proxy";
+/// Mount path of the directory for applications.
+pub(super) const APPLICATIONS_DIRECTORY: &str = "/run/sorcha/applications";
 /// Validity of a pod's enrolment token, in seconds. The kubelet replaces it after 80 % of that.
 const TOKEN_SECONDS: u32 = 3600;
 /// Audience of that token, as in `sorcha_pki::enrolment::AUDIENCE`.
@@ -101,18 +107,26 @@ fn container(network: &Validated, observed: &ObservedNetwork, pool: &Pool, image
     if network.spec.proxy.credentials_secret.is_some() {
         mounts.push(json!({"name": "proxy", "mountPath": PROXY_DIRECTORY, "readOnly": true}));
     }
+    let port = |name: &str, number: u16| json!({"name": name, "containerPort": number, "protocol": "TCP"});
+    let mut ports = vec![port("peer", PORT_PEER), port("admin", PORT_ADMIN)];
+    let mut readiness_seconds = 5;
+    if applications::has_any(&network.spec, &pool.name) {
+        mounts.push(
+            json!({"name": APPLICATIONS_VOLUME, "mountPath": APPLICATIONS_DIRECTORY, "readOnly": true}),
+        );
+        ports.push(port("applications", PORT_APPLICATIONS));
+        // Readiness decides which peers the Service offers to a client that has lost its own.
+        readiness_seconds = 2;
+    }
     json!({
         "name": CONTAINER,
         "image": image,
         "args": ["run"],
         "env": environment(network, observed, pool),
-        "ports": [
-            {"name": "peer", "containerPort": PORT_PEER, "protocol": "TCP"},
-            {"name": "admin", "containerPort": PORT_ADMIN, "protocol": "TCP"},
-        ],
+        "ports": ports,
         "startupProbe": probe("/healthz", 2, STARTUP_FAILURES_MAX),
         "livenessProbe": probe("/healthz", 10, 3),
-        "readinessProbe": probe("/readyz", 5, 2),
+        "readinessProbe": probe("/readyz", readiness_seconds, 2),
         "resources": resources(pool),
         "securityContext": {
             "allowPrivilegeEscalation": false,
@@ -198,7 +212,9 @@ fn volumes(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<
     };
     let config = json!({"name": "config", "configMap": {"name": names::pool(&network.name, &pool.name)}});
     let proxy = network.spec.proxy.credentials_secret.as_ref().map(|secret| of_secret("proxy", secret));
-    [config, tls].into_iter().chain(proxy).collect()
+    let applications = applications::has_any(&network.spec, &pool.name)
+        .then(|| of_secret(APPLICATIONS_VOLUME, &names::application_service(&network.name, &pool.name)));
+    [config, tls].into_iter().chain(proxy).chain(applications).collect()
 }
 
 /// Everything that a peer needs to enrol: a token of its identity, the server's address, and the roots to trust.

@@ -10,7 +10,7 @@ use super::{config_map, pod_template};
 use crate::model::delivery;
 use crate::model::network::{Validated, pools};
 use crate::model::observed::{ObservedNetwork, RenderedPool};
-use crate::sha256;
+use crate::{applications, sha256};
 
 /// Paths of the fields of the spec that the template or file of every pool depends on. A test checks that none is missing.
 const OF_SPEC: &[&str] = &[
@@ -43,8 +43,12 @@ pub(super) fn reuse_or_render(network: &Validated, observed: &ObservedNetwork, p
         // The first entry of `spec.registers` adds the setting `declaredBy`. The setting stays when the last entry is removed, so that the
         // removal replaces no pod.
         let lacks_setting = !network.spec.registers.is_empty() && !before.config.contains("declaredBy:");
+        // The same holds for the first application of a pool, which adds a port and a volume.
+        let lacks_port =
+            applications::has_any(&network.spec, &pool.name) && !applications::is_served_by(before);
         before.inputs == inputs
             && !lacks_setting
+            && !lacks_port
             && !is_refused(observed, pool, before)
             && delivery == delivery::of(network, observed)
     };

@@ -4,7 +4,8 @@
 use serde_json::{Value, json};
 use sorcha_crds::{Pool, ServiceType};
 
-use super::{metadata, pool_metadata, without_empty};
+use super::{applications, metadata, pool_metadata, without_empty};
+use crate::applications::has_any;
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::names::{self, PORT_PEER};
@@ -12,11 +13,14 @@ use crate::names::{self, PORT_PEER};
 /// Gives each peer its DNS name before it is ready, because peers need each other to become ready.
 pub(super) fn headless(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Value {
     let name = names::pool(&network.name, &pool.name);
+    let mut ports = vec![port("peer", "TCP", PORT_PEER, None)];
+    // Applications call the peer that serves their cursor by its own name, and service meshes route only declared ports.
+    ports.extend(has_any(&network.spec, &pool.name).then(applications::service_port));
     let spec = json!({
         "clusterIP": "None",
         "publishNotReadyAddresses": true,
         "selector": names::pool_selector(&network.name, &pool.name),
-        "ports": [port("peer", "TCP", PORT_PEER, None)],
+        "ports": ports,
     });
     service(&pool_metadata(&name, network, observed, pool), &spec)
 }

@@ -1,5 +1,6 @@
 //! Values that the rest of the crate shares: the manifest, the observed cluster, and what decisions produce.
 
+pub(crate) mod applications;
 pub(crate) mod claim_history;
 pub mod delivery;
 pub(crate) mod finding;

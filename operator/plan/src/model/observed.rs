@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sorcha_crds::Delivery;
 
+use crate::model::applications::ObservedApplications;
 use crate::model::network::Validated;
 use crate::model::registers::RegistersState;
 
@@ -63,6 +64,8 @@ pub struct ObservedNetwork {
     pub failure: Option<FailureReason>,
     /// The private registers; none for a network that has none.
     pub registers: Option<RegistersState>,
+    /// The Secrets and keys behind `spec.applications`.
+    pub applications: ObservedApplications,
 }
 
 impl ObservedNetwork {
@@ -166,6 +169,8 @@ pub struct ObservedPod {
     pub delivery: Option<Delivery>,
     /// Label `controller-revision-hash`.
     pub revision: Option<String>,
+    /// [`crate::names::ANNOTATION_APPLICATIONS`].
+    pub applications_digest: Option<String>,
     /// Condition Ready.
     pub is_ready: bool,
     /// Last transition of the condition Ready; none before the pod is scheduled.

@@ -66,6 +66,14 @@ pub enum Step {
         /// Its new file `denied`, which the kubelet may write a minute later.
         denied: String,
     },
+    /// Annotate a pod ([`crate::names::ANNOTATION_APPLICATIONS`]), so that the kubelet writes its directory for applications now. If this
+    /// fails the reconcile goes on, because the kubelet does that within a minute anyway.
+    RefreshApplications {
+        /// Its name.
+        pod: String,
+        /// The digest of the directory.
+        digest: String,
+    },
     /// Tell a peer to accept no more transactions and to hand over what it holds to peers that stay.
     Drain {
         /// The peer.

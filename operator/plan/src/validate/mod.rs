@@ -2,6 +2,7 @@
 //!
 //! Local mode and `render` have no API server, so this applies the bounds of the schema and the CEL rules too.
 
+mod applications;
 mod pod_template;
 mod rules;
 
@@ -11,6 +12,7 @@ use sorcha_settings::setting;
 use sorcha_text::address::{is_dns_label, is_lower_case_name};
 
 use crate::model::network::{Invalid, Validated, pool_path, pools};
+use crate::model::observed::NAMESPACE_DEFAULT;
 use crate::model::wanted_register;
 use crate::{names, peer_config};
 
@@ -23,7 +25,9 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     problems.extend(violations(spec));
     // A value outside the schema's bounds is reported once.
     let refused: Vec<String> = problems.iter().map(|problem| problem.path.clone()).collect();
-    problems.extend(rules::problems(spec).into_iter().filter(|problem| !refused.contains(&problem.path)));
+    let namespace = manifest.metadata.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
+    let broken_rules = rules::problems(spec).into_iter().chain(applications::problems(spec, namespace));
+    problems.extend(broken_rules.filter(|problem| !refused.contains(&problem.path)));
     if !problems.is_empty() {
         return Err(Invalid { problems });
     }

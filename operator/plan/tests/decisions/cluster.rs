@@ -125,6 +125,7 @@ impl Cluster {
         }
         self.status = Some(after);
         self.certify(&plan);
+        crate::applications::write_secrets(&plan, &mut self.observed);
         let (before, then): (Vec<&Step>, Vec<&Step>) =
             plan.steps.iter().partition(|step| step.is_before_objects());
         for step in before {
@@ -285,6 +286,11 @@ impl Cluster {
                 }
             }
             Step::Reload { peer, .. } => self.record(&format!("  {} takes its files again", peer.pod)),
+            Step::RefreshApplications { pod, digest } => {
+                if let Some(pod) = self.pod(pod) {
+                    pod.applications_digest = Some(digest.clone());
+                }
+            }
             Step::Drain { peer, leave, leaving } => self.drain(&peer.pod, *leave, leaving.len()),
             Step::Resume(peer) => {
                 self.record(&format!("  {} is told that it stays", peer.pod));

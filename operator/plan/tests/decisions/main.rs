@@ -1,5 +1,6 @@
 //! Scenario tests of the planner. Transcripts record the steps, their order, and the resulting Events and conditions.
 
+mod applications;
 mod cluster;
 mod enrolment;
 mod import_room;
