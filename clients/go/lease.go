@@ -77,24 +77,28 @@ func (lease *lease) extend(ctx context.Context, connection *connection, workMax 
 		return false
 	}
 	path := fmt.Sprintf("%s/extend?batch=%s&lease=%s&processed=%d", cursorPath(lease.cursor), lease.batch, milliseconds(lease.duration), processed)
-	var answer struct{ Extended bool }
+	var answer struct{ Extended *bool }
 	err := connection.call(ctx, request{method: http.MethodPost, path: path}, &answer)
+	if err == nil && answer.Extended == nil {
+		err = &UnavailableError{Reason: "the answer has no extended: check that the address is that of a peer"}
+	}
 	if _, isTemporary := connection.prepareRetry(err); isTemporary {
 		return true
 	}
 	var refused *RefusedError
-	if errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-		// A peer before 0.2.0, at which the lease runs to its end.
-		return false
+	if errors.As(err, &refused) && (refused.Status == http.StatusUnauthorized || refused.Status == http.StatusNotFound) {
+		// The token may be renewed. At a peer before 0.2.0, the lease runs to its end.
+		return refused.Status == http.StatusUnauthorized
 	}
-	if !answer.Extended {
+	isExtended := err == nil && *answer.Extended
+	if !isExtended {
 		began = time.Time{}
 		lease.reportLoss()
 	}
 	lease.mutex.Lock()
 	defer lease.mutex.Unlock()
 	lease.extended = began
-	return answer.Extended
+	return isExtended
 }
 
 func (lease *lease) advance(events int) {

@@ -1,137 +1,215 @@
-/** HTTP to the peer, and which of its refusals are temporary. */
+/** HTTP to one peer at a time: a connection that is kept, and where to go on when it fails. */
 
-import { finished } from "node:stream/promises";
+import http from "node:http";
+import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Endpoint } from "./endpoint.js";
+import { CertificateError, messageOf, Refused, Unavailable } from "./errors.js";
+import { type Answer, exchange, type Request, Silent, Unreadable, Untrusted } from "./exchange.js";
 
-/** Milliseconds that an answer may take beyond the time for which the peer was asked to wait. */
-const ANSWER_MS = 30_000;
+// clients/README.md explains these times, which are the same in all client libraries.
+/** How long a peer may be silent beyond the time for which it was asked to wait. */
+const SILENCE_MS_MIN = 3_000;
+const SILENCE_MS_MAX = 30_000;
+/** The longest time for which a peer is asked to wait if another one could take its place. */
+export const FAILOVER_WAIT_MS = 2_000;
+/** The beginning of an outage, in which attempts follow each other quickly. */
+export const FAILOVER_PERIOD_MS = 15_000;
+const TAKE_OVER_AFTER_MS = 5_000;
+const WARN_AFTER_MS = 5_000;
+/** After this time a firewall may have forgotten an idle connection. Guess. */
+const IDLE_TIMEOUT_MS = 60_000;
 /** The peer is busy, stops, or has no room at the moment: a later try may succeed. */
 const TEMPORARY = new Set([408, 429, 502, 503, 504, 507]);
 
-/** The peer refuses the request, and would again. */
-export class Refused extends Error {
-  constructor(
-    /** As in HTTP. */
-    readonly status: number,
-    reason: string,
-  ) {
-    super(reason);
-    this.name = "Refused";
-  }
+export interface Patience {
+  patienceMs: number;
+  signal?: AbortSignal | undefined;
+  /** Whether another attempt is possible at all. */
+  canRepeat?: () => boolean;
 }
 
-/** The peer cannot answer now. */
-export class Unavailable extends Error {
-  constructor(
-    reason: string,
-    /** The peer's advice when to try again, or 0. */
-    readonly retryAfterMs: number,
-  ) {
-    super(reason);
-    this.name = "Unavailable";
-  }
-}
-
-/** Sends requests to one peer. */
+/** Sends one request at a time. It has an agent of its own, because each socket to one address may lead to another peer. */
 export class Connection {
-  readonly #base: string;
-  readonly #headers: Record<string, string>;
+  /** The next take asks to move the cursor to this peer. */
+  takesOver = false;
+  readonly #agent: http.Agent;
+  #index: number;
+  /** The peer that serves the cursor, if another one has named it. */
+  #redirect: string | undefined;
+  /** Of the last request: the token, the status or 0, and the peer that a 421 has named. */
+  #last = { token: "", status: 0, servedBy: "" };
+  #silenceMs = 0;
+  #failingSinceMs = 0;
+  #misdirectedSinceMs = 0;
+  #pauseMs = 0;
 
-  constructor(address: string, token: string | undefined) {
-    this.#base = `http://${address}`;
-    this.#headers = token === undefined ? {} : { Authorization: `Bearer ${token}` };
+  constructor(
+    readonly endpoint: Endpoint,
+    address?: string,
+  ) {
+    const options = { keepAlive: true, timeout: IDLE_TIMEOUT_MS };
+    this.#agent = endpoint.tls
+      ? new https.Agent({ ...options, secureContext: endpoint.tls, maxCachedSessions: 0 })
+      : new http.Agent(options);
+    this.#index = endpoint.preferred;
+    this.#redirect = address === this.address ? undefined : address;
+    this.#endOutage();
   }
 
-  /** Returns the answer if the peer accepts the request. */
-  async send(path: string, request: RequestInit & { duplex?: "half" } = {}, waitMs = 0): Promise<Response> {
-    // Unlike `AbortSignal.timeout`, this timer keeps the process alive. Node.js 20 does not notice that its first connection was closed at
-    // once, and would exit silently while it waits for the answer.
-    const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(new Error("the request timed out")), ANSWER_MS + waitMs);
-    const signal = request.signal ? AbortSignal.any([request.signal, timeout.signal]) : timeout.signal;
-    const headers = { ...this.#headers, ...(request.headers as Record<string, string> | undefined) };
-    let answer: Response;
-    let reason: string;
-    let unread: ReadableStream | null = null;
+  /** Where the next request goes. */
+  get address(): string {
+    return this.#redirect ?? this.endpoint.addresses[this.#index] ?? "";
+  }
+
+  /** The next request connects again. */
+  close(): void {
+    this.#agent.destroy();
+  }
+
+  /** Makes one attempt, and returns the answer if the peer accepts the request. */
+  async send(request: Request): Promise<Answer> {
+    const token = this.endpoint.readToken();
+    const headers = { ...request.headers, ...(token ? { Authorization: `Bearer ${token}` } : {}) };
+    this.#last = { token, status: 0, servedBy: "" };
+    let answer: Answer;
+    let problem: { detail?: string; peer?: string };
     try {
-      answer = await fetch(this.#base + path, { ...request, headers, signal });
-      if (answer.ok) {
-        unread = answer.body;
+      const silenceMs = this.#silenceMs + (request.waitMs ?? 0);
+      answer = await exchange(this.endpoint, this.#agent, this.address, { ...request, headers }, silenceMs);
+      this.#last.status = answer.message.statusCode ?? 0;
+      if (this.#last.status < 400) {
         return answer;
       }
-      reason = describe(await answer.text());
+      problem = parseProblem(await answer.text());
     } catch (error) {
       request.signal?.throwIfAborted();
-      throw new Unavailable(`the peer does not answer: ${causeOf(error)}`, 0);
-    } finally {
-      clearAfter(unread, timer);
+      throw this.#explain(error);
     }
-    if (TEMPORARY.has(answer.status)) {
-      throw new Unavailable(reason, 1000 * Number(answer.headers.get("Retry-After") ?? 0));
+    const { status } = this.#last;
+    const reason = String(problem.detail || answer.message.statusMessage);
+    if (status === 421 && this.endpoint.tls) {
+      this.#last.servedBy = /^[\w.:[\]-]+$/.exec(problem.peer ?? "")?.[0] ?? "";
+    } else if (!TEMPORARY.has(status)) {
+      throw new Refused(status, reason);
     }
-    throw new Refused(answer.status, reason);
+    throw new Unavailable(reason, 1000 * (Number(answer.message.headers["retry-after"]) || 0));
   }
 
   /** Like `send`, and parses the answer. One that ends early or lacks `field` counts as no answer. */
-  async json<T>(
-    path: string,
-    field: keyof T & string,
-    request: RequestInit & { duplex?: "half" },
-    waitMs: number,
-  ): Promise<T> {
-    const answer = await this.send(path, request, waitMs);
+  async json<T>(field: keyof T & string, request: Request): Promise<T> {
+    const answer = await this.send(request);
     let parsed: T | null;
     try {
-      parsed = (await answer.json()) as T | null;
+      parsed = JSON.parse(await answer.text());
     } catch (error) {
       request.signal?.throwIfAborted();
-      throw new Unavailable(`the peer's answer cannot be read: ${causeOf(error)}`, 0);
+      throw new Unavailable(`the peer's answer cannot be read: ${messageOf(error)}`, 0);
     }
     if (parsed?.[field] === undefined) {
       throw new Unavailable(`the answer has no ${field}: check that the address is that of a peer`, 0);
     }
     return parsed;
   }
-}
 
-/** Clears the timer once the body has been read, has failed or is cancelled. Until then it limits the time to read it. */
-function clearAfter(body: ReadableStream | null, timer: NodeJS.Timeout): void {
-  const clear = () => clearTimeout(timer);
-  if (body === null) {
-    clear();
-    return;
+  /** Repeats an attempt while its error is temporary. */
+  async retry<T>({ patienceMs, signal, canRepeat }: Patience, attempt: () => Promise<T>): Promise<T> {
+    for (const untilMs = performance.now() + patienceMs; ; ) {
+      try {
+        const result = await attempt();
+        this.#endOutage();
+        return result;
+      } catch (error) {
+        const pauseMs = this.#prepareRetry(error);
+        const leftMs = untilMs - performance.now();
+        if (pauseMs === undefined || leftMs <= 0 || canRepeat?.() === false) {
+          throw error;
+        }
+        await sleep(Math.min(pauseMs, leftMs), undefined, { signal }).catch(() => signal?.throwIfAborted());
+      }
+    }
   }
-  timer.unref();
-  // Node.js 20 accepts a web stream here, although its types do not say so.
-  finished(body as unknown as NodeJS.ReadableStream).then(clear, clear);
+
+  #explain(error: unknown): unknown {
+    if (error instanceof Unreadable) {
+      return error.cause;
+    }
+    if (error instanceof Silent) {
+      this.#silenceMs = Math.min(2 * this.#silenceMs, SILENCE_MS_MAX);
+    }
+    // The name of a peer that is gone may lead to another server for a while.
+    if (error instanceof Untrusted && !this.#redirect) {
+      return new CertificateError(this.address, error);
+    }
+    return new Unavailable(`the peer does not answer: ${this.address}: ${messageOf(error)}`, 0);
+  }
+
+  /** Chooses where and after what pause the next attempt is made, if any. */
+  #prepareRetry(error: unknown): number | undefined {
+    const { token, status, servedBy } = this.#last;
+    if (!(error instanceof Unavailable)) {
+      this.#endOutage();
+      return status === 401 && this.endpoint.readToken() !== token ? 0 : undefined;
+    }
+    this.#failingSinceMs ||= performance.now();
+    const outageMs = performance.now() - this.#failingSinceMs;
+    if (outageMs > WARN_AFTER_MS) {
+      this.endpoint.warnRarely("the peer is unavailable, and is tried again", `: ${error.message}`);
+    }
+    if (!this.endpoint.tls || status === 429) {
+      return Math.max(this.#backOff(100, 30_000), error.retryAfterMs);
+    }
+    if (servedBy) {
+      this.#follow(servedBy);
+    } else {
+      this.#failOver();
+    }
+    return outageMs < FAILOVER_PERIOD_MS ? this.#backOff(40, 250) : this.#backOff(250, 5_000);
+  }
+
+  /** Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long. */
+  #follow(servedBy: string): void {
+    this.#misdirectedSinceMs ||= performance.now();
+    if (performance.now() - this.#misdirectedSinceMs > TAKE_OVER_AFTER_MS) {
+      this.takesOver = true;
+      this.#misdirectedSinceMs = 0;
+    } else {
+      this.close();
+      this.#redirect = `https://${servedBy}`;
+    }
+  }
+
+  #failOver(): void {
+    this.close();
+    this.#index = (this.#index + 1) % this.endpoint.addresses.length;
+    if (!this.#redirect) {
+      this.endpoint.preferred = this.#index;
+      this.endpoint.failedAtMs = performance.now();
+    } else if (this.#last.status) {
+      // The peer that serves the cursor can be reached, and hands it over by itself.
+      this.#misdirectedSinceMs = 0;
+    }
+    this.#redirect = undefined;
+    this.takesOver = false;
+  }
+
+  /** A pause that is longer after each failure, and different for each client. */
+  #backOff(shortestMs: number, longestMs: number): number {
+    this.#pauseMs = Math.min(Math.max(2 * this.#pauseMs, shortestMs), longestMs);
+    return this.#pauseMs * (0.5 + Math.random() / 2);
+  }
+
+  #endOutage(): void {
+    this.#failingSinceMs = this.#misdirectedSinceMs = this.#pauseMs = 0;
+    this.#silenceMs = this.endpoint.tls ? SILENCE_MS_MIN : SILENCE_MS_MAX;
+    this.takesOver = false;
+  }
 }
 
-function causeOf(error: unknown): string {
-  const cause = error instanceof Error ? (error.cause ?? error) : error;
-  return cause instanceof Error ? cause.message || cause.name : String(cause);
-}
-
-function describe(text: string): string {
+function parseProblem(text: string): { detail?: string; peer?: string } {
   try {
-    return String(JSON.parse(text).detail);
+    return JSON.parse(text) ?? {};
   } catch {
-    return text.slice(0, 200);
-  }
-}
-
-/** Waits longer after each failure, and differently for each client. */
-export class Backoff {
-  #pauseMs = 100;
-
-  /** Milliseconds until the next attempt. */
-  next(error: unknown): number {
-    const pauseMs = this.#pauseMs * (0.5 + Math.random() / 2);
-    this.#pauseMs = Math.min(2 * this.#pauseMs, 30_000);
-    return Math.max(pauseMs, error instanceof Unavailable ? error.retryAfterMs : 0);
-  }
-
-  /** Waits, unless the signal ends it. */
-  async wait(error: unknown, signal?: AbortSignal): Promise<void> {
-    await sleep(this.next(error), undefined, signal ? { signal } : {});
+    return { detail: text.slice(0, 200) };
   }
 }

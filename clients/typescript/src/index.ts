@@ -1,8 +1,11 @@
-/** Client of the Sorcha peer beside your application. */
+/** Client of a Sorcha network: of the peer beside your application, or of several peers with TLS and failover. */
 
 export { Incomplete } from "./body.js";
-export { Refused, Unavailable } from "./connection.js";
-export { Peer, type SubmitOptions, type SubscribeOptions } from "./peer.js";
-export type { SqlDatabase } from "./processed.js";
+export type { SubscribeOptions } from "./consumer.js";
+export type { PeerOptions } from "./endpoint.js";
+export { CertificateError, Refused, Unavailable } from "./errors.js";
+export { Peer } from "./peer.js";
+export type { AsyncSqlDatabase, SqlDatabase } from "./processed.js";
 export { Pending, type Receipt } from "./receipt.js";
+export type { SubmitOptions } from "./submission.js";
 export { type Batch, type Gap, Missed, Transaction } from "./transaction.js";

@@ -1,8 +1,14 @@
 /** What a subscription delivers. */
 
-import { checkLength } from "./body.js";
-import type { Connection } from "./connection.js";
-import { recordNew, type SqlDatabase } from "./processed.js";
+import { checkLength, openBody } from "./body.js";
+import type { Endpoint } from "./endpoint.js";
+import {
+  type AsyncSqlDatabase,
+  type Entry,
+  recordNew,
+  recordNewAsync,
+  type SqlDatabase,
+} from "./processed.js";
 
 /** A transaction as the peer sends it. */
 export interface TransactionFields {
@@ -15,20 +21,42 @@ export interface TransactionFields {
   position: number;
   bodyBytes: number;
   late: boolean;
+  attempt?: number;
+  idempotencyHash?: string;
   /** In base64; large bodies are left out. */
   body?: string;
 }
 
+/** What the transactions share that the caller gets together. */
+export interface Delivery {
+  endpoint: Endpoint;
+  /** That of the peer that delivered them. */
+  address: string;
+  cursor: string;
+  duplicateWindowMs: number;
+  /** The reason, once the caller has reported a failure. */
+  failure?: string;
+}
+
+/** Lets `Batch` read what `Transaction` keeps private. */
+let toEntry: (transaction: Transaction) => Entry<Transaction>;
+
 /** One transaction. */
 export class Transaction {
   readonly #fields: TransactionFields;
-  readonly #connection: Connection;
-  readonly #cursor: string;
+  readonly #delivery: Delivery;
 
-  constructor(fields: TransactionFields, connection: Connection, cursor = "") {
+  static {
+    toEntry = (item) => {
+      const { id, idempotencyHash: keyHash, publishedUnixMs: publishedMs } = item.#fields;
+      const { cursor, duplicateWindowMs } = item.#delivery;
+      return { item, id, cursor, keyHash, publishedMs, duplicateWindowMs };
+    };
+  }
+
+  constructor(fields: TransactionFields, delivery: Delivery) {
     this.#fields = fields;
-    this.#connection = connection;
-    this.#cursor = cursor;
+    this.#delivery = delivery;
   }
 
   /** 64 hexadecimal digits, the same at every peer. */
@@ -73,7 +101,17 @@ export class Transaction {
 
   /** The cursor that delivered it; with the token of an application, `application:cursor`. */
   get cursor(): string {
-    return this.#cursor;
+    return this.#delivery.cursor;
+  }
+
+  /** 1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count. */
+  get attempt(): number {
+    return this.#fields.attempt ?? 0;
+  }
+
+  /** Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does. */
+  fail(reason: unknown): void {
+    this.#delivery.failure = String(reason);
   }
 
   /** The whole body. Large ones are fetched each time: use `stream` for them. */
@@ -87,7 +125,8 @@ export class Transaction {
 
   /** The body in parts. The stream fails with `Incomplete` if it ends early. */
   async stream(): Promise<ReadableStream<Uint8Array>> {
-    return checkLength(await this.#connection.send(`/v1/transactions/${this.id}/body`), this.size);
+    const { endpoint, address } = this.#delivery;
+    return checkLength(await openBody(endpoint, address, this.id), this.size);
   }
 }
 
@@ -118,15 +157,32 @@ export class Missed extends Error {
 
 /** Transactions that were delivered together. It counts as processed when the next batch is asked for. */
 export class Batch extends Array<Transaction> {
+  readonly #delivery: Delivery;
+
+  constructor(delivery: Delivery) {
+    super();
+    this.#delivery = delivery;
+  }
+
   static override get [Symbol.species](): ArrayConstructor {
     return Array;
   }
 
+  /** Keeps the batch from counting as processed, so that its transactions come again. */
+  fail(reason: unknown): void {
+    this.#delivery.failure = String(reason);
+  }
+
   /**
-   * The transactions that their cursor has not processed with this database before. It records them: call this within the
-   * database transaction that stores your own results.
+   * The transactions that their cursor has not processed with this database before, without duplicates. It records them:
+   * call this within the database transaction that stores your own results.
    */
   once(database: SqlDatabase): Transaction[] {
-    return recordNew(database, this);
+    return recordNew(database, this.map(toEntry));
+  }
+
+  /** Like `once`, with PostgreSQL. */
+  onceAsync(database: AsyncSqlDatabase): Promise<Transaction[]> {
+    return recordNewAsync(database, this.map(toEntry));
   }
 }

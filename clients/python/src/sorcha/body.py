@@ -40,7 +40,7 @@ class _CountingReader(io.RawIOBase):
     def readinto(self, buffer: Any) -> int:  # noqa: ANN401 (`Buffer` needs Python 3.12)
         try:
             count = self._answer.readinto(buffer)
-        except http.client.IncompleteRead as error:
+        except (http.client.IncompleteRead, OSError) as error:
             raise Incomplete(self._received, self._size) from error
         self._received += count
         if count == 0 and len(buffer) > 0 and self._received != self._size:

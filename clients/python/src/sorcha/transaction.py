@@ -9,21 +9,31 @@ from dataclasses import dataclass
 from typing import Any, overload
 
 from sorcha.body import Body
-from sorcha.processed import Database, record_new
+from sorcha.processed import Database, Identity, record_new
 
-# Asks the peer for a body.
-OpenBody = Callable[[str], http.client.HTTPResponse]
+
+@dataclass
+class Delivery:
+    """What the transactions share that the caller gets together."""
+
+    #: Asks the peer for a body.
+    open_body: Callable[[str], http.client.HTTPResponse]
+    cursor: str = ""
+    duplicate_window_ms: int = 0
+    #: The reason, once the caller has reported a failure.
+    failure: str | None = None
 
 
 class Transaction:
     """One transaction."""
 
-    __slots__ = ("_cursor", "_fields", "_open_body")
+    __slots__ = ("_delivery", "_fields")
 
-    def __init__(self, fields: Mapping[str, Any], open_body: OpenBody, cursor: str = "") -> None:
+    def __init__(
+        self, fields: Mapping[str, Any], open_body: Delivery | Callable[[str], http.client.HTTPResponse]
+    ) -> None:
         self._fields = fields
-        self._open_body = open_body
-        self._cursor = cursor
+        self._delivery = open_body if isinstance(open_body, Delivery) else Delivery(open_body)
 
     @property
     def id(self) -> str:
@@ -68,7 +78,12 @@ class Transaction:
     @property
     def cursor(self) -> str:
         """The cursor that delivered it; with the token of an application, `application:cursor`."""
-        return self._cursor
+        return self._delivery.cursor
+
+    @property
+    def attempt(self) -> int:
+        """1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count."""
+        return int(self._fields.get("attempt", 0))
 
     @property
     def body(self) -> bytes:
@@ -81,7 +96,15 @@ class Transaction:
 
     def open(self) -> Body:
         """The body as a stream of bytes, which raises `Incomplete` if it ends early. Close it after use."""
-        return Body(self._open_body(self.id), self.size)
+        return Body(self._delivery.open_body(self.id), self.size)
+
+    def fail(self, reason: object) -> None:
+        """Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does."""
+        self._delivery.failure = repr(reason) if isinstance(reason, BaseException) else str(reason)
+
+    def _identify(self) -> Identity:
+        key_hash, published_ms = self._fields.get("idempotencyHash"), self._fields.get("publishedUnixMs", 0)
+        return Identity(self.id, self.cursor, key_hash, published_ms, self._delivery.duplicate_window_ms)
 
     def __repr__(self) -> str:
         return f"Transaction({self.id[:8]}, register={self.register!r}, size={self.size})"
@@ -135,9 +158,14 @@ class Batch(Sequence[Transaction]):
     def __iter__(self) -> Iterator[Transaction]:
         return iter(self._transactions)
 
+    def fail(self, reason: object) -> None:
+        """Keeps the batch from counting as processed, so that its transactions come again."""
+        for transaction in self._transactions:
+            transaction.fail(reason)
+
     def once(self, database: Database, placeholder: str = "?") -> Iterator[Transaction]:
-        """The transactions that their cursor has not processed with this database before.
+        """The transactions that their cursor has not processed with this database before, without duplicates.
 
         They are recorded in the database transaction that is open: commit it together with your own results.
         """
-        return record_new(database, placeholder, ((each, each.id, each.cursor) for each in self._transactions))
+        return record_new(database, placeholder, [(each, each._identify()) for each in self._transactions])

@@ -1,0 +1,34 @@
+using System.Collections;
+using System.Data.Common;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>Transactions that were delivered together. It counts as processed when the next batch is asked for.</summary>
+public sealed class Batch : IReadOnlyList<Transaction>
+{
+    private readonly IReadOnlyList<Transaction> transactions;
+    private readonly Delivery delivery;
+
+    internal Batch(IReadOnlyList<Transaction> transactions, Delivery delivery) => (this.transactions, this.delivery) = (transactions, delivery);
+
+    /// <inheritdoc/>
+    public int Count => transactions.Count;
+
+    /// <inheritdoc/>
+    public Transaction this[int index] => transactions[index];
+
+    /// <summary>Keeps the batch from counting as processed, so that its transactions come again.</summary>
+    public void Fail(string reason) => delivery.Failure = reason ?? "";
+
+    /// <summary>
+    /// The transactions that their cursor has not processed with this database before, without duplicates. It records them within
+    /// <paramref name="databaseTransaction"/>, of SQLite or PostgreSQL: store your own results with it, too, and commit.
+    /// </summary>
+    public Task<IReadOnlyList<Transaction>> OnceAsync(DbTransaction databaseTransaction, CancellationToken cancellationToken = default) =>
+        new Processed(databaseTransaction, cancellationToken).RecordNewAsync(transactions, delivery);
+
+    /// <inheritdoc/>
+    public IEnumerator<Transaction> GetEnumerator() => transactions.GetEnumerator();
+
+    IEnumerator IEnumerable.GetEnumerator() => GetEnumerator();
+}

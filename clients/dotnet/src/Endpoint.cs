@@ -1,0 +1,119 @@
+using System.Diagnostics;
+using System.Security.Cryptography;
+using System.Security.Cryptography.X509Certificates;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>What all connections of a client share: where the peers are, how they are verified, and the application's token.</summary>
+internal sealed class Endpoint
+{
+    /// <summary>The time before a warning is given again.</summary>
+    private static readonly TimeSpan WarningPause = TimeSpan.FromMinutes(1);
+
+    private readonly PeerOptions options;
+    private readonly Dictionary<string, long> warned = [];
+    private string fileToken = "";
+
+    public Endpoint(string address, PeerOptions options)
+    {
+        this.options = options;
+        Addresses = [.. address.Split(',').Select(ParseAddress)];
+        IsSecure = Addresses.All(each => each.StartsWith("https:", StringComparison.Ordinal));
+        if (Addresses.Length > 1 && !IsSecure)
+        {
+            throw new ArgumentException(
+                $"'{address}' has several addresses: write each as https://HOST:PORT, because only that port shares cursors");
+        }
+        if (!string.IsNullOrEmpty(options.CA + options.CAFile))
+        {
+            Roots = IsSecure
+                ? LoadRoots(options)
+                : throw new ArgumentException($"root certificates are given, but '{address}' is without TLS: write https://HOST:PORT");
+        }
+        ReadToken();
+    }
+
+    /// <summary>URLs without a path of the API.</summary>
+    public string[] Addresses { get; }
+
+    /// <summary>Plain HTTP has no failover.</summary>
+    public bool IsSecure { get; }
+
+    /// <summary>Null for those of the system.</summary>
+    public X509Certificate2Collection? Roots { get; }
+
+    /// <summary>The index of the address at which new connections start.</summary>
+    public int Preferred { get; set; }
+
+    /// <summary>The timestamp at which a peer failed last. Connections that were idle then probably lead to it.</summary>
+    public long FailedAt { get; set; }
+
+    /// <summary>How long connecting may take, as the last attempt suggests.</summary>
+    public TimeSpan ConnectTimeout { get; set; }
+
+    public static bool IsHeaderValue(string text) => text.All(each => each is '\t' or (>= ' ' and <= '~'));
+
+    /// <summary>Returns the last token while its file is being replaced.</summary>
+    public string ReadToken()
+    {
+        var token = string.IsNullOrEmpty(options.TokenFile) ? options.Token?.Trim() ?? "" : ReadTokenFile(options.TokenFile);
+        return IsHeaderValue(token)
+            ? token
+            : throw new ArgumentException("the token has characters other than visible ASCII: check where it comes from");
+    }
+
+    public void Warn(string text) => (options.OnWarning ?? (line => Console.Error.WriteLine($"warning: {line}")))(text);
+
+    /// <summary>Gives a warning unless it was given within <see cref="WarningPause"/>.</summary>
+    public void WarnRarely(string text, string detail = "")
+    {
+        lock (warned)
+        {
+            foreach (var (known, _) in warned.Where(entry => Stopwatch.GetElapsedTime(entry.Value) > WarningPause))
+            {
+                warned.Remove(known);
+            }
+            if (!warned.TryAdd(text, Stopwatch.GetTimestamp()))
+            {
+                return;
+            }
+        }
+        Warn(text + detail);
+    }
+
+    private static string ParseAddress(string given)
+    {
+        var address = given.Contains("://", StringComparison.Ordinal) ? given.Trim() : $"http://{given.Trim()}";
+        return Uri.TryCreate(address, UriKind.Absolute, out var url) && url.Scheme is "http" or "https"
+            ? url.AbsoluteUri.TrimEnd('/')
+            : throw new ArgumentException($"'{given}' is no address of a peer: write HOST:PORT or https://HOST:PORT");
+    }
+
+    private static X509Certificate2Collection LoadRoots(PeerOptions options)
+    {
+        var roots = new X509Certificate2Collection();
+        try
+        {
+            roots.ImportFromPem($"{options.CA}\n{(string.IsNullOrEmpty(options.CAFile) ? "" : File.ReadAllText(options.CAFile))}");
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException or CryptographicException)
+        {
+            throw new ArgumentException($"the root certificates cannot be read: {error.Message}", error);
+        }
+        return roots.Count > 0 ? roots : throw new ArgumentException("the root certificates are not in PEM: give text with BEGIN CERTIFICATE");
+    }
+
+    private string ReadTokenFile(string path)
+    {
+        var problem = "it is empty";
+        try
+        {
+            fileToken = File.ReadAllText(path).Trim() is { Length: > 0 } token ? token : fileToken;
+        }
+        catch (Exception error) when (error is IOException or UnauthorizedAccessException)
+        {
+            problem = error.Message;
+        }
+        return fileToken.Length > 0 ? fileToken : throw new ArgumentException($"the token file {path} cannot be read: {problem}");
+    }
+}

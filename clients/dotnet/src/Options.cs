@@ -1,0 +1,73 @@
+namespace Sorcha.PeerNetwork;
+
+/// <summary>How a <see cref="PeerClient"/> identifies itself and verifies the peers.</summary>
+public sealed class PeerOptions
+{
+    /// <summary>The token of an application.</summary>
+    public string? Token { get; init; }
+
+    /// <summary>Has the token instead. It is read for each request, so the token may change.</summary>
+    public string? TokenFile { get; init; }
+
+    /// <summary>Root certificates in PEM. With it or <see cref="CAFile"/>, only these are trusted; otherwise those of the system.</summary>
+    public string? CA { get; init; }
+
+    /// <summary>A file with more of them.</summary>
+    public string? CAFile { get; init; }
+
+    /// <summary>Gets the warnings, such as that of a lost lease, on any thread. By default they go to standard error.</summary>
+    public Action<string>? OnWarning { get; init; }
+}
+
+/// <summary>The options of a submission.</summary>
+public sealed record SubmitOptions
+{
+    /// <summary>A label by which readers filter.</summary>
+    public string Register { get; init; } = "";
+
+    /// <summary>A second submission with the same key returns the id of the first. At most 64 characters of visible ASCII.</summary>
+    public string? Key { get; init; }
+
+    /// <summary>
+    /// How many other peers must hold the transaction. If fewer do after <see cref="Wait"/>, a <see cref="PendingException"/> is thrown.
+    /// The default is the peer's: none if its storage is durable.
+    /// </summary>
+    public int? Ack { get; init; }
+
+    /// <summary>How long the peer waits for those of <see cref="Ack"/>.</summary>
+    public TimeSpan Wait { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <summary>How long a peer that is busy or away is tried again.</summary>
+    public TimeSpan Patience { get; init; } = TimeSpan.FromMinutes(1);
+
+    /// <summary>Makes the peer refuse the transaction unless <see cref="Register"/> is a private register.</summary>
+    public bool Private { get; init; }
+}
+
+/// <summary>The options of a subscription.</summary>
+public sealed record SubscribeOptions
+{
+    /// <summary>Selects transactions; without any, all are delivered.</summary>
+    public IReadOnlyList<string> Registers { get; init; } = [];
+
+    /// <summary>Where a new cursor starts: <c>earliest</c>, <c>latest</c>, or a time such as <c>2026-01-31T12:00:00Z</c>.</summary>
+    public string Start { get; init; } = "earliest";
+
+    /// <summary>Gets each gap. Without it, transactions that were removed throw a <see cref="MissedException"/>.</summary>
+    public Func<Gap, CancellationToken, ValueTask>? OnMissed { get; init; }
+
+    /// <summary>After what time the batch of a program that has died goes to another consumer. It is extended while the program works.</summary>
+    public TimeSpan Lease { get; init; } = TimeSpan.FromMinutes(1);
+
+    /// <summary>How long the lease is extended without progress, so that a program that hangs loses its batch.</summary>
+    public TimeSpan WorkMax { get; init; } = TimeSpan.FromHours(1);
+
+    /// <summary>The largest batch: by default 1,000, and 100 for single transactions.</summary>
+    public int? Size { get; init; }
+
+    /// <summary>Makes the peer retry a failed transaction alone, and park it after so many attempts. 0: it is repeated for ever.</summary>
+    public int ParkAfter { get; init; }
+
+    /// <summary>The pause after a failure, which doubles with <see cref="ParkAfter"/>.</summary>
+    public TimeSpan Backoff { get; init; } = TimeSpan.FromSeconds(1);
+}

@@ -1,0 +1,105 @@
+using System.Data.Common;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>
+/// Records in the application's database which cursor has processed which transaction. The tables are the same in all client libraries;
+/// clients/README.md describes them.
+/// </summary>
+internal sealed class Processed(DbTransaction database, CancellationToken cancellation)
+{
+    private const string CreateIds = "CREATE TABLE IF NOT EXISTS sorcha_processed (id CHAR(64) PRIMARY KEY)";
+    private const string CreateCursors =
+        "CREATE TABLE IF NOT EXISTS sorcha_processed_by (id CHAR(64), cursor_name TEXT, PRIMARY KEY (id, cursor_name))";
+    private const string CreateKeys = "CREATE TABLE IF NOT EXISTS sorcha_processed_keys"
+        + " (key_hash TEXT, cursor_name TEXT, published_ms BIGINT NOT NULL, PRIMARY KEY (key_hash, cursor_name))";
+
+    private const string AddId = "INSERT INTO sorcha_processed (id) VALUES (@p1) ON CONFLICT DO NOTHING";
+    private const string AddFirstCursor = "INSERT INTO sorcha_processed_by (id, cursor_name) VALUES (@p1, @p2) ON CONFLICT DO NOTHING";
+
+    // Npgsql sends strings as TEXT, with which PostgreSQL would not use the index of the ids.
+    private const string FindCursor =
+        "UPDATE sorcha_processed_by SET id = id WHERE id = CAST(@p1 AS CHAR(64)) AND cursor_name IN (@p2, @p3)";
+    private const string AddFurtherCursor = "INSERT INTO sorcha_processed_by (id, cursor_name)"
+        + " SELECT id, @p1 FROM sorcha_processed_by WHERE id = CAST(@p2 AS CHAR(64)) ON CONFLICT DO NOTHING";
+
+    /// <summary>Changes no row for a duplicate, and one for a new key or for its reuse after the peer has forgotten it.</summary>
+    private const string AddKey = "INSERT INTO sorcha_processed_keys (key_hash, cursor_name, published_ms) VALUES (@p1, @p2, @p3)"
+        + " ON CONFLICT (key_hash, cursor_name) DO UPDATE SET published_ms = excluded.published_ms"
+        + " WHERE abs(excluded.published_ms - sorcha_processed_keys.published_ms) >= @p4";
+
+    /// <summary>Records and returns the transactions that their cursor has not processed.</summary>
+    public async Task<IReadOnlyList<Transaction>> RecordNewAsync(IReadOnlyList<Transaction> transactions, Delivery delivery)
+    {
+        string[] tables = transactions.Any(each => each.KeyHash is not null) ? [CreateIds, CreateCursors, CreateKeys] : [CreateIds, CreateCursors];
+        foreach (var table in tables)
+        {
+            await CreateTableAsync(table).ConfigureAwait(false);
+        }
+        var (fresh, withoutCursor, cursor) = (new List<Transaction>(), 0, delivery.Cursor);
+        foreach (var transaction in transactions)
+        {
+            var (id, publishedMs) = (transaction.Id, transaction.Published.ToUnixTimeMilliseconds());
+            if (await ChangesRowsAsync(AddId, id).ConfigureAwait(false))
+            {
+                await ChangesRowsAsync(AddFirstCursor, id, cursor).ConfigureAwait(false);
+            }
+            // The second name is the cursor's without an application, from before the peer named one.
+            else if (await ChangesRowsAsync(FindCursor, id, cursor, cursor[(cursor.LastIndexOf(':') + 1)..]).ConfigureAwait(false))
+            {
+                continue;
+            }
+            else if (!await ChangesRowsAsync(AddFurtherCursor, cursor, id).ConfigureAwait(false))
+            {
+                withoutCursor++;
+                continue;
+            }
+            if (transaction.KeyHash is not { } hash
+                || await ChangesRowsAsync(AddKey, hash, cursor, publishedMs, delivery.DuplicateWindowMs).ConfigureAwait(false))
+            {
+                fresh.Add(transaction);
+            }
+        }
+        if (withoutCursor > 0)
+        {
+            delivery.Endpoint.Warn($"once skips {withoutCursor} transactions that sorcha_processed lists without a cursor:"
+                + " if another application processed them, assign them to its cursor as clients/README.md shows");
+        }
+        return fresh;
+    }
+
+    /// <summary>Tries twice, because in PostgreSQL the statement fails if another worker creates the table at the same time.</summary>
+    private async Task CreateTableAsync(string create)
+    {
+        await ExecuteAsync("SAVEPOINT sorcha").ConfigureAwait(false);
+        try
+        {
+            await ExecuteAsync(create).ConfigureAwait(false);
+        }
+        catch (DbException)
+        {
+            await ExecuteAsync("ROLLBACK TO SAVEPOINT sorcha").ConfigureAwait(false);
+            await ExecuteAsync(create).ConfigureAwait(false);
+        }
+        await ExecuteAsync("RELEASE SAVEPOINT sorcha").ConfigureAwait(false);
+    }
+
+    private async Task<bool> ChangesRowsAsync(string statement, params object[] values) =>
+        await ExecuteAsync(statement, values).ConfigureAwait(false) is >= 0 and var rows
+            ? rows > 0
+            : throw new NotSupportedException("once needs a database driver that counts changed rows");
+
+    private async Task<int> ExecuteAsync(string statement, params object[] values)
+    {
+        var connection = database.Connection ?? throw new InvalidOperationException("the database transaction has ended: begin a new one");
+        using var command = connection.CreateCommand();
+        (command.Transaction, command.CommandText) = (database, statement);
+        foreach (var (index, value) in values.Index())
+        {
+            var parameter = command.CreateParameter();
+            (parameter.ParameterName, parameter.Value) = ($"@p{index + 1}", value);
+            command.Parameters.Add(parameter);
+        }
+        return await command.ExecuteNonQueryAsync(cancellation).ConfigureAwait(false);
+    }
+}

@@ -1,0 +1,69 @@
+using System.Buffers;
+using System.Net;
+using System.Runtime.ExceptionServices;
+
+namespace Sorcha.PeerNetwork;
+
+/// <summary>Gives the body of a submission to one attempt after another. It leaves the stream open.</summary>
+internal sealed class Source(Stream body)
+{
+    /// <summary>A body is written in parts of this size, so that its progress shows.</summary>
+    private const int PartBytes = 64 * 1024;
+
+    private readonly long begin = body.CanSeek ? body.Position : 0;
+    private bool isBegun;
+    private ExceptionDispatchInfo? unreadable;
+
+    /// <summary>Null if the body can be read only once.</summary>
+    public long? Size { get; } = body.CanSeek ? body.Length - body.Position : null;
+
+    public bool CanRepeat() => body.CanSeek || !isBegun;
+
+    /// <summary>Throws the error of the caller's stream, which is no outage of the peer.</summary>
+    public void ThrowIfUnreadable() => unreadable?.Throw();
+
+    public HttpContent ToContent(CancellationTokenSource watchdog, TimeSpan silence) =>
+        new Content(this, watchdog, silence) { Headers = { ContentType = new("application/octet-stream") } };
+
+    /// <summary>The time that the stream takes to give a part does not count as silence.</summary>
+    private async Task CopyAsync(Stream socket, CancellationTokenSource watchdog, TimeSpan silence, CancellationToken cancellation)
+    {
+        isBegun = true;
+        if (body.CanSeek)
+        {
+            body.Position = begin;
+        }
+        var part = ArrayPool<byte>.Shared.Rent(PartBytes);
+        for (var count = -1; count != 0;)
+        {
+            watchdog.CancelAfter(Timeout.InfiniteTimeSpan);
+            try
+            {
+                count = await body.ReadAsync(part, cancellation).ConfigureAwait(false);
+            }
+            catch (IOException error)
+            {
+                unreadable = ExceptionDispatchInfo.Capture(error);
+                throw;
+            }
+            watchdog.CancelAfter(silence);
+            await socket.WriteAsync(part.AsMemory(0, count), cancellation).ConfigureAwait(false);
+        }
+        ArrayPool<byte>.Shared.Return(part);
+    }
+
+    private sealed class Content(Source source, CancellationTokenSource watchdog, TimeSpan silence) : HttpContent
+    {
+        protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context) =>
+            SerializeToStreamAsync(stream, context, CancellationToken.None);
+
+        protected override Task SerializeToStreamAsync(Stream stream, TransportContext? context, CancellationToken cancellationToken) =>
+            source.CopyAsync(stream, watchdog, silence, cancellationToken);
+
+        protected override bool TryComputeLength(out long length)
+        {
+            length = source.Size ?? 0;
+            return source.Size.HasValue;
+        }
+    }
+}

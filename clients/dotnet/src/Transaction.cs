@@ -1,0 +1,110 @@
+namespace Sorcha.PeerNetwork;
+
+/// <summary>What the transactions share that the caller gets together. <c>Address</c> is that of the peer that delivered them.</summary>
+internal sealed record Delivery(Endpoint Endpoint, string Address, string Cursor, long DuplicateWindowMs)
+{
+    /// <summary>The reason, once the caller has reported a failure.</summary>
+    public string? Failure { get; set; }
+}
+
+/// <summary>One transaction.</summary>
+public sealed class Transaction
+{
+    /// <summary>How long the peer may take to read a part of a body from its disk. Guess.</summary>
+    private static readonly TimeSpan BodyWait = TimeSpan.FromSeconds(5);
+
+    private readonly TakenEvent fields;
+    private readonly Delivery delivery;
+
+    internal Transaction(TakenEvent fields, Delivery delivery) => (this.fields, this.delivery) = (fields, delivery);
+
+    /// <summary>64 hexadecimal digits, the same at every peer.</summary>
+    public string Id => fields.Id;
+
+    /// <summary>The label that its publisher gave it.</summary>
+    public string Register => fields.Register;
+
+    /// <summary>Whether only the members of its register get it.</summary>
+    public bool Private => fields.Private;
+
+    /// <summary>The SPIFFE URI of the peer that signed it.</summary>
+    public string Origin => fields.Origin;
+
+    /// <summary>By the clock of its origin.</summary>
+    public DateTimeOffset Published => DateTimeOffset.FromUnixTimeMilliseconds(fields.PublishedUnixMs);
+
+    /// <summary>Its place in the order of arrival at this peer.</summary>
+    public ulong Position => fields.Position;
+
+    /// <summary>Bytes of the body.</summary>
+    public long Size => fields.BodyBytes;
+
+    /// <summary>Whether it comes after later ones of its origin.</summary>
+    public bool Late => fields.Late;
+
+    /// <summary>The cursor that delivered it; with the token of an application, <c>application:cursor</c>.</summary>
+    public string Cursor => delivery.Cursor;
+
+    /// <summary>1 and the number of earlier attempts that have failed. 0: the peer is older than 0.2.0 and does not count.</summary>
+    public int Attempt => fields.Attempt;
+
+    /// <summary>The same for a transaction and for a retry of its submission that overtook it at another peer.</summary>
+    internal string? KeyHash => fields.IdempotencyHash is "" ? null : fields.IdempotencyHash;
+
+    /// <summary>Keeps it from counting as processed, so that it comes again. In a <see cref="Batch"/>, all of the batch does.</summary>
+    public void Fail(string reason) => delivery.Failure = reason ?? "";
+
+    /// <summary>The whole body. Large ones are fetched each time: use <see cref="OpenAsync"/> for them.</summary>
+    public async ValueTask<byte[]> ReadAsync(CancellationToken cancellationToken = default)
+    {
+        if (fields.Body is { } body)
+        {
+            return body;
+        }
+        using var stream = await OpenAsync(cancellationToken).ConfigureAwait(false);
+        using var copy = new MemoryStream();
+        await stream.CopyToAsync(copy, cancellationToken).ConfigureAwait(false);
+        return copy.ToArray();
+    }
+
+    /// <summary>The body as a stream, which throws an <see cref="IncompleteException"/> if it ends early. Dispose of it after use.</summary>
+    public async Task<Stream> OpenAsync(CancellationToken cancellationToken = default)
+    {
+        if (fields.Body is { } body)
+        {
+            return new MemoryStream(body, writable: false);
+        }
+        var connection = new Connection(delivery.Endpoint, delivery.Address);
+        try
+        {
+            var patience = delivery.Endpoint.IsSecure ? Route.FailoverPeriod : TimeSpan.Zero;
+            var answer = await connection.RetryAsync(patience, () => FetchAsync(connection, cancellationToken), cancellationToken)
+                .ConfigureAwait(false);
+            (answer.Size, answer.Owner) = (Size, connection);
+            return answer;
+        }
+        catch (Exception error)
+        {
+            connection.Dispose();
+            if (error.InnerException is RefusedException missing)
+            {
+                throw missing;
+            }
+            throw;
+        }
+    }
+
+    private async Task<Answer> FetchAsync(Connection connection, CancellationToken cancellation)
+    {
+        try
+        {
+            return await connection.SendAsync(new Request(HttpMethod.Get, $"/v1/transactions/{Id}/body", BodyWait), cancellation)
+                .ConfigureAwait(false);
+        }
+        catch (RefusedException missing) when (missing.Status == 404)
+        {
+            // Another peer than the one that delivered the transaction may not have it yet.
+            throw new UnavailableException(missing.Message, missing);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+"""Where the peers are, how they are verified, and the application's token."""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import ssl
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+_log = logging.getLogger("sorcha")
+
+# Seconds before a warning is logged again.
+WARNING_PAUSE = 60
+_ADDRESS = re.compile(r"(?:(https?)://)?([\w.:%\[\]-]+)/*")
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The arguments of `Peer`."""
+
+    address: str
+    token: str | None = None
+    token_file: str | os.PathLike[str] | None = None
+    ca: str | None = None
+    ca_file: str | os.PathLike[str] | None = None
+
+
+class Endpoint:
+    """What all connections of a `Peer` share."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._file_token = ""
+        self._warned: dict[str, float] = {}
+        self._warning_lock = threading.Lock()
+        #: Each is `HOST:PORT`.
+        self.hosts, is_secure = _parse_addresses(settings.address)
+        if not is_secure and (settings.ca or settings.ca_file):
+            raise ValueError(
+                f"root certificates are given, but '{settings.address}' is without TLS: write https://HOST:PORT"
+            )
+        #: `None` with plain HTTP, which has no failover.
+        self.tls = _create_context(settings) if is_secure else None
+        #: The index of the host at which new connections start.
+        self.preferred = 0
+        #: When a peer failed last. Connections that were idle then probably lead to it.
+        self.failed_at = 0.0
+        #: Seconds that connecting may take, as the last attempt suggests.
+        self.connect_timeout = 0.0
+        self.read_token()
+
+    def read_token(self) -> str:
+        """Returns the last token while its file is being replaced."""
+        token = self._settings.token or ""
+        if path := self._settings.token_file:
+            try:
+                token = Path(path).read_text("utf-8-sig", "replace").strip() or self._file_token
+            except OSError as error:
+                if not (token := self._file_token):
+                    raise ValueError(f"the token file {path} cannot be read: {error.strerror}") from error
+            if not token:
+                raise ValueError(f"the token file {path} cannot be read: it is empty")
+            self._file_token = token
+        if not is_header_value(token := token.strip()):
+            raise ValueError("the token has characters other than visible ASCII: check where it comes from")
+        return token
+
+    def warn_rarely(self, text: str, detail: str = "") -> None:
+        """Logs a text unless it was logged within `WARNING_PAUSE`."""
+        now = time.monotonic()
+        with self._warning_lock:
+            self._warned = {known: at for known, at in self._warned.items() if now - at < WARNING_PAUSE}
+            if text in self._warned:
+                return
+            self._warned[text] = now
+        _log.warning("%s%s", text, detail)
+
+
+def is_header_value(text: str) -> bool:
+    return re.fullmatch(r"[\t -~]*", text) is not None
+
+
+def _parse_addresses(text: str) -> tuple[list[str], bool]:
+    """Returns the hosts, and whether they have TLS."""
+    hosts, schemes = [], set()
+    for address in text.split(","):
+        if not (match := _ADDRESS.fullmatch(address.strip())):
+            raise ValueError(f"'{address}' is no address of a peer: write HOST:PORT or https://HOST:PORT")
+        schemes.add(match[1])
+        hosts.append(match[2])
+    if len(hosts) > 1 and schemes != {"https"}:
+        raise ValueError(
+            f"'{text}' has several addresses: write each as https://HOST:PORT, because only that port shares cursors"
+        )
+    return hosts, schemes == {"https"}
+
+
+def _create_context(settings: Settings) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=settings.ca_file or None, cadata=settings.ca or None)
+    except (ssl.SSLError, TypeError) as error:
+        raise ValueError("the root certificates are not in PEM: give text with BEGIN CERTIFICATE") from error
+    except OSError as error:
+        raise ValueError(f"the root certificates cannot be read: {settings.ca_file}: {error.strerror}") from error

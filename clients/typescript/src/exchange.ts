@@ -1,0 +1,195 @@
+/** One HTTP request with timeouts on silence. It uses node:http, because `fetch` takes neither roots nor such timeouts. */
+
+import { once } from "node:events";
+import http from "node:http";
+import https from "node:https";
+import type { TLSSocket } from "node:tls";
+import type { Endpoint } from "./endpoint.js";
+
+/** clients/README.md explains these times, which are the same in all client libraries. */
+const CONNECT_TIMEOUT_MS_MIN = 500;
+const CONNECT_TIMEOUT_MS_MAX = 10_000;
+/** A body is written in parts of this size, so that its progress shows. */
+const PART_BYTES = 64 * 1024;
+
+export type Content = Uint8Array | string | ReadableStream<Uint8Array>;
+
+export interface Request {
+  method: "GET" | "POST";
+  path: string;
+  headers?: Record<string, string>;
+  body?: Uint8Array | ReadableStream<Uint8Array>;
+  /** How long the peer may take on purpose. */
+  waitMs?: number;
+  signal?: AbortSignal | undefined;
+}
+
+/** The peer was silent for too long. */
+export class Silent extends Error {}
+
+/** The handshake has shown that the server is not the peer. */
+export class Untrusted extends Error {}
+
+/** The caller's stream has failed. */
+export class Unreadable extends Error {}
+
+/** Calls `expire` when it has run for too long. */
+class Watchdog {
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(readonly expire: () => void) {}
+
+  start(limitMs: number): void {
+    this.stop();
+    // If the program has blocked the event loop, what has arrived meanwhile is read first.
+    const timer = setTimeout(() => setImmediate(() => this.#timer === timer && this.expire()), limitMs);
+    this.#timer = timer;
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+  }
+}
+
+/** The peer's answer. The time that the caller takes between two parts does not count as silence. */
+export class Answer {
+  readonly #parts: AsyncIterator<Buffer>;
+  readonly #watchdog: Watchdog;
+
+  constructor(
+    readonly message: http.IncomingMessage,
+    readonly silenceMs: number,
+  ) {
+    this.#parts = message[Symbol.asyncIterator]();
+    this.#watchdog = new Watchdog(() => message.destroy(new Silent("it is silent for too long")));
+  }
+
+  /** The next part of the body; undefined at its end. */
+  async read(): Promise<Buffer | undefined> {
+    this.#watchdog.start(this.silenceMs);
+    try {
+      return (await this.#parts.next()).value;
+    } finally {
+      this.#watchdog.stop();
+    }
+  }
+
+  async text(): Promise<string> {
+    const parts: Buffer[] = [];
+    for (let part = await this.read(); part; part = await this.read()) {
+      parts.push(part);
+    }
+    return Buffer.concat(parts).toString();
+  }
+}
+
+/** Sends a request, and resolves with the head of its answer. */
+export function exchange(
+  endpoint: Endpoint,
+  agent: http.Agent,
+  address: string,
+  { method, path, headers, body, signal }: Request,
+  silenceMs: number,
+): Promise<Answer> {
+  return new Promise((resolve, reject) => {
+    const length = body instanceof Uint8Array ? { "Content-Length": body.length } : {};
+    const options = { method, agent, headers: { ...headers, ...length }, signal };
+    const outgoing = (endpoint.tls ? https : http).request(address + path, options);
+    const ended = new AbortController();
+    const watchdog = new Watchdog(() => outgoing.destroy(new Silent("it is silent for too long")));
+    const end = () => {
+      watchdog.stop();
+      if (!outgoing.writableEnded) {
+        ended.abort();
+      }
+    };
+    outgoing.on("error", (error: NodeJS.ErrnoException) => {
+      end();
+      const socket = outgoing.socket as TLSSocket | null;
+      const isUntrusted =
+        socket?.authorizationError || /wrong version number|packet length too long/.test(error.message);
+      reject(isUntrusted ? new Untrusted(error.message) : error);
+    });
+    outgoing.on("response", (message) => {
+      end();
+      // The peer may refuse before it has read the whole body.
+      message.on("close", () => outgoing.writableEnded || outgoing.destroy());
+      resolve(new Answer(message, silenceMs));
+    });
+    const send = () => {
+      watchdog.start(silenceMs);
+      if (body === undefined || (body instanceof Uint8Array && body.length <= PART_BYTES)) {
+        outgoing.end(body);
+      } else {
+        upload(body, outgoing, watchdog, silenceMs, ended.signal).catch(
+          (error: Error) => ended.signal.aborted || outgoing.destroy(error),
+        );
+      }
+    };
+    outgoing.on("socket", (socket) => {
+      if (outgoing.reusedSocket) {
+        send();
+      } else if (endpoint.tls) {
+        awaitHandshake(endpoint, outgoing, socket as TLSSocket, send);
+      } else {
+        watchdog.start(silenceMs);
+        socket.once("connect", send);
+      }
+    });
+  });
+}
+
+/** Gives up soon, because connecting to a dead machine hangs. The timeout adapts to a slow network. */
+function awaitHandshake(
+  endpoint: Endpoint,
+  outgoing: http.ClientRequest,
+  socket: TLSSocket,
+  then: () => void,
+): void {
+  const timeoutMs = Math.min(
+    Math.max(endpoint.connectTimeoutMs, CONNECT_TIMEOUT_MS_MIN),
+    CONNECT_TIMEOUT_MS_MAX,
+  );
+  const beganMs = performance.now();
+  const watchdog = new Watchdog(() => {
+    endpoint.connectTimeoutMs = 1.5 * timeoutMs;
+    outgoing.destroy(new Error(`no connection within ${Math.round(timeoutMs)} ms`));
+  });
+  watchdog.start(timeoutMs);
+  socket.once("close", () => watchdog.stop());
+  socket.once("secureConnect", () => {
+    watchdog.stop();
+    endpoint.connectTimeoutMs = 4 * (performance.now() - beganMs);
+    then();
+  });
+}
+
+/** The time that a stream takes to give a part does not count as silence. */
+async function upload(
+  body: Uint8Array | ReadableStream<Uint8Array>,
+  outgoing: http.ClientRequest,
+  watchdog: Watchdog,
+  silenceMs: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const reader = body instanceof Uint8Array ? undefined : body.getReader();
+  const read = async () => {
+    watchdog.stop();
+    const part = await reader?.read().catch((cause: unknown) => {
+      throw new Unreadable("the body cannot be read", { cause });
+    });
+    signal.throwIfAborted();
+    watchdog.start(silenceMs);
+    return part?.value;
+  };
+  for (let part = body instanceof Uint8Array ? body : await read(); part; part = await read()) {
+    for (let begin = 0; begin < part.length; begin += PART_BYTES) {
+      if (!outgoing.write(part.subarray(begin, begin + PART_BYTES))) {
+        await once(outgoing, "drain", { signal });
+        watchdog.start(silenceMs);
+      }
+    }
+  }
+  outgoing.end();
+}

@@ -1,0 +1,43 @@
+/** Connections that are kept between submissions, because a TLS handshake takes longer than a submission. */
+
+import { Connection } from "./connection.js";
+import type { Endpoint } from "./endpoint.js";
+
+/** Guess: the submissions that a busy publisher makes at a time. */
+const IDLE_MAX = 256;
+
+/** Gives each submission a connection of its own. Idle ones do not keep the process alive. */
+export class Pool {
+  readonly #idle: { connection: Connection; sinceMs: number }[] = [];
+
+  constructor(readonly endpoint: Endpoint) {}
+
+  async use<T>(work: (connection: Connection) => Promise<T>): Promise<T> {
+    const connection = this.#takeIdle() ?? new Connection(this.endpoint);
+    let isKept = false;
+    try {
+      const result = await work(connection);
+      isKept = this.#idle.length < IDLE_MAX;
+      return result;
+    } finally {
+      if (isKept) {
+        this.#idle.push({ connection, sinceMs: performance.now() });
+      } else {
+        connection.close();
+      }
+    }
+  }
+
+  close(): void {
+    for (const { connection } of this.#idle.splice(0)) {
+      connection.close();
+    }
+  }
+
+  #takeIdle(): Connection | undefined {
+    if ((this.#idle.at(-1)?.sinceMs ?? 0) < this.endpoint.failedAtMs) {
+      this.close();
+    }
+    return this.#idle.pop()?.connection;
+  }
+}
