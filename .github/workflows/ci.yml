@@ -37,6 +37,9 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
+      - uses: actions/setup-dotnet@v5
+        with:
+          dotnet-version: "10.0.x"
       - name: Restore the programs that the tests need
         uses: actions/cache@v4
         with:

@@ -1,6 +1,7 @@
 // Does what worker.py does, except for `report` and `execute`.
-import { createWriteStream, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { createReadStream, createWriteStream, existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { basename } from "node:path";
+import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Peer, Pending, Refused, Unavailable } from "sorcha";
@@ -25,7 +26,7 @@ async function open(file) {
 async function submit({ receipt, wait, patience, ...options }, file) {
   if (wait !== undefined) options.waitMs = 1000 * wait;
   if (patience !== undefined) options.patienceMs = 1000 * patience;
-  const body = readFileSync(file);
+  const body = statSync(file).isFIFO() ? Readable.toWeb(createReadStream(file)) : readFileSync(file);
   try {
     return receipt ? await peer.submitWithReceipt(body, options) : { id: await peer.submit(body, options) };
   } catch (error) {
@@ -67,8 +68,44 @@ async function gaps(cursor, handler) {
   }
 }
 
+async function work(cursor, { slow, seconds, bad, outage = "", leave, batches, cancel, parkAfter, ...times }) {
+  const options = { register: "events", parkAfter, signal: cancel && AbortSignal.timeout(1000 * cancel) };
+  for (const [name, value] of Object.entries(times)) options[`${name}Ms`] = Math.round(1000 * value);
+  const handle = async (event) => {
+    const body = Buffer.from(await event.body()).toString();
+    if (body === slow) {
+      console.log(`begun ${body} ${event.attempt}`);
+      await sleep(1000 * seconds);
+    }
+    const fails = body === bad || existsSync(outage);
+    console.log(`${fails ? "failed" : "done"} ${body} ${event.attempt}`);
+    if (fails && leave) throw new Error("no such customer");
+    return !fails;
+  };
+  for await (const item of batches ? peer.batches(cursor, options) : peer.subscribe(cursor, options)) {
+    for (const event of batches ? item : [item]) {
+      if (await handle(event)) continue;
+      item.fail("no such customer");
+      break;
+    }
+  }
+}
+
+async function consumeIntoPostgres(cursor, url) {
+  const database = new (await import("pg")).default.Client(url);
+  await database.connect();
+  for await (const batch of peer.batches(cursor, { register: "events", leaseMs: 3000, size: 200 })) {
+    await database.query("BEGIN");
+    for (const event of await batch.onceAsync(database)) {
+      await database.query("INSERT INTO handled VALUES ($1)", [Buffer.from(await event.body()).toString()]);
+    }
+    await database.query("COMMIT");
+    console.log(batch.length);
+  }
+}
+
 const [job, address, first, second] = process.argv.slice(2);
-const peer = new Peer(address, { token: process.env.TOKEN });
+const peer = address === "env" ? Peer.fromEnv() : new Peer(address, { token: process.env.TOKEN });
 
 if (job === "publish") {
   const begin = existsSync(first) ? Number(readFileSync(first, "utf8")) : 0;
@@ -78,6 +115,14 @@ if (job === "publish") {
     writeFileSync(`${first}.new`, String(number + 1));
     renameSync(`${first}.new`, first);
   }
+} else if (job === "stream") {
+  for (let number = 0; !existsSync(second); number++) {
+    await peer.submit(`${first}-${number}`, { register: "events", ack: 1 });
+    console.log(`${first}-${number}`);
+    await sleep(30);
+  }
+} else if (job === "work") {
+  await work(first, JSON.parse(second));
 } else if (job === "read") {
   const began = performance.now();
   let left = Number(second);
@@ -103,6 +148,8 @@ if (job === "publish") {
     console.log(batch.once({ prepare: () => ({ run: async () => ({ changes: 1 }) }) }).length);
     break;
   }
+} else if (second.startsWith("postgres:")) {
+  await consumeIntoPostgres(first, second);
 } else {
   const database = await open(second);
   database.exec("PRAGMA busy_timeout = 60000");
@@ -115,5 +162,6 @@ if (job === "publish") {
       insert.run(text);
     }
     database.exec("COMMIT");
+    console.log(batch.length);
   }
 }

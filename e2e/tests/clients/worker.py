@@ -1,7 +1,10 @@
 """The program through which the tests use the client library. It may be killed at any time. TOKEN is that of an application.
+The ADDRESS `env` stands for the library's variables.
 
     worker.py publish ADDRESS STATE COUNT
-    worker.py consume ADDRESS CURSOR DATABASE  # writes each event once
+    worker.py stream ADDRESS NAME FILE         # publishes with one holder until FILE exists, and prints each event
+    worker.py consume ADDRESS CURSOR DATABASE  # writes each event once, and prints the size of each batch; a file or postgres://...
+    worker.py work ADDRESS CURSOR OPTIONS      # prints `done|failed BODY ATTEMPT` for each event; see `work`
     worker.py read ADDRESS CURSOR COUNT        # prints the seconds that it takes
     worker.py list ADDRESS CURSOR COUNT        # prints the register of each transaction, and whether it is private
     worker.py submit ADDRESS OPTIONS FILE      # prints the id, the receipt or the error as JSON
@@ -19,13 +22,14 @@ import json
 import os
 import pathlib
 import shutil
+import signal
 import sqlite3
 import sys
 import tempfile
 import time
 from typing import Any
 
-from sorcha import Gap, Peer, Pending, Refused, Unavailable
+from sorcha import Gap, Peer, Pending, Refused, Transaction, Unavailable
 
 
 def publish(peer: Peer, state: pathlib.Path, count: int) -> None:
@@ -39,6 +43,55 @@ def publish(peer: Peer, state: pathlib.Path, count: int) -> None:
         fresh.replace(state)
 
 
+def stream(peer: Peer, name: str, stop: str) -> None:
+    for number in itertools.takewhile(lambda _: not os.path.exists(stop), itertools.count()):
+        peer.submit(f"{name}-{number}", register="events", ack=1)
+        print(f"{name}-{number}")
+        time.sleep(0.03)
+
+
+def work(peer: Peer, cursor: str, options: dict[str, Any]) -> None:
+    """The event `slow` takes `seconds`. The event `bad` fails, as all do while the file `outage` exists; with `leave` by an exception.
+
+    It reads in `batches` or singly, with `lease`, `workMax`, `parkAfter` and `backoff`. After `cancel` seconds it is cancelled.
+    """
+    names = {"lease": "lease", "workMax": "work_max", "parkAfter": "park_after", "backoff": "backoff"}
+    given = {name: options[key] for key, name in names.items() if key in options}
+    if "cancel" in options:
+        signal.signal(signal.SIGALRM, lambda *_: sys.exit())
+        signal.setitimer(signal.ITIMER_REAL, options["cancel"])
+
+    def handle(event: Transaction) -> bool:
+        body = event.body.decode()
+        if body == options.get("slow"):
+            print("begun", body, event.attempt)
+            time.sleep(options["seconds"])
+        fails = body == options.get("bad") or os.path.exists(options.get("outage", ""))
+        print("failed" if fails else "done", body, event.attempt)
+        if fails and options.get("leave"):
+            raise RuntimeError("no such customer")
+        return not fails
+
+    if options.get("batches"):
+        for batch in peer.batches(cursor, "events", **given):
+            if not all(map(handle, batch)):
+                batch.fail("no such customer")
+    for event in peer.subscribe(cursor, "events", **given):
+        if not handle(event):
+            event.fail("no such customer")
+
+
+def consume_into_postgres(peer: Peer, cursor: str, url: str) -> None:
+    import psycopg
+
+    database = psycopg.connect(url, autocommit=True)
+    for batch in peer.batches(cursor, register="events", lease=3, size=200):
+        with database.transaction():
+            for event in batch.once(database, "%s"):
+                database.execute("INSERT INTO handled VALUES (%s)", (event.body.decode(),))
+        print(len(batch))
+
+
 def consume(peer: Peer, cursor: str, path: str) -> None:
     database = sqlite3.connect(path, timeout=60)
     database.execute("CREATE TABLE IF NOT EXISTS handled (event TEXT)")
@@ -46,6 +99,7 @@ def consume(peer: Peer, cursor: str, path: str) -> None:
         with database:
             for event in batch.once(database):
                 database.execute("INSERT INTO handled VALUES (?)", (event.body.decode(),))
+        print(len(batch))
 
 
 def read(peer: Peer, cursor: str, count: int) -> None:
@@ -120,11 +174,16 @@ def report(path: pathlib.Path) -> None:
 
 if __name__ == "__main__":
     job, address, first, second = sys.argv[1:]
-    peer = Peer(address, os.environ.get("TOKEN"))
+    sys.stdout.reconfigure(line_buffering=True)
+    peer = Peer.from_env() if address == "env" else Peer(address, os.environ.get("TOKEN"))
     if job == "publish":
         publish(peer, pathlib.Path(first), int(second))
     elif job == "consume":
-        consume(peer, first, second)
+        (consume_into_postgres if second.startswith("postgres:") else consume)(peer, first, second)
+    elif job == "stream":
+        stream(peer, first, second)
+    elif job == "work":
+        work(peer, first, json.loads(second))
     elif job == "read":
         read(peer, first, int(second))
     elif job == "list":

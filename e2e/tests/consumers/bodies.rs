@@ -1,12 +1,15 @@
 //! A body that ends early is an error, and its transaction is not acknowledged.
 
+use std::time::Duration;
+
 use anyhow::ensure;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::{plain, wait};
 
 use crate::STEP_MAX;
 use crate::client::Client;
-use crate::mock::{Mock, answer, transaction};
+use crate::mock::{Mock, answer, batch, transaction};
+use crate::tls_mock::{Root, TlsMock, reply};
 
 /// More than the buffers between peer and client hold.
 const FILM_BYTES: usize = 30 << 20;
@@ -61,5 +64,26 @@ pub(crate) fn a_short_body_is_an_error_in_every_framing(client: &Client) -> anyh
             ensure!(!is_whole || std::fs::read_to_string(&file)? == "0123456789", "{case}");
         }
     }
+    Ok(())
+}
+
+pub(crate) fn a_slow_body_is_read_as_long_as_it_progresses(client: &Client) -> anyhow::Result<()> {
+    let (root, file) = (Root::new()?, tempfile::NamedTempFile::new()?);
+    let mock = TlsMock::start(&root, |request, socket| {
+        if request.contains("/extend") {
+            return reply(socket, "200 OK", r#"{"extended":true}"#);
+        }
+        if !request.starts_with("GET ") {
+            return reply(socket, "200 OK", &batch("7-1", &[transaction(9, None), transaction(0, Some(""))]));
+        }
+        socket.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\nConnection: close\r\n\r\n")?;
+        // Longer in all than the peer may be silent.
+        b"012345678".chunks(1).try_for_each(|byte| {
+            std::thread::sleep(Duration::from_secs(1));
+            socket.write_all(byte)
+        })
+    })?;
+    root.connect(client, &[&mock]).run(["copy", "env", "whole", &file.path().display().to_string()])?.ok()?;
+    assert_eq!(std::fs::read_to_string(&file)?, "012345678");
     Ok(())
 }

@@ -35,9 +35,7 @@ impl Mock {
 
     /// Delivers one batch of `events`. When that is acknowledged, it delivers the empty transaction at which workers end.
     pub(crate) fn with_batch(events: Vec<Value>, body_answer: String) -> anyhow::Result<Self> {
-        let batch = |name: &str, events: &[Value]| {
-            answer("200 OK", &json!({"batch": name, "acknowledged": true, "events": events}).to_string())
-        };
+        let batch = |name: &str, events: &[Value]| answer("200 OK", &batch(name, events));
         Self::start(move |request| {
             if request.starts_with("GET ") {
                 body_answer.clone()
@@ -59,10 +57,15 @@ impl Mock {
     /// How many events of the first batch were acknowledged.
     pub(crate) fn acknowledged(&self) -> u32 {
         let count = |request: &String| {
-            request.split_once("&done=7-1&processed=")?.1.split(' ').next()?.parse::<u32>().ok()
+            request.split_once("&done=7-1&processed=")?.1.split([' ', '&']).next()?.parse::<u32>().ok()
         };
         self.requests().iter().filter_map(count).max().unwrap_or(0)
     }
+}
+
+/// The body of an answer to `take`.
+pub(crate) fn batch(name: &str, events: &[Value]) -> String {
+    json!({"batch": name, "acknowledged": true, "events": events, "duplicateWindowMs": 60_000}).to_string()
 }
 
 /// An HTTP answer that ends with its connection. `status` may be followed by header lines.

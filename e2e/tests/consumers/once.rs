@@ -3,13 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde_json::Value;
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::plain::{Answer, Connection};
 use sorcha_e2e::wait;
 
 use crate::STEP_MAX;
-use crate::client::Client;
-use crate::mock::{Mock, transaction};
+use crate::client::{Client, await_while};
+use crate::mock::{Mock, answer, batch, transaction};
 
 /// A peer without `listen.tokenFile` ignores it.
 const ADMIN_TOKEN: &str = "token-of-the-administrator";
@@ -110,5 +112,51 @@ pub(crate) fn a_driver_that_counts_no_rows_is_an_error(client: &Client) -> anyho
         output.err
     );
     assert_eq!(mock.acknowledged(), 0);
+    Ok(())
+}
+
+/// Delivers a batch twice, of which `once` must leave `first`, `reused`, `other` and `keyless`, and waits until both are acknowledged.
+pub(crate) fn consume_duplicates(client: &Client, cursor: &str, database: &str) -> anyhow::Result<()> {
+    let began = 1_800_000_000_000_u64;
+    let all = [
+        ("first", "aa", 10),
+        ("earlier duplicate", "aa", 0),
+        ("later duplicate", "aa", 60_009),
+        ("reused", "aa", 60_010),
+        ("duplicate of reused", "aa", 60_020),
+        ("other", "bb", 10),
+        ("keyless", "", 10),
+    ];
+    let event = |(number, (body, hash, after_ms)): (usize, (&str, &str, u64))| {
+        let mut event = transaction(body.len(), Some(&BASE64_STANDARD.encode(body)));
+        event["id"] = format!("{number:064x}").into();
+        event["publishedUnixMs"] = (began + after_ms).into();
+        if !hash.is_empty() {
+            event["idempotencyHash"] = hash.repeat(16).into();
+        }
+        event
+    };
+    let events: Vec<Value> = all.into_iter().enumerate().map(event).collect();
+    let mock = Mock::start(move |request| {
+        let name = if request.contains("&done=") { "7-2" } else { "7-1" };
+        if request.contains("&done=7-2") {
+            answer("503 Service Unavailable", "")
+        } else {
+            answer("200 OK", &batch(name, &events))
+        }
+    })?;
+    let worker = client.start(["consume", &mock.address, cursor, database])?;
+    await_while(&mut [worker], "both batches are acknowledged", |_| {
+        mock.requests().iter().any(|request| request.contains("&done=7-2&processed=7"))
+    })
+}
+
+pub(crate) fn a_duplicate_is_dropped_and_a_reused_key_is_not(client: &Client) -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let database = directory.path().join("handled.db");
+    for (cursor, handled) in [("billing", 4), ("stock", 8)] {
+        consume_duplicates(client, cursor, &database.display().to_string())?;
+        assert_eq!(count_handled(client, &database)?, (handled, 4), "{cursor}");
+    }
     Ok(())
 }

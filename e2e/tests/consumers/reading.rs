@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::{figure, plain};
+use sorcha_e2e::{figure, plain, ports};
 
 use crate::STEP_MAX;
 use crate::client::Client;
@@ -126,4 +126,11 @@ pub(crate) fn batches_are_read_at_a_measured_rate(client: &Client) -> anyhow::Re
     let median = rates[1];
     ensure!(std::env::var_os("SORCHA_MEASURE").is_none() || median >= READ_RATE_MIN, "{rates:.0?} a second");
     figure(client.test, &format!("{count} events of 200 bytes read at {median:.0} a second"))
+}
+
+pub(crate) fn a_subscription_ends_when_it_is_cancelled_in_an_outage(client: &Client) -> anyhow::Result<()> {
+    let closed = format!("127.0.0.1:{}", ports::free_ports()?[0]);
+    let output = client.work(&closed, &json!({"cancel": 1}))?.finish(STEP_MAX)?.ok()?;
+    assert_eq!(output.text(), "");
+    Ok(())
 }

@@ -1,16 +1,20 @@
 //! A submission reports no more than the peer has done.
 
 use std::io::Write as _;
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
 use serde_json::{Value, json};
-use sorcha_e2e::all_released_programs;
 use sorcha_e2e::peer::Solo;
-use sorcha_e2e::plain;
+use sorcha_e2e::{all_released_programs, network, plain, programs};
+use sorcha_stopwatch::Stopwatch;
 
 use crate::STEP_MAX;
 use crate::client::Client;
 use crate::mock::{Mock, answer};
+use crate::pool::Pool;
 
 const ORDERS: &str = "solo.test/orders";
 
@@ -25,7 +29,7 @@ fn submit_body(client: &Client, api: &str, options: &Value, body: &[u8]) -> anyh
     Ok(result)
 }
 
-fn submit(client: &Client, api: &str, options: &Value) -> anyhow::Result<Value> {
+pub(crate) fn submit(client: &Client, api: &str, options: &Value) -> anyhow::Result<Value> {
     submit_body(client, api, options, b"an order")
 }
 
@@ -127,5 +131,73 @@ pub(crate) fn released_peers_refuse_a_private_submission_and_store_nothing(
         let alone = submit(client, &api, &json!({"ack": 1, "wait": 0.1}))?;
         ensure!(alone["error"] == "Pending", "{}: {alone}", released.release);
     }
+    Ok(())
+}
+
+pub(crate) fn the_default_ack_is_the_peers(client: &Client) -> anyhow::Result<()> {
+    let peer = Solo::prepare("volatile")?;
+    let config = std::fs::read_to_string(peer.config_file())?;
+    std::fs::write(peer.config_file(), config.replace("state: {", "state: {durable: false, "))?;
+    let _running = peer.start()?;
+    let alone = submit(client, &format!("http://{}/", peer.api()), &json!({"wait": 0.1}))?;
+    ensure!(alone["error"] == "Pending" && contains(&alone["message"], "0 of 1"), "{alone}");
+    Ok(())
+}
+
+pub(crate) fn a_key_of_another_register_or_alphabet_is_refused(client: &Client) -> anyhow::Result<()> {
+    let peer = Solo::prepare("office")?;
+    let (_running, api) = (peer.start()?, peer.api());
+    // The empty register is one, too.
+    let first = submit(client, &api, &json!({"key": "1001"}))?;
+    let id = first["id"].as_str().with_context(|| first.to_string())?;
+    let invoice = submit(client, &api, &json!({"register": "invoices", "key": "1001"}))?;
+    ensure!(invoice["status"] == 409 && contains(&invoice["message"], id), "{invoice}");
+    assert_eq!(submit(client, &api, &json!({"key": "1001"}))?["id"], id);
+    for key in ["订单-7", "two\nlines"] {
+        let refused = submit(client, &api, &json!({"key": key}))?;
+        ensure!(refused["status"] == 400 && contains(&refused["message"], "visible ASCII"), "{refused}");
+    }
+    assert_eq!(stored(&peer)?, [id]);
+    Ok(())
+}
+
+pub(crate) fn a_slow_pipe_is_submitted_whole(client: &Client) -> anyhow::Result<()> {
+    let pool = Pool::prepare(1)?;
+    let (_running, pipe) = (pool.start()?, pool.peers[0].path().join("pipe"));
+    programs::run(Command::new("mkfifo").arg(&pipe))?.ok()?;
+    let options = json!({"register": "events", "wait": 0.1, "patience": 20}).to_string();
+    let worker = pool.connect(client, 0).start(["submit", "env", &options, &pipe.display().to_string()])?;
+    // It takes longer than the peer may be silent. The thread is left behind if the worker does not open the pipe.
+    std::thread::spawn(move || -> std::io::Result<()> {
+        let mut writer = std::fs::File::options().write(true).open(pipe)?;
+        writer.write_all(b"an ")?;
+        std::thread::sleep(Duration::from_secs(4));
+        writer.write_all(b"order")
+    });
+    let result = worker.finish(STEP_MAX)?.ok()?.json()?;
+    let path =
+        format!("/v1/transactions/{}/body", result["id"].as_str().with_context(|| result.to_string())?);
+    assert_eq!(plain::request(&pool.peers[0].api(), "GET", &path, None, &[], STEP_MAX)?.body, "an order");
+    Ok(())
+}
+
+pub(crate) fn a_frozen_peer_ends_a_submission_after_its_patience(client: &Client) -> anyhow::Result<()> {
+    let pool = Pool::prepare(1)?;
+    let running = pool.start()?;
+    network::kill(running[0].pid(), Signal::STOP);
+    let stopwatch = Stopwatch::start();
+    let result = submit(&pool.connect(client, 0), "env", &json!({"register": "events", "patience": 1}))?;
+    ensure!(result["error"] == "Unavailable", "{result}");
+    ensure!(stopwatch.elapsed_without_load() < Duration::from_secs(10), "{:?}", stopwatch.elapsed());
+    Ok(())
+}
+
+pub(crate) fn a_long_wait_for_holders_is_made_of_short_ones(client: &Client) -> anyhow::Result<()> {
+    let pool = Pool::prepare(1)?;
+    let (_running, stopwatch) = (pool.start()?, Stopwatch::start());
+    let alone = submit(&pool.connect(client, 0), "env", &json!({"register": "events", "ack": 1, "wait": 3}))?;
+    ensure!(alone["error"] == "Pending" && alone["duplicate"] == false, "{alone}");
+    ensure!(stopwatch.elapsed() >= Duration::from_secs(3), "it gave up after {:?}", stopwatch.elapsed());
+    assert_eq!(stored(&pool.peers[0])?, [alone["id"].clone()]);
     Ok(())
 }

@@ -3,6 +3,7 @@ module sorcha.org/peer/e2e
 go 1.26.0
 
 require (
+	github.com/lib/pq v1.10.9
 	modernc.org/sqlite v1.64.0
 	sorcha.org/peer v0.0.0
 )

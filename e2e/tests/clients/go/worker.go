@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"database/sql/driver"
@@ -12,10 +13,12 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	_ "github.com/lib/pq"
 	_ "modernc.org/sqlite"
 	peer "sorcha.org/peer"
 )
@@ -23,13 +26,90 @@ import (
 func main() {
 	client, ctx := peer.New(os.Args[2]), context.Background()
 	client.Token = os.Getenv("TOKEN")
-	work := map[string]func(context.Context, *peer.Client, string, string) error{
-		"publish": publish, "consume": consume, "read": read, "list": list,
+	if os.Args[2] == "env" {
+		var err error
+		if client, err = peer.FromEnv(); err != nil {
+			log.Fatal(err)
+		}
+	}
+	job := map[string]func(context.Context, *peer.Client, string, string) error{
+		"publish": publish, "stream": stream, "consume": consume, "work": work, "read": read, "list": list,
 		"submit": submit, "copy": copyBodies, "gaps": gaps, "uncounted": uncounted,
 	}[os.Args[1]]
-	if err := work(ctx, client, os.Args[3], os.Args[4]); err != nil {
+	if err := job(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
 	}
+}
+
+func seconds(count float64) time.Duration { return time.Duration(count * float64(time.Second)) }
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+func stream(ctx context.Context, client *peer.Client, name, stop string) error {
+	for number := 0; !exists(stop); number++ {
+		event := name + "-" + strconv.Itoa(number)
+		if _, err := client.Submit(ctx, strings.NewReader(event), peer.SubmitOptions{Register: "events", Ack: 1}); err != nil {
+			return err
+		}
+		fmt.Println(event)
+		time.Sleep(30 * time.Millisecond)
+	}
+	return nil
+}
+
+func work(ctx context.Context, client *peer.Client, cursor, text string) error {
+	var given struct {
+		Slow, Bad, Outage                        string
+		Seconds, Lease, WorkMax, Backoff, Cancel float64
+		ParkAfter                                int
+		Leave, Batches                           bool
+	}
+	if err := json.Unmarshal([]byte(text), &given); err != nil {
+		return err
+	}
+	options := peer.SubscribeOptions{
+		Registers: []string{"events"}, Lease: seconds(given.Lease), WorkMax: seconds(given.WorkMax),
+		ParkAfter: given.ParkAfter, Backoff: seconds(given.Backoff),
+	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(seconds(given.Cancel), time.Hour))
+	defer cancel()
+	fails := func(event *peer.Transaction) bool {
+		body, _ := event.Body(ctx)
+		if string(body) == given.Slow {
+			fmt.Println("begun", string(body), event.Attempt)
+			time.Sleep(seconds(given.Seconds))
+		}
+		fails := string(body) == given.Bad || exists(given.Outage)
+		fmt.Println(map[bool]string{true: "failed", false: "done"}[fails], string(body), event.Attempt)
+		if fails && given.Leave {
+			panic("no such customer")
+		}
+		return fails
+	}
+	if given.Batches {
+		for batch, err := range client.Batches(ctx, cursor, options) {
+			if err != nil {
+				return err
+			}
+			if slices.ContainsFunc(batch, fails) {
+				batch.Fail(errors.New("no such customer"))
+			}
+		}
+	}
+	for event, err := range client.Subscribe(ctx, cursor, options) {
+		if errors.Is(err, context.DeadlineExceeded) {
+			break
+		} else if err != nil {
+			return err
+		}
+		if fails(event) {
+			event.Fail(errors.New("no such customer"))
+		}
+	}
+	return nil
 }
 
 func publish(ctx context.Context, client *peer.Client, state, last string) error {
@@ -107,7 +187,7 @@ func submit(ctx context.Context, client *peer.Client, text, path string) error {
 	}
 	options := peer.SubmitOptions{
 		Register: given.Register, Key: given.Key, Ack: given.Ack, Private: given.Private,
-		Wait: time.Duration(given.Wait * float64(time.Second)), Patience: time.Duration(given.Patience * float64(time.Second)),
+		Wait: seconds(given.Wait), Patience: seconds(given.Patience),
 	}
 	body, err := os.Open(path)
 	if err != nil {
@@ -170,7 +250,7 @@ func copyBody(ctx context.Context, film *peer.Transaction, how, path string) err
 		return err
 	}
 	defer file.Close()
-	for _, err := os.Stat(path + ".go"); err != nil; _, err = os.Stat(path + ".go") {
+	for !exists(path + ".go") {
 		time.Sleep(10 * time.Millisecond)
 	}
 	_, err = io.Copy(file, body)
@@ -219,13 +299,17 @@ func uncounted(ctx context.Context, client *peer.Client, cursor, _ string) error
 		if err != nil {
 			return err
 		}
-		return count(ctx, database, batch)
+		return count(ctx, database, "?", batch)
 	}
 	return nil
 }
 
 func consume(ctx context.Context, client *peer.Client, cursor, path string) error {
-	database, err := sql.Open("sqlite", "file:"+path+"?_txlock=immediate&_pragma=busy_timeout(60000)")
+	name, source, placeholder := "sqlite", "file:"+path+"?_txlock=immediate&_pragma=busy_timeout(60000)", "?"
+	if strings.HasPrefix(path, "postgres:") {
+		name, source, placeholder = "postgres", path, "$1"
+	}
+	database, err := sql.Open(name, source)
 	if err != nil {
 		return err
 	}
@@ -237,20 +321,21 @@ func consume(ctx context.Context, client *peer.Client, cursor, path string) erro
 		if err != nil {
 			return err
 		}
-		if err := count(ctx, database, batch); err != nil {
+		if err := count(ctx, database, placeholder, batch); err != nil {
 			return err
 		}
+		fmt.Println(len(batch))
 	}
 	return nil
 }
 
-func count(ctx context.Context, database *sql.DB, batch peer.Batch) error {
+func count(ctx context.Context, database *sql.DB, placeholder string, batch peer.Batch) error {
 	tx, err := database.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	defer tx.Rollback()
-	events, err := batch.Once(ctx, tx, "?")
+	events, err := batch.Once(ctx, tx, placeholder)
 	if err != nil {
 		return err
 	}
@@ -259,7 +344,7 @@ func count(ctx context.Context, database *sql.DB, batch peer.Batch) error {
 		if err != nil {
 			return err
 		}
-		if _, err := tx.ExecContext(ctx, "INSERT INTO handled VALUES (?)", string(body)); err != nil {
+		if _, err := tx.ExecContext(ctx, "INSERT INTO handled VALUES ("+placeholder+")", string(body)); err != nil {
 			return err
 		}
 	}

@@ -11,12 +11,13 @@ use crate::shell::{output, print_line};
 const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// The services that packages start when they are installed. Tests run these programs themselves.
-const SERVICES: [(&str, &str); 7] = [
+const SERVICES: [(&str, &str); 8] = [
     ("containerd", "containerd"),
     ("coturn", "coturn"),
     ("haproxy", "haproxy"),
     ("miniupnpd", "miniupnpd"),
     ("nginx-light", "nginx"),
+    ("postgresql", "postgresql"),
     ("prometheus", "prometheus"),
     ("squid-openssl", "squid"),
 ];

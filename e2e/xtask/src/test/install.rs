@@ -34,6 +34,9 @@ const NEEDED: &[(&str, &str)] = &[
     // Scanners that say what a TLS port offers, and what is weak in it.
     ("sslscan", "sslscan"),
     ("testssl", "testssl.sh"),
+    // The databases of the client libraries' workers. PostgreSQL's package brings libpq.
+    ("pg_ctlcluster", "postgresql"),
+    ("sqlite3", "sqlite3"),
     // A browser for the dashboards.
     ("chromium", "chromium"),
     ("chromedriver", "chromium-driver"),
@@ -49,10 +52,13 @@ const NEEDED: &[(&str, &str)] = &[
 /// The version of axe-core, which checks the dashboards' accessibility.
 const AXE_VERSION: &str = "4.14.1";
 
+/// The packages of conda-forge that build and run the .NET client library.
+const DOTNET_PACKAGES: [&str; 2] = ["dotnet-sdk=10.0", "dotnet-runtime=10.0"];
+
 /// A part of what the tests need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
-    /// Debian packages, axe-core from npm, and actionlint for `cargo xtask lint`.
+    /// Debian packages, axe-core from npm, .NET from conda-forge, and actionlint for `cargo xtask lint`.
     Tools,
     /// API servers, a node, Helm, grpcurl and cert-manager (`cargo xtask assets --node`).
     Kubernetes,
@@ -81,6 +87,7 @@ fn install_part(workspace: &Workspace, part: Part) -> Result<()> {
             if let Err(error) = assets::build_actionlint() {
                 print_line(&format!("left out: actionlint needs micromamba or Go: {error:#}"));
             }
+            install_dotnet()?;
             install_axe()
         }
         Part::Kubernetes | Part::Schemas if !is_there("go") => {
@@ -120,6 +127,27 @@ fn install_packages() -> Result<()> {
         return Ok(());
     }
     debian::install(&missing)
+}
+
+/// Without micromamba, the tests and `clients/check` use the `dotnet` of this machine.
+fn install_dotnet() -> Result<()> {
+    let directory = assets::default_directory()?.join("dotnet");
+    // An installation that was interrupted has no marker, and is repeated.
+    let marker = directory.join(DOTNET_PACKAGES.join(","));
+    if marker.is_file() {
+        return Ok(());
+    }
+    drop(std::fs::remove_dir_all(&directory));
+    let mut micromamba = Command::new("micromamba");
+    micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
+    if micromamba.arg(&directory).args(DOTNET_PACKAGES).output().is_ok_and(|output| output.status.success()) {
+        return Ok(std::fs::write(marker, "")?);
+    }
+    drop(std::fs::remove_dir_all(&directory));
+    print_line(
+        "left out: micromamba cannot install .NET; the tests use the SDK 10 on the PATH (https://dot.net)",
+    );
+    Ok(())
 }
 
 fn install_axe() -> Result<()> {

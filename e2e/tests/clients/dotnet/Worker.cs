@@ -1,0 +1,216 @@
+// Does what worker.py does, except for `report` and `execute`.
+using System.Diagnostics;
+using System.Text;
+using System.Text.Json;
+using Sorcha.PeerNetwork;
+
+var (job, address, first, second) = (args[0], args[1], args[2], args[3]);
+try
+{
+    using var peer = address == "env"
+        ? PeerClient.FromEnvironment()
+        : new PeerClient(address, new() { Token = Environment.GetEnvironmentVariable("TOKEN") });
+    await (job switch
+    {
+        "publish" => Publish(peer, first, int.Parse(second)),
+        "stream" => PublishUntil(peer, first, second),
+        "consume" => Consume(peer, first, second.StartsWith("postgres:") ? Postgres.Open(second) : Sqlite.Open(second)),
+        "uncounted" => Consume(peer, first, new Driver((_, _) => -1)),
+        "work" => Work(peer, first, Parse<WorkOptions>(second)),
+        "read" => Read(peer, first, int.Parse(second)),
+        "list" => List(peer, first, int.Parse(second)),
+        "submit" => Submit(peer, Parse<SubmitJob>(first), second),
+        "copy" => Copy(peer, first, second),
+        _ => Gaps(peer, first, second),
+    });
+    return 0;
+}
+catch (OperationCanceledException)
+{
+    return 0;
+}
+catch (Exception error)
+{
+    Console.Error.WriteLine(error);
+    return 1;
+}
+
+static T Parse<T>(string text) => JsonSerializer.Deserialize<T>(text, JsonSerializerOptions.Web)!;
+
+static TimeSpan Seconds(double count) => TimeSpan.FromSeconds(count);
+
+static async Task<string> Text(Transaction transaction) => Encoding.UTF8.GetString(await transaction.ReadAsync());
+
+static async Task Publish(PeerClient peer, string state, int count)
+{
+    for (var number = File.Exists(state) ? int.Parse(File.ReadAllText(state)) : 0; number < count; number++)
+    {
+        var text = $"{Path.GetFileName(state)}-{number}";
+        await peer.SubmitAsync(text, new() { Register = "events", Key = text });
+        File.WriteAllText($"{state}.new", $"{number + 1}");
+        File.Move($"{state}.new", state, overwrite: true);
+    }
+}
+
+static async Task PublishUntil(PeerClient peer, string name, string stop)
+{
+    for (var number = 0; !File.Exists(stop); number++)
+    {
+        await peer.SubmitAsync($"{name}-{number}", new() { Register = "events", Ack = 1 });
+        Console.WriteLine($"{name}-{number}");
+        await Task.Delay(30);
+    }
+}
+
+static async Task Consume(PeerClient peer, string cursor, Driver database)
+{
+    database.Execute("CREATE TABLE IF NOT EXISTS handled (event TEXT)", []);
+    await foreach (var batch in peer.BatchesAsync(cursor, new() { Registers = ["events"], Lease = Seconds(3), Size = 200 }))
+    {
+        await using var transaction = await database.BeginTransactionAsync();
+        foreach (var each in await batch.OnceAsync(transaction))
+        {
+            database.Execute("INSERT INTO handled VALUES (@p1)", [await Text(each)]);
+        }
+        await transaction.CommitAsync();
+        Console.WriteLine(batch.Count);
+    }
+}
+
+static async Task Work(PeerClient peer, string cursor, WorkOptions given)
+{
+    var options = new SubscribeOptions
+    {
+        Registers = ["events"],
+        Lease = Seconds(given.Lease),
+        WorkMax = Seconds(given.WorkMax),
+        ParkAfter = given.ParkAfter,
+        Backoff = Seconds(given.Backoff),
+    };
+    using var cancel = new CancellationTokenSource(Seconds(given.Cancel));
+    async ValueTask<bool> Fails(Transaction each, CancellationToken _)
+    {
+        var body = await Text(each);
+        if (body == given.Slow)
+        {
+            Console.WriteLine($"begun {body} {each.Attempt}");
+            await Task.Delay(Seconds(given.Seconds));
+        }
+        var fails = body == given.Bad || File.Exists(given.Outage);
+        Console.WriteLine($"{(fails ? "failed" : "done")} {body} {each.Attempt}");
+        return fails && given.Leave ? throw new InvalidDataException("no such customer") : fails;
+    }
+    if (given.Batches)
+    {
+        await foreach (var batch in peer.BatchesAsync(cursor, options, cancel.Token))
+        {
+            if (await batch.ToAsyncEnumerable().AnyAsync(Fails))
+            {
+                batch.Fail("no such customer");
+            }
+        }
+    }
+    await foreach (var each in peer.SubscribeAsync(cursor, options).WithCancellation(cancel.Token))
+    {
+        if (await Fails(each, default))
+        {
+            each.Fail("no such customer");
+        }
+    }
+}
+
+static async Task Read(PeerClient peer, string cursor, int left)
+{
+    var stopwatch = Stopwatch.StartNew();
+    await foreach (var batch in peer.BatchesAsync(cursor, new() { Registers = ["bulk"] }))
+    {
+        foreach (var each in batch)
+        {
+            left -= Math.Sign((await each.ReadAsync()).Length);
+        }
+        if (left == 0)
+        {
+            break;
+        }
+    }
+    Console.WriteLine(stopwatch.Elapsed.TotalSeconds);
+}
+
+static async Task List(PeerClient peer, string cursor, int count)
+{
+    await foreach (var each in peer.SubscribeAsync(cursor).Take(count))
+    {
+        Console.WriteLine($"{each.Register} {(each.Private ? "true" : "false")}");
+    }
+}
+
+static async Task Submit(PeerClient peer, SubmitJob given, string path)
+{
+    var options = new SubmitOptions
+    {
+        Register = given.Register,
+        Key = given.Key,
+        Ack = given.Ack,
+        Private = given.Private,
+        Wait = Seconds(given.Wait),
+        Patience = Seconds(given.Patience),
+    };
+    object result;
+    try
+    {
+        using var body = File.OpenRead(path);
+        result = await peer.SubmitAsync(body, options);
+    }
+    catch (PendingException pending)
+    {
+        result = new { Error = "Pending", pending.Message, pending.Key, pending.Receipt.Id, pending.Receipt.Holders, pending.Receipt.Duplicate };
+    }
+    catch (RefusedException refused)
+    {
+        result = new { Error = "Refused", refused.Message, refused.Status };
+    }
+    catch (UnavailableException unavailable)
+    {
+        result = new { Error = "Unavailable", unavailable.Message };
+    }
+    Console.WriteLine(JsonSerializer.Serialize(result, JsonSerializerOptions.Web));
+}
+
+static async Task Copy(PeerClient peer, string how, string path)
+{
+    await foreach (var film in peer.SubscribeAsync("archive").TakeWhile(film => film.Size > 0))
+    {
+        if (how == "whole")
+        {
+            File.WriteAllBytes(path, await film.ReadAsync());
+            continue;
+        }
+        await using var body = await film.OpenAsync();
+        await using var file = File.Create(path);
+        while (!File.Exists($"{path}.go"))
+        {
+            await Task.Delay(10);
+        }
+        await body.CopyToAsync(file);
+    }
+}
+
+static async Task Gaps(PeerClient peer, string cursor, string handler)
+{
+    async ValueTask Handle(Gap gap, CancellationToken cancellation)
+    {
+        await Task.Delay(200, cancellation);
+        Console.WriteLine(handler == "fails" ? throw new IOException("the archive is away") : $"gap {gap.First} {gap.Last}");
+    }
+    var options = new SubscribeOptions { Registers = ["my orders"], OnMissed = handler == "absent" ? null : Handle };
+    await foreach (var each in peer.SubscribeAsync(cursor, options).TakeWhile(each => each.Size > 0))
+    {
+        Console.WriteLine(await Text(each));
+    }
+}
+
+record SubmitJob(string? Key, int? Ack, bool Private, string Register = "", double Wait = 30, double Patience = 60);
+
+record WorkOptions(
+    string? Slow, string? Bad, string? Outage, double Seconds, int ParkAfter, bool Leave, bool Batches,
+    double Lease = 60, double WorkMax = 3600, double Backoff = 1, double Cancel = 3600);
