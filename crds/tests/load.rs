@@ -33,7 +33,10 @@ fn the_full_example_sets_every_field_to_something_else_than_its_default() {
             if property["properties"].is_object() {
                 walk(&path, property, &value[name], &default[name]);
             } else if item["properties"].is_object() {
-                walk(&path, item, &value[name][0], &serde_json::Value::Null);
+                // Some fields exclude each other, so the entries of a list set them together.
+                let entries = value[name].as_array().into_iter().flatten().rev();
+                let fields = entries.filter_map(serde_json::Value::as_object).flat_map(Clone::clone);
+                walk(&path, item, &fields.collect(), &serde_json::Value::Null);
             } else if SWITCHES.contains(&path.as_str()) {
                 assert!(value[name].is_boolean(), "{path} is not set");
             } else if property["enum"].as_array().is_none_or(|choices| choices.len() > 1) {

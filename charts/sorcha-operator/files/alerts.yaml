@@ -204,6 +204,29 @@ groups:
         The subscriber of cursor {{ $labels.cursor }} at peer {{ $labels.name }} of network {{ $labels.network }} has been more
         than 1000 transactions behind for 15 minutes, and does not catch up.
       runbook_url: docs/runbooks.md#sorchasubscriberbehind
+  - alert: SorchaTransactionsParked
+    expr: |
+      max by (namespace, network, cursor) (
+        sorcha_peer_cursor_parked_transactions * on (job, instance) group_left (network) sorcha_peer_info) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: An application has given up on transactions that keep failing.
+      description: >-
+        Transactions that cursor {{ $labels.cursor }} of network {{ $labels.network }} has parked: {{ $value }}.
+      runbook_url: docs/runbooks.md#sorchatransactionsparked
+  - alert: SorchaApplicationCertificateEnds
+    expr: |
+      (sorcha_peer_applications_certificate_not_after_timestamp_seconds - time() < 30 * 86400)
+        * on (job, instance) group_left (network, name) sorcha_peer_info
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: Applications will soon refuse a peer as its certificate for them expires.
+      description: >-
+        The certificate for applications of peer {{ $labels.name }} of network {{ $labels.network }}
+        {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
+      runbook_url: docs/runbooks.md#sorchaapplicationcertificateends
   - alert: SorchaPeerClockWrong
     expr: |
       (abs(sorcha_peer_clock_timestamp_seconds - timestamp(sorcha_peer_clock_timestamp_seconds)) > 5)

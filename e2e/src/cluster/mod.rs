@@ -122,12 +122,16 @@ impl Cluster {
         self.deploy(&["upgrade", RELEASE, &chart(), "--reset-then-reuse-values"], &[])
     }
 
+    /// Removes a release of the chart and the CRD. This deletes every network.
+    pub fn uninstall(&self, release: &str) -> anyhow::Result<()> {
+        ensure!(self.is_own(), "this ends every network of the cluster: only the test node bears it");
+        self.helm(&["uninstall", release, "-n", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"])?.ok()?;
+        self.kubectl(&["delete", "crd", DEFINITION, "--ignore-not-found", "--timeout=120s"])?.ok().map(drop)
+    }
+
     /// Replaces the installed chart and CRD with an earlier version. This deletes every network.
     pub fn install_before(&self, set: &[&str]) -> anyhow::Result<()> {
-        ensure!(self.is_own(), "this ends every network of the cluster: only the test node bears it");
-        let end = ["uninstall", RELEASE, "-n", OPERATOR_NAMESPACE, "--ignore-not-found", "--wait"];
-        self.helm(&end)?.ok()?;
-        self.kubectl(&["delete", "crd", DEFINITION, "--ignore-not-found", "--timeout=120s"])?.ok()?;
+        self.uninstall(RELEASE)?;
         // The node has only this checkout's images.
         let tags = ["image", "peerImage"].map(|image| format!("{image}.tag={}", env!("CARGO_PKG_VERSION")));
         self.deploy(&["install", RELEASE, &clone(CHART_BEFORE)], &[set, &[&tags[0], &tags[1]]].concat())
@@ -187,6 +191,22 @@ impl Cluster {
         let mut command = self.command("kubectl", &[&["sorcha", "-n", namespace], args].concat());
         command.env("PATH", path);
         command
+    }
+
+    /// Runs a command line in `directory` as a user would, with kubectl, its plugin and Helm in PATH.
+    pub fn shell(&self, directory: &Path, line: &str) -> anyhow::Result<ProgramOutput> {
+        let own = self.state.iter().map(|state| state.join("bin")).chain([programs::directory()]);
+        let inherited = std::env::var_os("PATH").unwrap_or_default();
+        let path = std::env::join_paths(own.chain(std::env::split_paths(&inherited)))?;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).current_dir(directory).stdin(Stdio::null());
+        programs::run(shell.env("PATH", path).env("KUBECONFIG", &self.kubeconfig).env("KUBERC", "off"))
+    }
+
+    /// The key with which the test node signs the tokens of service accounts, as PEM. `cargo xtask cluster up` has generated it.
+    pub fn token_signing_key(&self) -> anyhow::Result<String> {
+        let state = self.state.as_deref().context("only the test node has a key for tests")?;
+        Ok(std::fs::read_to_string(state.join("pki/server.key"))?)
     }
 
     /// Starts `kubectl sorcha dashboard`, fetches `path` from it, and stops it.

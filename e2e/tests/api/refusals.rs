@@ -24,6 +24,14 @@ const WRONG: &[(&str, &[&str])] = &[
     ("revoked: [{peer: a, issuedBefore: today}]", &["spec.revoked[0].issuedBefore"]),
     ("links: {climbAfter: 2h}", &["spec.links.climbAfter must be between 1s and 1h."]),
     ("limits: {submissionsMax: 1000001}", &["spec.limits.submissionsMax", "less than or equal to 1000000"]),
+    // applications
+    ("applications: [{name: a}]", &["spec.applications[0]", "give either serviceAccount"]),
+    ("applications: [{name: a, tokenSecret: a, serviceAccount: {name: a}}]", &["give either serviceAccount"]),
+    (
+        "applications: [{name: a, tokenSecret: a}, {name: a, tokenSecret: b}]",
+        &["spec.applications[1]", "Duplicate"],
+    ),
+    ("applications: [{name: Shop, tokenSecret: a}]", &["spec.applications[0].name"]),
     // sizes
     ("limits: {bodyBytesMax: 64MB}", &["spec.limits.bodyBytesMax", "64MB"]),
     ("limits: {bodyBytesMax: 1Gi}", &["spec.limits.bodyBytesMax must be between 1Ki and 256Mi."]),

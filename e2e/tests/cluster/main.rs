@@ -3,6 +3,7 @@
 //! `cargo xtask cluster test` runs these sequentially, on its own node or on the cluster of KUBECONFIG; without a cluster each is skipped.
 //! `tests/operator/` tests the operator's requests to API servers.
 
+mod applications;
 mod disturbances;
 mod lifecycle;
 mod smoke;

@@ -10,7 +10,7 @@ use sorcha_e2e::network::{Network, kill};
 use sorcha_e2e::peer::Solo;
 use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::prometheus::{Prometheus, dashboard, is_installed, queries};
-use sorcha_e2e::{plain, skip, wait};
+use sorcha_e2e::{plain, programs, skip, wait};
 
 /// Timeout for an alert to fire on a busy machine, with its `for` duration shortened to seconds.
 const FIRES: Duration = Duration::from_secs(90);
@@ -55,6 +55,53 @@ fn a_healthy_network_fills_the_dashboards_and_fires_no_alert() -> anyhow::Result
     let fired = prometheus.fires("SorchaPeerDown", "instance", &stopped.admin, FIRES);
     kill(stopped.pid, Signal::CONT);
     fired
+}
+
+#[test]
+fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> anyhow::Result<()> {
+    let test = "an_application_fills_its_dashboard_and_a_parked_transaction_is_reported";
+    if !is_installed() {
+        skip!(test, "no prometheus and promtool here (Debian: prometheus)");
+    }
+    let (mut solo, [port, ..]) = (Solo::prepare("office")?, free_ports()?);
+    let (directory, secrets) = (solo.path().join("applications"), solo.path().join("applications-secrets"));
+    let serving = format!("office=127.0.0.1:{port}");
+    programs::peer(&["application", "init", &directory.to_string_lossy(), "--serving-peer", &serving])?
+        .ok()?;
+    solo.set_environment(vec![
+        ("SORCHA_LISTEN_APPLICATIONS".into(), format!("127.0.0.1:{port}")),
+        ("SORCHA_LISTEN_APPLICATIONS_DIRECTORY".into(), directory.to_string_lossy().into_owned()),
+    ]);
+    let _running = solo.start()?;
+    let prometheus = Prometheus::start(&[("peers", solo.admin())])?;
+    let token = std::fs::read_to_string(secrets.join("app.token"))?;
+    let post = |path: &str, body: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--fail-with-body", "--noproxy", "*", "--data-binary", body]);
+        curl.args(["--oauth2-bearer", token.trim(), "--cacert"]).arg(secrets.join("ca.crt"));
+        programs::run(curl.arg(format!("https://127.0.0.1:{port}/v1/{path}")))?.ok()?.json()
+    };
+
+    // The first order fails, and the others do not: a peer parks nothing while everything fails.
+    post("transactions?register=orders", "bad")?;
+    let mut done = String::new();
+    wait::until("the order is parked", FIRES, || {
+        post("transactions?register=orders", "good").ok()?;
+        let take = format!("cursors/billing/take?from=earliest&max=1&parkAfter=1&backoff=10ms{done}");
+        let taken = post(&take, "").ok()?;
+        let has_failed = usize::from(taken["events"][0]["position"] == 1);
+        let batch = taken["batch"].as_str().filter(|batch| !batch.is_empty());
+        let report = |batch| format!("&done={batch}&processed={}&failed={has_failed}", 1 - has_failed);
+        done = batch.map(report).unwrap_or_default();
+        let parked = prometheus.query("sorcha_peer_cursor_parked_transactions == 1").ok()?;
+        (!parked.is_empty()).then_some(())
+    })?;
+    prometheus.fires("SorchaTransactionsParked", "cursor", "app/billing", FIRES)?;
+    for (title, query) in queries(&dashboard("applications")?, &[("namespace", ".*"), ("network", "solo")]) {
+        prometheus.has_data(&query).context(title)?;
+    }
+    ensure!(!prometheus.firing()?.iter().any(|alert| alert == "SorchaApplicationCertificateEnds"));
+    Ok(())
 }
 
 #[test]

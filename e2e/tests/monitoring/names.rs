@@ -69,7 +69,7 @@ fn alerts_dashboards_and_documents_name_figures_that_exist() -> anyhow::Result<(
         ensure!(!named(query).is_empty(), "no figure in {query}");
         wrong.extend(unknown(&known, query));
     }
-    for name in ["network", "operator", "peer"] {
+    for name in ["applications", "network", "operator", "peer"] {
         let dashboard = dashboard(name)?;
         for (title, query) in queries(&dashboard, &[]) {
             ensure!(!named(&query).is_empty(), "{title}: no figure in {query}");

@@ -259,7 +259,12 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
     // It confirms that the claim of a peer that was left behind is gone.
     let stopped = Team { space, name: "stopped".to_owned() };
     create_namespace(world, &stopped.name)?;
-    stopped.network("d", &json!({ "replicas": 2 }))?;
+    // It annotates the pods that serve an application.
+    let application = json!({ "name": "shop", "serviceAccount": { "name": "web" } });
+    stopped.network("d", &json!({ "replicas": 2, "applications": [application] }))?;
+    stopped.await_held("the pod is annotated", "pods", "d-peers-1", |held| {
+        held.is_some_and(|pod| pod["metadata"]["annotations"]["sorcha.org/applications-digest"].is_string())
+    })?;
     stopped.await_ready("d")?;
     stopped.change("d", &json!({ "replicas": 0 }))?;
     stopped.await_held("the peers stop", "pods", "d-peers-1", |held| held.is_none())?;

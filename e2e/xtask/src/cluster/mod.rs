@@ -12,6 +12,7 @@ mod packages;
 mod test;
 mod up;
 mod volumes;
+mod workloads;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use super::layout::Layout;
-use super::up;
+use super::{up, workloads};
 use crate::assets;
 use crate::shell::{Workspace, output, print_line, run as run_command};
 
@@ -59,6 +59,7 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     let is_own = kubeconfig == layout.kubeconfig();
     if is_own {
         up::run(workspace, layout, &up::Args::default())?;
+        workloads::import(workspace, layout, args.smoke)?;
     } else {
         check_cluster(&kubeconfig)?;
     }

@@ -179,7 +179,7 @@ fn import_pause(layout: &Layout) -> Result<()> {
 }
 
 /// Imports an image archive into the node's containerd.
-fn import(layout: &Layout, archive: &Path) -> Result<()> {
+pub(super) fn import(layout: &Layout, archive: &Path) -> Result<()> {
     let mut ctr = Command::new("ctr");
     ctr.args(["--address", &layout.containerd(), "--namespace", "k8s.io", "images", "import"]);
     run_command(ctr.arg(archive).stdout(Stdio::null()))

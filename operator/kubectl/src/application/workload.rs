@@ -8,6 +8,7 @@ use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::{Api, ResourceExt as _};
 use serde_json::Value;
 use sorcha_cli::Failure;
+use sorcha_operator_plan::names::MANAGER;
 
 use crate::cluster::Cluster;
 
@@ -39,13 +40,14 @@ pub(super) async fn find_container(
     account: &str,
     application: &str,
 ) -> Result<String, Failure> {
+    let not_of_peers = ListParams::default().labels(&format!("app.kubernetes.io/managed-by!={MANAGER}"));
     let mut workloads = Vec::new();
     for kind in KINDS {
         let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("apps", "v1", kind));
         let api: Api<DynamicObject> = Api::namespaced_with(cluster.client.clone(), namespace, &resource);
         let what =
             format!("looking for the container in the namespace {namespace}, which --container would name");
-        let listed = cluster.call(&what, api.list(&ListParams::default())).await?;
+        let listed = cluster.call(&what, api.list(&not_of_peers)).await?;
         workloads.extend(listed.into_iter().map(|it| Workload {
             kind,
             name: it.name_any(),

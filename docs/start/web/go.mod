@@ -1,0 +1,7 @@
+module web
+
+go 1.24
+
+require sorcha.org/peer v0.0.0
+
+replace sorcha.org/peer => ../../../clients/go

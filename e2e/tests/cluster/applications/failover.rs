@@ -1,0 +1,164 @@
+//! Two replicas publish and handle orders while the network changes under them. Each order is handled once, and no pause is long.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use jiff::Timestamp;
+use serde_json::json;
+use sorcha_e2e::cluster::{ClusterNetwork, kill_peer};
+use sorcha_e2e::{figure, wait};
+
+use super::order_log::OrderLog;
+use super::shop::Shop;
+use crate::{cluster_or_skip, node_or_skip};
+
+const ORDERS: usize = 50_000;
+/// The rate at which the orders last for ten minutes. Replacing the CA waits three times for the kubelet, a minute or more each time.
+const ORDERS_PER_SECOND: usize = 80;
+/// The longest pause that an orderly change may cause.
+const ORDERLY_PAUSE_MAX_MS: i64 = 2_000;
+/// The longest pause after the loss of a peer.
+const LOSS_PAUSE_MAX_MS: i64 = 10_000;
+/// Timeout for each step.
+const DONE_MAX: Duration = Duration::from_secs(420);
+/// A phase includes this time after its change, for what follows from it.
+const AFTERMATH: Duration = Duration::from_secs(5);
+
+struct Phase {
+    name: &'static str,
+    unix_ms: Range<i64>,
+    pause_max_ms: i64,
+}
+
+#[test]
+fn orders_are_handled_once_while_peers_are_replaced_removed_and_lost() -> anyhow::Result<()> {
+    let test = "orders_are_handled_once_while_peers_are_replaced_removed_and_lost";
+    let cluster = node_or_skip!(test);
+    cluster.install()?;
+    let network = ClusterNetwork::new(cluster, "orders")?;
+    let shop = Shop::prepare(&network)?;
+    network.apply(&json!({"replicas": 4, "applications": [shop.application(&["orders"])]}))?;
+    network.await_ready()?;
+    shop.deploy(2, &["run", &ORDERS.to_string(), "2", &ORDERS_PER_SECOND.to_string()])?;
+
+    let phases = disturb(&network, &shop).and_then(|phases| {
+        shop.exec(&["hurry"])?;
+        wait::until("all orders are handled", DONE_MAX, || {
+            std::thread::sleep(Duration::from_secs(2));
+            shop.exec(&["count"]).ok().filter(|count| count.ends_with(&format!(" {ORDERS}")))
+        })?;
+        Ok(phases)
+    });
+    // A second handling of the last orders would come now.
+    std::thread::sleep(AFTERMATH);
+    let log = OrderLog::parse(&shop.log()?)?;
+    let story = || format!("{}\n{}\n{}", log.other_lines.join("\n"), shop.space.story(), network.story());
+    let phases =
+        phases.with_context(|| format!("rows and orders: {:?}\n{}", shop.exec(&["count"]), story()))?;
+
+    let mut too_long: Vec<&str> = Vec::new();
+    for Phase { name, unix_ms, pause_max_ms } in &phases {
+        let (publishing, consuming) = (log.publishing_pause_ms(unix_ms), log.consuming_pause_ms(unix_ms));
+        let (seconds, orders) = ((unix_ms.end - unix_ms.start) / 1000, log.published(unix_ms));
+        let slowest = log.slowest_order_ms(unix_ms);
+        figure(
+            test,
+            &format!(
+                "{name}: {orders} orders in {seconds} s; longest pause {publishing} ms publishing, {consuming} ms consuming; slowest order {slowest} ms"
+            ),
+        )?;
+        too_long.extend((publishing.max(consuming) > *pause_max_ms).then_some(*name));
+    }
+    let last = phases.last().context("there are phases")?;
+    ensure!(log.published(&(last.unix_ms.end..i64::MAX)) > 0, "the orders did not last through all phases");
+    figure(
+        test,
+        &format!(
+            "repeated submissions: {} answered with the first id, {} became a second transaction; repeated deliveries: {}",
+            log.recognised_retries,
+            log.transactions.len().saturating_sub(ORDERS),
+            log.deliveries - log.transactions.len()
+        ),
+    )?;
+    let count = shop.exec(&["count"])?;
+    ensure!(count == format!("{ORDERS} {ORDERS}"), "rows and different orders in the database: {count}");
+    ensure!(too_long.is_empty(), "pauses are too long in {too_long:?}\n{}", story());
+    Ok(())
+}
+
+fn disturb(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phase>> {
+    wait::until("orders are handled", DONE_MAX, || {
+        shop.exec(&["count"]).ok().filter(|count| count != "0 0")
+    })?;
+    std::thread::sleep(AFTERMATH);
+    let undisturbed = measure("undisturbed", ORDERLY_PAUSE_MAX_MS, || Ok(()))?;
+    let rolled = measure("rolled", ORDERLY_PAUSE_MAX_MS, || {
+        let before = network.pods()?;
+        network.change(&json!({"discovery": {"refreshInterval": "20s"}}))?;
+        network.await_pods(4, &before)?;
+        network.await_ready()
+    })?;
+
+    // The peer that is removed has to be the one with the cursor.
+    let last = "orders-peers-3";
+    wait::until("the last peer serves the cursor", DONE_MAX, || {
+        shop.exec(&["take-over", &format!("{last}.orders-peers.{}.svc:7453", network.namespace)]).ok()?;
+        std::thread::sleep(AFTERMATH);
+        (serving_peer(network).ok()? == last).then_some(())
+    })?;
+    let scaled = measure("scaled down", ORDERLY_PAUSE_MAX_MS, || {
+        network.change(&json!({"replicas": 3}))?;
+        network.await_pods(3, &[])?;
+        network.await_ready()
+    })?;
+    let rotated = measure("CA replaced", ORDERLY_PAUSE_MAX_MS, || replace_authority(network))?;
+    let lost = measure("peer killed, volume deleted", LOSS_PAUSE_MAX_MS, || {
+        let peer = serving_peer(network)?;
+        let mut before = network.pods()?;
+        before.retain(|pod| pod.name == peer);
+        network.kubectl(&["delete", "pvc", &format!("state-{peer}"), "--wait=false"])?;
+        kill_peer(&peer)?;
+        network.kubectl(&["delete", "pod", &peer, "--force", "--grace-period=0"])?;
+        network.await_pods(3, &before)?;
+        network.await_ready()?;
+        std::thread::sleep(Duration::from_millis(LOSS_PAUSE_MAX_MS as u64));
+        Ok(())
+    })?;
+    Ok(vec![undisturbed, rolled, scaled, rotated, lost])
+}
+
+fn measure(
+    name: &'static str,
+    pause_max_ms: i64,
+    change: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<Phase> {
+    let began = Timestamp::now().as_millisecond();
+    change().context(name)?;
+    std::thread::sleep(AFTERMATH);
+    Ok(Phase { name, unix_ms: began..Timestamp::now().as_millisecond(), pause_max_ms })
+}
+
+/// The peer that serves the shop's cursor.
+fn serving_peer(network: &ClusterNetwork) -> anyhow::Result<String> {
+    let list =
+        network.cluster.exec(&network.namespace, "orders-peers-0", &["cursors", "list", "-o", "json"])?;
+    let list = list.ok()?.json()?;
+    let cursors = list.get("cursors").unwrap_or(&list);
+    cursors[0]["servedBy"]
+        .as_str()
+        .map(str::to_owned)
+        .with_context(|| format!("no peer serves a cursor: {list}"))
+}
+
+/// Waits until the peers trust one root again, and another than before.
+fn replace_authority(network: &ClusterNetwork) -> anyhow::Result<()> {
+    let roots = || network.kubectl(&["get", "configmap", "orders-trust", "-o", r"jsonpath={.data.ca\.crt}"]);
+    let before = roots()?;
+    network.cluster.plugin(&network.namespace, &["rotate"])?.ok()?;
+    wait::until("the old root is retired", DONE_MAX, || {
+        std::thread::sleep(Duration::from_secs(2));
+        roots().ok().filter(|now| !now.contains(before.trim()))
+    })?;
+    network.await_ready()
+}

@@ -1,0 +1,73 @@
+//! Runs the commands of docs/start/kubernetes.md as they stand there, from `helm install` to a Deployment's first transaction.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use sorcha_e2e::cluster::{Cluster, OPERATOR_NAMESPACE, clone};
+use sorcha_e2e::{figure, wait};
+
+use crate::{cluster_or_skip, node_or_skip};
+
+/// The indented lines of the numbered sections.
+fn commands() -> anyhow::Result<Vec<String>> {
+    let page = std::fs::read_to_string(clone("docs/start/kubernetes.md"))?;
+    let steps =
+        page.split("\n## ").filter(|section| section.starts_with(|first: char| first.is_ascii_digit()));
+    // The other parts between fences are programs and manifests.
+    let text = steps.flat_map(|section| section.split("```").step_by(2));
+    Ok(text.flat_map(str::lines).filter_map(|line| line.strip_prefix("    ")).map(str::to_owned).collect())
+}
+
+fn follow(test: &str, cluster: &Cluster, commands: &[String]) -> anyhow::Result<()> {
+    // The commands write a file, and must not write it into the checkout.
+    let directory = tempfile::tempdir()?;
+    for folder in ["charts", "crds", "docs"] {
+        std::os::unix::fs::symlink(clone(folder), directory.path().join(folder))?;
+    }
+    let run = || {
+        let (began, mut last) = (Instant::now(), String::new());
+        for command in commands {
+            last = cluster.shell(directory.path(), command)?.ok().context(command.clone())?.text();
+        }
+        ensure!(last.contains("a first order"), "the last command prints: {last}");
+        figure(test, &format!("{} commands in {:.1} s", commands.len(), began.elapsed().as_secs_f64()))?;
+        wait::until("the Deployment reads its order", Duration::from_secs(60), || {
+            let log = cluster.kubectl(&["logs", "-n", "shop", "--selector", "app=web"]).ok()?;
+            log.text().contains("got order").then_some(())
+        })
+    };
+    let outcome = run().with_context(|| {
+        let story =
+            "kubectl describe spn ledger; kubectl get pods -A; kubectl logs -n shop --selector app=web";
+        cluster.shell(directory.path(), story).map(|output| output.text()).unwrap_or_default()
+    });
+    let remove = "kubectl delete --ignore-not-found --wait=false -f docs/start/web/deployment.yaml && \
+                  kubectl delete --ignore-not-found --cascade=foreground -f crds/examples/ledger.yaml && \
+                  kubectl delete secrets,pvc --selector app.kubernetes.io/instance=ledger";
+    let removed = cluster.shell(directory.path(), remove)?.ok();
+    outcome.and(removed.map(drop))
+}
+
+#[test]
+fn the_guide_leads_from_helm_install_to_a_first_transaction() -> anyhow::Result<()> {
+    let test = "the_guide_leads_from_helm_install_to_a_first_transaction";
+    let cluster = node_or_skip!(test);
+    let commands = commands()?;
+    ensure!(commands.first().is_some_and(|first| first.starts_with("helm install")), "{commands:?}");
+    cluster.uninstall("sorcha")?;
+    cluster.kubectl(&["delete", "namespace", OPERATOR_NAMESPACE, "shop", "--ignore-not-found"])?.ok()?;
+    let outcome = follow(test, cluster, &commands);
+    // Later tests need their own release, whatever the outcome.
+    cluster.uninstall("sorcha-operator")?;
+    cluster.upgrade(&[])?;
+    outcome
+}
+
+#[test]
+fn smoke_7_a_deployment_in_another_namespace_publishes_and_reads() -> anyhow::Result<()> {
+    let test = "smoke_7_a_deployment_in_another_namespace_publishes_and_reads";
+    let cluster = node_or_skip!(test);
+    cluster.install()?;
+    cluster.kubectl(&["delete", "namespace", "shop", "--ignore-not-found"])?.ok()?;
+    follow(test, cluster, &commands()?[1..])
+}

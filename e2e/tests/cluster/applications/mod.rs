@@ -1,0 +1,7 @@
+//! Applications in other namespaces, which reach a network by its Service with TLS and a projected token.
+
+mod access;
+mod failover;
+mod guide;
+mod order_log;
+mod shop;
