@@ -10,9 +10,9 @@ use crate::model::observed::{ObservedNetwork, ObservedPool, RenderedPool};
 use crate::names;
 
 pub use crate::model::applications::{
-    ApplicationRootSecret, ApplicationsPlan, DirectoryWrite, ObservedApplications, ObservedDirectory,
-    ObservedServerCertificate,
+    ApplicationRootSecret, ObservedApplications, ObservedDirectory, ObservedServerCertificate,
 };
+pub use crate::model::step::{ApplicationsPlan, DirectoryWrite};
 
 /// File of a pool's directory: the applications, their rights, and the peers that serve them.
 pub const FILE_LIST: &str = "applications.yaml";

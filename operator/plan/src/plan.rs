@@ -7,13 +7,12 @@ use crate::decisions::{
     applications, certificates, handover, import_room, prune, refresh, rollout, rotation, scale, volumes,
 };
 use crate::kubernetes::{Objects, Sizes};
-use crate::model::applications::ApplicationsPlan;
 use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
 use crate::model::observed::ObservedNetwork;
 use crate::model::registers::RegistersState;
-use crate::model::step::{AuthorityPlan, CertificatePlan, Step};
+use crate::model::step::{ApplicationsPlan, AuthorityPlan, CertificatePlan, Step};
 
 /// What one reconcile must do for a network in a cluster.
 #[derive(Debug, Clone, PartialEq)]

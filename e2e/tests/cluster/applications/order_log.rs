@@ -53,7 +53,7 @@ impl OrderLog {
 
     /// The longest time in which no replica handled an order, of those that overlap this time.
     pub(super) fn consuming_pause_ms(&self, phase: &Range<i64>) -> i64 {
-        let times: Vec<i64> = BTreeSet::from_iter(self.handled.values().copied()).into_iter().collect();
+        let times: Vec<i64> = self.handled.values().copied().collect::<BTreeSet<_>>().into_iter().collect();
         let pauses = times.windows(2).filter(|pair| pair[1] > phase.start && pair[0] < phase.end);
         pauses.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }

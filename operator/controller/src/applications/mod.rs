@@ -175,7 +175,7 @@ impl Applications {
             let secret = names::application_root_secret(&scope.network);
             let root = self.secrets.get(&scope.namespace, &secret).await?;
             let root = root.and_then(|root| root::signer(&root).ok()).ok_or(CaError::Changed { secret })?;
-            let issued = root.issue(&Vec::from_iter(server_names.iter().cloned()), Timestamp::now());
+            let issued = root.issue(&server_names.iter().cloned().collect::<Vec<_>>(), Timestamp::now());
             certificate = Some(issued.map_err(|error| CaError::NotIssued(error.to_string()))?);
         }
         let updated = directory::update(scope, stored.unwrap_or_default(), write, certificate.as_ref());

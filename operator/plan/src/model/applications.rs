@@ -1,11 +1,9 @@
-//! What the planner knows of a network's applications beyond the manifest, and what it plans for them.
+//! What the planner knows of a network's applications beyond the manifest.
 //!
 //! The peers of a pool read their applications from a directory, which is mounted from one Secret: the list with rights and token digests,
 //! the keys of the cluster, a server certificate, and the key that they share for failover.
 
 use std::collections::{BTreeMap, BTreeSet};
-
-use crate::model::step::AuthorityPlan;
 
 /// The Secrets and keys behind `spec.applications`. Empty for a network in which no pool serves applications.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -61,26 +59,4 @@ pub struct ObservedServerCertificate {
     pub not_after_unix_ms: i64,
     /// The root that signs now has issued it.
     pub is_of_root: bool,
-}
-
-/// What is written to the Secrets for applications.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ApplicationsPlan {
-    /// What is done to the root's Secret; `None` if no pool serves applications.
-    pub root: Option<AuthorityPlan>,
-    /// The directories that are missing or outdated.
-    pub writes: Vec<DirectoryWrite>,
-}
-
-/// The new content of a pool's directory. Its failover key stays, and is generated if there is none.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DirectoryWrite {
-    /// The pool.
-    pub pool: String,
-    /// `applications.yaml`.
-    pub list: String,
-    /// `jwks.json`.
-    pub cluster_keys: String,
-    /// The names of a new server certificate; `None` keeps the present one.
-    pub issue_for: Option<BTreeSet<String>>,
 }

@@ -4,7 +4,7 @@
 //! A step that deletes a pod or recreates a StatefulSet names the object's uid, so that a step planned from an outdated view does no harm.
 
 use core::net::IpAddr;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::observed::{ObjectName, ObservedPod};
 
@@ -185,4 +185,26 @@ pub struct CertificatePlan {
     pub valid_from: BTreeMap<String, i64>,
     /// Roots of other organisations that peers trust, as PEM.
     pub federated: String,
+}
+
+/// What is written to the Secrets for applications.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ApplicationsPlan {
+    /// What is done to the root's Secret; `None` if no pool serves applications.
+    pub root: Option<AuthorityPlan>,
+    /// The directories that are missing or outdated.
+    pub writes: Vec<DirectoryWrite>,
+}
+
+/// The new content of a pool's directory. Its failover key stays, and is generated if there is none.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DirectoryWrite {
+    /// The pool.
+    pub pool: String,
+    /// `applications.yaml`.
+    pub list: String,
+    /// `jwks.json`.
+    pub cluster_keys: String,
+    /// The names of a new server certificate; `None` keeps the present one.
+    pub issue_for: Option<BTreeSet<String>>,
 }
