@@ -1,7 +1,7 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
 /// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
-const JSON_MESSAGES: [(&str, &str); 31] = [
+const JSON_MESSAGES: [(&str, &str); 35] = [
     ("BanEntry", "Ban"),
     ("Bans", "Bans"),
     ("BootstrapAddress", "Bootstrap"),
@@ -12,6 +12,8 @@ const JSON_MESSAGES: [(&str, &str); 31] = [
     ("Event", "Event"),
     ("Gap", "Gap"),
     ("Holders", "Holders"),
+    ("Lease", "Lease"),
+    ("LeaseExtension", "LeaseExtension"),
     ("ListPeersResponse", "Peers"),
     ("OriginGap", "OriginGap"),
     ("MemberInfo", "Member"),
@@ -19,6 +21,8 @@ const JSON_MESSAGES: [(&str, &str); 31] = [
     ("Outbox", "Outbox"),
     ("OutboxEntry", "OutboxEntry"),
     ("Outside", "Outside"),
+    ("ParkedTransaction", "ParkedTransaction"),
+    ("ParkedTransactions", "ParkedTransactions"),
     ("PeerInfo", "Peer"),
     ("PingResponse", "Ping"),
     ("Quarantine", "Quarantine"),
@@ -39,10 +43,11 @@ const JSON_MESSAGES: [(&str, &str); 31] = [
 const ID: &str = "64 hexadecimal digits.";
 
 /// Ids in these messages, each with its description.
-const JSON_IDS: [(&str, &str); 8] = [
+const JSON_IDS: [(&str, &str); 9] = [
     ("BootstrapAddress.peer_id", "Id of the peer at this address, 64 hexadecimal digits; empty: unknown."),
     ("Holders.id", ID),
     ("OutboxEntry.id", ID),
+    ("ParkedTransaction.id", ID),
     ("PeerInfo.peer_id", ID),
     ("QuarantineEntry.id", ID),
     ("Status.peer_id", ID),
@@ -51,7 +56,7 @@ const JSON_IDS: [(&str, &str); 8] = [
 ];
 
 /// Other fields whose JSON differs from their type.
-const JSON_FIELDS: [(&str, &str); 8] = [
+const JSON_FIELDS: [(&str, &str); 9] = [
     ("RegisterInfo.history", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     (
         "Status.registers",
@@ -67,12 +72,16 @@ const JSON_FIELDS: [(&str, &str); 8] = [
         "SubmitResponse.private",
         r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "bool")]"#,
     ),
+    (
+        "SubmitResponse.other_register",
+        r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "String")]"#,
+    ),
     ("Trace.position", "#[serde(skip)]"),
     ("Transaction.body", "#[serde(skip)]"),
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = ["enrol", "envelope", "link", "node", "operate", "register", "report", "roster"]
+    let files = ["enrol", "envelope", "failover", "link", "node", "operate", "register", "report", "roster"]
         .map(|name| format!("sorcha/peer/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(files, ["proto"])?;

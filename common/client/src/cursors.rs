@@ -1,13 +1,17 @@
-//! The command `cursors`: lists, shows and deletes the cursors of a peer. A cursor is a subscriber's place in the peer's transactions,
-//! which the peer stores under a name.
+//! The command `cursors`: lists, shows and deletes the cursors of a peer, and handles their leases and parked transactions. A cursor is a
+//! subscriber's place in the peer's transactions, which the peer stores under a name.
 
 use clap::Subcommand;
+use futures::future::try_join_all;
 use serde::Serialize;
-use sorcha_cli::escape;
-use sorcha_cli::{Cell, Console, Failure, Format, Tone};
-use sorcha_proto::v1::{Cursor, DeleteCursorRequest, ListCursorsRequest};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
+use sorcha_proto::v1::{
+    Cursor, DeleteCursorRequest, Lease, ListCursorsRequest, ListParkedRequest, ParkedIds, ParkedTransaction,
+    ParkedTransactions, ReleaseLeasesRequest,
+};
 
-use crate::client::Ask;
+use crate::client::{Ask, Client};
+use crate::ids::TypedId;
 use crate::print_list;
 
 /// The subcommands of `cursors`.
@@ -15,7 +19,7 @@ use crate::print_list;
 pub enum CursorsVerb {
     /// List all cursors
     List,
-    /// Show one cursor
+    /// Show one cursor, and the batches that its consumers work on
     Show {
         /// Its name
         name: String,
@@ -25,25 +29,82 @@ pub enum CursorsVerb {
         /// Its name
         name: String,
     },
+    /// End all leases of a cursor, so that their transactions go to the next consumers
+    Release {
+        /// Its name
+        name: String,
+    },
+    /// List the transactions that a cursor has parked because they keep failing
+    Parked {
+        /// Its name
+        name: String,
+    },
+    /// Deliver parked transactions again
+    Retry {
+        /// Name of the cursor
+        name: String,
+        /// Their ids, or at least 8 digits of each [default: all]
+        ids: Vec<String>,
+    },
+    /// Give parked transactions up for this cursor; they stay in the store
+    Drop {
+        /// Name of the cursor
+        name: String,
+        /// Their ids, or at least 8 digits of each
+        #[arg(required_unless_present = "all")]
+        ids: Vec<String>,
+        /// Drop all of them
+        #[arg(long, conflicts_with = "ids")]
+        all: bool,
+    },
 }
 
 /// `cursors`.
 pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'_>) -> Result<(), Failure> {
-    let client = ask.connect().await?;
-    if let CursorsVerb::Delete { name } = verb {
-        let request = DeleteCursorRequest { name: name.clone() };
-        client.answer(client.node().delete_cursor(request)).await?;
-        return Ok(());
+    let (client, format) = (ask.connect().await?, ask.output());
+    let list = async || client.answer(client.node().list_cursors(ListCursorsRequest {})).await;
+    match verb {
+        CursorsVerb::List => {
+            let found = list().await?;
+            print(console, format, &found, &found.cursors)
+        }
+        CursorsVerb::Show { name } => {
+            let cursor =
+                list().await?.cursors.into_iter().find(|cursor| cursor.name == *name).ok_or_else(|| {
+                    let list = console.verb(&ask.options(), "cursors list");
+                    Failure::Refused(format!(
+                        "there is no cursor '{}' here: {list} names them",
+                        escape::text(name)
+                    ))
+                })?;
+            print_one(console, format, &cursor)
+        }
+        CursorsVerb::Delete { name } => client
+            .answer(client.node().delete_cursor(DeleteCursorRequest { name: name.clone() }))
+            .await
+            .map(drop),
+        CursorsVerb::Release { name } => {
+            let request = ReleaseLeasesRequest { cursor: name.clone() };
+            print_one(console, format, &client.answer(client.node().release_leases(request)).await?)
+        }
+        CursorsVerb::Parked { name } => {
+            let request = ListParkedRequest { cursor: name.clone() };
+            print_parked(console, format, &client.answer(client.node().list_parked(request)).await?)
+        }
+        CursorsVerb::Retry { name, ids } => {
+            let request = parked_ids(&client, name, ids).await?;
+            print_parked(console, format, &client.answer(client.node().retry_parked(request)).await?)
+        }
+        CursorsVerb::Drop { name, ids, .. } => {
+            let request = parked_ids(&client, name, ids).await?;
+            print_parked(console, format, &client.answer(client.node().drop_parked(request)).await?)
+        }
     }
-    let found = client.answer(client.node().list_cursors(ListCursorsRequest {})).await?;
-    let CursorsVerb::Show { name } = verb else {
-        return print(console, ask.output(), &found, &found.cursors);
-    };
-    let cursor = found.cursors.iter().find(|cursor| cursor.name == *name).ok_or_else(|| {
-        let list = console.verb(&ask.options(), "cursors list");
-        Failure::Refused(format!("there is no cursor '{}' here: {list} names them", escape::text(name)))
-    })?;
-    print(console, ask.output(), cursor, std::slice::from_ref(cursor))
+}
+
+async fn parked_ids(client: &Client, cursor: &str, ids: &[String]) -> Result<ParkedIds, Failure> {
+    let ids = try_join_all(ids.iter().map(async |id| TypedId::parse(id)?.bytes(client).await)).await?;
+    Ok(ParkedIds { cursor: cursor.to_owned(), ids })
 }
 
 fn print(
@@ -52,18 +113,72 @@ fn print(
     value: &impl Serialize,
     cursors: &[Cursor],
 ) -> Result<(), Failure> {
+    // Further columns come only where they say something, and last, so that scripts find the others at their places.
+    let has_failures = cursors.iter().any(|cursor| cursor.retrying + cursor.parked > 0);
+    let fails_over = cursors.iter().any(|cursor| !cursor.served_by.is_empty());
     let row = |cursor: &Cursor| {
-        let subscribed =
-            if cursor.subscribed { Cell::toned("yes", Tone::Good) } else { Cell::toned("no", Tone::Dim) };
-        vec![
+        let flag =
+            |is_set, tone| if is_set { Cell::toned("yes", tone) } else { Cell::toned("no", Tone::Dim) };
+        let mut row = vec![
             Cell::new(&cursor.name),
             Cell::new(cursor.position.to_string()),
             Cell::new(cursor.ahead.to_string()),
             Cell::new(cursor.behind.to_string()),
-            subscribed,
-            if cursor.gap { Cell::toned("yes", Tone::Bad) } else { Cell::toned("no", Tone::Dim) },
+            flag(cursor.subscribed, Tone::Good),
+            flag(cursor.gap, Tone::Bad),
+        ];
+        if has_failures {
+            let tone = if cursor.parked > 0 { Tone::Bad } else { Tone::Dim };
+            row.extend([
+                Cell::new(cursor.retrying.to_string()),
+                Cell::toned(cursor.parked.to_string(), tone),
+            ]);
+        }
+        row.extend(
+            fails_over.then(|| Cell::new(if cursor.served_by.is_empty() { "-" } else { &cursor.served_by })),
+        );
+        row
+    };
+    let mut head = vec!["NAME", "POSITION", "AHEAD", "BEHIND", "SUBSCRIBED", "GAP"];
+    head.extend(["RETRYING", "PARKED"].into_iter().filter(|_| has_failures));
+    head.extend(fails_over.then_some("SERVED BY"));
+    print_list(console, format, value, cursors, "there is no cursor", &head, row)
+}
+
+fn print_one(console: &mut Console<'_>, format: Format, cursor: &Cursor) -> Result<(), Failure> {
+    print(console, format, cursor, std::slice::from_ref(cursor))?;
+    if format != Format::Table || cursor.leases.is_empty() {
+        return Ok(());
+    }
+    let row = |lease: &Lease| {
+        let cells = [
+            lease.batch.clone(),
+            lease.events.to_string(),
+            text::span(lease.age_ms),
+            text::span(lease.expires_in_ms),
+        ];
+        cells.map(Cell::new).into()
+    };
+    writeln!(console.out)?;
+    console.table(&["LEASED BATCH", "EVENTS", "AGE", "ENDS IN"], cursor.leases.iter().map(row))
+}
+
+fn print_parked(console: &mut Console<'_>, format: Format, list: &ParkedTransactions) -> Result<(), Failure> {
+    let row = |parked: &ParkedTransaction| {
+        let state = match parked {
+            ParkedTransaction { held: false, .. } => Cell::toned("not held here", Tone::Bad),
+            ParkedTransaction { retrying: true, .. } => Cell::new("retrying"),
+            _ => Cell::toned("parked", Tone::Bad),
+        };
+        vec![
+            Cell::new(hex::encode(&parked.id)),
+            Cell::new(&parked.register),
+            Cell::new(parked.attempts.to_string()),
+            Cell::new(text::second(parked.since_unix_ms)),
+            state,
+            Cell::new(&parked.reason),
         ]
     };
-    let head = ["NAME", "POSITION", "AHEAD", "BEHIND", "SUBSCRIBED", "GAP"];
-    print_list(console, format, value, cursors, "there is no cursor", &head, row)
+    let head = ["ID", "REGISTER", "ATTEMPTS", "SINCE", "STATE", "REASON"];
+    print_list(console, format, list, &list.parked, "no transaction is parked", &head, row)
 }

@@ -37,6 +37,10 @@ pub struct Config {
     pub token_file: Option<PathBuf>,
     /// `listen.applicationsFile`.
     pub applications_file: Option<PathBuf>,
+    /// `listen.applications`.
+    pub listen_applications: Option<SocketAddr>,
+    /// `listen.applicationsDirectory`.
+    pub applications_directory: Option<PathBuf>,
     /// `advertise`, each `host:port`.
     pub advertise: Vec<String>,
     /// `bootstrap.addresses`, each `host:port` or `_service._tcp.domain`.
@@ -209,6 +213,8 @@ pub(crate) fn build(
         listen_admin: listen(values.take("listen.admin")),
         token_file: values.take_optional("listen.tokenFile"),
         applications_file: values.take_optional("listen.applicationsFile"),
+        listen_applications: values.take_optional("listen.applications").map(listen),
+        applications_directory: values.take_optional("listen.applicationsDirectory"),
         advertise: values.take("advertise"),
         bootstrap: values.take("bootstrap.addresses"),
         refresh_interval: values.take("discovery.refreshInterval"),
@@ -414,6 +420,15 @@ fn check_together(config: &Config) -> Vec<(&'static str, String)> {
         }
     }
     listening.push(("listen.admin", config.listen_admin));
+    if let Some(address) = config.listen_applications {
+        listening.push(("listen.applications", address));
+        if config.applications_directory.is_none() {
+            let message = format!(
+                "'{address}' needs a certificate and a list of applications: set listen.applicationsDirectory"
+            );
+            found.push(("listen.applications", message));
+        }
+    }
     for (index, (key, address)) in listening.iter().enumerate() {
         if let Some((other, _)) = listening[..index].iter().find(|(_, other)| collide(*address, *other)) {
             found.push((key, format!("'{address}' is used by {other} already: give each its own port")));

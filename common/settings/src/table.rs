@@ -89,10 +89,22 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "YAML file that lists applications, each with its token and the registers that it may read and write (docs/operating/access.md). Clients on this machine then need a token too: that of an application, or that of `listen.tokenFile`, which may do everything. Read again when it changes.",
     ),
     of_file(
+        "listen.applications",
+        ValueKind::Socket,
+        NONE,
+        "TLS port for applications on any machine (gRPC and REST), such as `[::]:7453`. Every caller needs the token of an application in `listen.applicationsDirectory`, and can administer nothing.",
+    ),
+    of_file(
+        "listen.applicationsDirectory",
+        ValueKind::Path,
+        NONE,
+        "Directory for `listen.applications`: `tls.crt` and `tls.key`, the port's certificate and key, and `applications.yaml`, which lists the applications and the peers that serve them (docs/guides/failover.md). Changes count within a second.",
+    ),
+    of_file(
         "listen.ipv6",
         ValueKind::Boolean,
         "false",
-        "Where `listen.peer` or `listen.admin` is `0.0.0.0`, listen on IPv6 too if the machine has it, as `[::]` does. Earlier versions, which do not start with `[::]` on a machine without IPv6, ignore this key.",
+        "Where `listen.peer`, `listen.admin` or `listen.applications` is `0.0.0.0`, listen on IPv6 too if the machine has it, as `[::]` does. Earlier versions, which do not start with `[::]` on a machine without IPv6, ignore this key.",
     ),
     of_file(
         "advertise",

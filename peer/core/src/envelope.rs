@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::register::{RegisterId, TransactionNumber};
 use crate::sha256::sha256;
+use crate::shared_key::SharedKey;
 use crate::tree;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{AGAIN_DOMAIN, Address, Hash, PeerId, TX_DOMAIN, TxId, WallTime};
@@ -37,6 +38,8 @@ pub struct Header {
     pub body_bytes: u64,
     /// Root of the tree over the body's chunks.
     pub body_root: Hash,
+    /// Set if its submission may be retried at other peers.
+    pub shared_key: Option<SharedKey>,
 }
 
 impl Header {

@@ -25,6 +25,7 @@ mod dissemination;
 mod durability;
 pub mod envelope;
 pub mod event;
+pub mod failover;
 mod generations;
 mod grid;
 pub mod label;
@@ -40,6 +41,7 @@ mod register_table;
 mod registers;
 mod reputation;
 pub mod sha256;
+mod shared_key;
 mod submission;
 mod sync;
 #[cfg(test)]

@@ -161,6 +161,7 @@ impl Peer {
             Input::Bootstrap { addresses } => {
                 membership.connector.set_bootstrap(addresses, &membership.directory, ctx);
             }
+            Input::CursorKeepers(keepers) => membership.connector.set_cursor_keepers(keepers, ctx),
             Input::Ban(ban) => BanEnforcer::of(self).ban(ban),
             Input::Unban(subject) => BanEnforcer::of(self).unban(subject),
             Input::Bans { configured } => BanEnforcer::of(self).configure(configured),

@@ -20,6 +20,7 @@ pub(crate) fn envelope(number: u64, body_bytes: usize) -> Arc<Envelope> {
         register: String::new(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1_000_000 + number),
         body_bytes: body_bytes as u64,
         body_root: body.root(),

@@ -350,6 +350,7 @@ fn a_large_group_is_confirmed_in_one_round_trip_by_one_question_on_each_link() {
                 body,
                 idempotency_key: String::new(),
                 holders_wanted: 2,
+                shared_key: None,
             };
             network.input(0, Input::Submit(submit));
         }

@@ -103,7 +103,14 @@ fn refusal(config: &ProtocolConfig, label: &str, input: fn(Submit) -> Input) -> 
     let (register, body) = (label.to_owned(), Arc::new(Body::new(Bytes::new())));
     peer.handle(
         now,
-        input(Submit { token: 1, register, body, idempotency_key: String::new(), holders_wanted: 0 }),
+        input(Submit {
+            token: 1,
+            register,
+            body,
+            idempotency_key: String::new(),
+            holders_wanted: 0,
+            shared_key: None,
+        }),
     );
     now.time = now.time + Duration::from_secs(60);
     peer.handle(now, Input::Tick);

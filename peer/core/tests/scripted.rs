@@ -142,6 +142,7 @@ impl Script {
                 register: String::new(),
                 private: None,
                 register_sequence: 0,
+                shared_key: None,
                 published: WallTime::from_unix_ms(WALL_MS - 1000 + number),
                 body_bytes: 8,
                 body_root: body.root(),

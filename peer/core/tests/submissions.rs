@@ -28,6 +28,7 @@ fn a_key_that_cannot_be_looked_up_is_refused_and_may_be_tried_again() {
                 body: Arc::new(Body::new(Bytes::from_static(b"once"))),
                 idempotency_key: "key".to_owned(),
                 holders_wanted: 0,
+                shared_key: None,
             }),
         );
         let outputs = drain(&mut peer);
@@ -57,7 +58,17 @@ fn a_number_is_given_again_only_where_nothing_can_have_been_written() {
     for (token, fault) in (0..).zip(faults) {
         let body = Arc::new(Body::new(Bytes::from_static(b"once")));
         let (register, idempotency_key) = (String::new(), String::new());
-        peer.handle(now, Input::Submit(Submit { token, register, body, idempotency_key, holders_wanted: 0 }));
+        peer.handle(
+            now,
+            Input::Submit(Submit {
+                token,
+                register,
+                body,
+                idempotency_key,
+                holders_wanted: 0,
+                shared_key: None,
+            }),
+        );
         let outputs = drain(&mut peer);
         let Some(Output::Sign { op, header }) = outputs.first() else { panic!("{outputs:?}") };
         numbers.push(header.sequence);

@@ -119,6 +119,7 @@ pub fn envelope(
         register: register.to_owned(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published,
         body_bytes: body.bytes().len() as u64,
         body_root: body.root(),

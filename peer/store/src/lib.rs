@@ -58,6 +58,7 @@ use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
+use sorcha_peer_core::failover::{CursorReplica, Numbered, Replicas};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate, Selection, StoredAs, TransactionNumber};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
@@ -66,7 +67,7 @@ use tokio::sync::watch;
 use self::contents::Contents;
 use self::open::Settings;
 use self::operation::WriteOperation;
-use self::read::{by_id, by_position, summaries};
+use self::read::{by_id, by_position, numbers, summaries};
 use self::shared::Shared;
 
 pub use self::commands::{check, import, read_stats, repair};
@@ -81,8 +82,8 @@ pub use self::report::{
 };
 pub use self::shared::Gathering;
 pub use self::types::{
-    CursorLag, FilteredLog, LogItem, RecoveredState, Source, StoreOptions, StoreStats, StoredChunk,
-    StoredTransaction,
+    CursorChange, CursorLag, FilteredLog, LogItem, RecoveredState, ReplicatedCursor, Source, StoreOptions,
+    StoreStats, StoredChunk, StoredTransaction,
 };
 
 /// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the last handle is dropped.
@@ -223,6 +224,15 @@ impl Store {
             .push_and_wait(WriteOperation::Acknowledge { name, state, filter: Some(filter) })
             .await
             .map(|_| ())
+    }
+
+    /// Changes a cursor and its replica in one step, and creates both where they do not exist. Returns whether the change applies.
+    pub async fn change_cursor(&self, name: &str, change: CursorChange) -> Result<bool, StoreFault> {
+        Ok(self
+            .shared
+            .push_and_wait(WriteOperation::ChangeCursor(name.to_owned(), Box::new(change)))
+            .await?
+            .existed)
     }
 
     /// Deletes a cursor. Returns whether it existed.
@@ -397,6 +407,50 @@ impl Store {
     /// The state of a cursor, if it exists.
     pub fn cursor_state(&self, name: &str) -> Result<Option<CursorState>, StoreFault> {
         self.read_contents(|contents| contents.state.cursors.get(name).map(|cursor| cursor.state.clone()))
+    }
+
+    /// The replica of a cursor, also of a deleted one. Does not block.
+    pub fn replica(&self, name: &str) -> Option<Arc<CursorReplica>> {
+        self.shared.contents.lock().state.cursors.replica(name).cloned()
+    }
+
+    /// All replicas. Does not block.
+    pub fn replicas(&self) -> Replicas {
+        self.shared.contents.lock().state.cursors.replicas().clone()
+    }
+
+    /// A cursor with its replica, if both exist. Does not block.
+    pub fn replicated_cursor(&self, name: &str) -> Option<ReplicatedCursor> {
+        let cursors = &self.shared.contents.lock().state.cursors;
+        let (replica, state) = (Arc::clone(cursors.replica(name)?), cursors.get(name)?.state.clone());
+        Some(ReplicatedCursor { replica, state, exported_to: cursors.exported_to(name) })
+    }
+
+    /// The numbers of the first `limit` transactions in these ascending runs. For `is_by_register` see [`Numbered::new`].
+    pub fn numbers_in(
+        &self,
+        runs: &[Run],
+        limit: usize,
+        is_by_register: bool,
+    ) -> Result<Vec<Numbered>, StoreFault> {
+        self.shared.read(|| numbers::read_numbers(&self.shared, runs, limit, is_by_register))
+    }
+
+    /// The position before the earliest transaction. 0 if retention has removed none, so that each origin is expected to start with its
+    /// first sequence number.
+    pub fn position_before_first(&self) -> Result<u64, StoreFault> {
+        let is_gone = |item: &LogItem| matches!(item, LogItem::Removed { .. });
+        if self.log_after(0, 1)?.iter().any(is_gone) { self.position_before_oldest() } else { Ok(0) }
+    }
+
+    /// How long an idempotency key stands for its first transaction. Does not block.
+    pub fn key_lifetime_ms(&self) -> u64 {
+        self.shared.contents.lock().state.key_age_ms
+    }
+
+    /// The id of the private register with this full name. Does not block.
+    pub fn private_id(&self, name: &str) -> Option<RegisterId> {
+        self.shared.contents.lock().state.registers.id_of(name)
     }
 
     /// The filter of each cursor's last subscriber, by the name of the cursor. Cursors of release 780105f have none.

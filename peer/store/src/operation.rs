@@ -14,7 +14,7 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
 use crate::filter::CursorFilter;
 use crate::log::record::Record;
-use crate::types::Source;
+use crate::types::{CursorChange, Source};
 
 /// Takes the result of an operation on the writer's thread, once it is durable. Must not block.
 pub type Reply<T> = Box<dyn FnOnce(Result<T, StoreFault>) + Send>;
@@ -51,6 +51,7 @@ pub(crate) enum WriteOperation {
         state: CursorState,
         filter: Option<CursorFilter>,
     },
+    ChangeCursor(String, Box<CursorChange>),
     DeleteCursor(String),
     /// Stores the record of another peer.
     SaveRecord(Arc<SignedRecord>),
@@ -74,6 +75,10 @@ impl WriteOperation {
             Self::Persist { envelope, body, .. } => body.bytes().len() + bytes_of(envelope),
             Self::Replace(envelope) => bytes_of(envelope),
             Self::Acknowledge { name, state, .. } => name.len() + 64 + 16 * state.ahead.len(),
+            Self::ChangeCursor(name, change) => {
+                let entries = change.update.parked.iter().count() + change.update.acknowledged.iter().count();
+                name.len() + 256 + 16 * change.positions.ahead.len() + 128 * entries
+            }
             Self::DeleteCursor(name) => name.len() + 64,
             Self::SaveRecord(record) => record.signed.len() + record.certificate.len() + 256,
             Self::RemoveFromOutbox(keys) => 48 * keys.len() + 64,
@@ -98,7 +103,7 @@ impl WriteOperation {
 pub(crate) struct Outcome {
     /// Position of the transaction in the log, which an earlier operation may have stored; for `SaveRegister`, the last assigned position.
     pub(crate) position: u64,
-    /// Whether there was a cursor or a body to delete.
+    /// Whether there was a cursor or a body to delete, or the cursor to change.
     pub(crate) existed: bool,
     pub(crate) outbox: OutboxList,
     pub(crate) retention: RetentionStep,

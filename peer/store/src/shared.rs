@@ -39,6 +39,7 @@ pub(crate) struct Counters {
     pub(crate) commits: AtomicU64,
     pub(crate) commits_us: AtomicU64,
     pub(crate) removed: AtomicU64,
+    pub(crate) overtaken_keys: AtomicU64,
     /// Measured by the maintenance thread, and raised by the writer in between.
     pub(crate) disk_bytes: AtomicU64,
 }
@@ -202,6 +203,7 @@ impl Shared {
             floor: contents.state.floor,
             oldest: contents.view.oldest_open(),
             removed: count(&self.counters.removed),
+            overtaken_keys: count(&self.counters.overtaken_keys),
             damaged,
             damaged_missing,
             is_damage_uncounted: self.damage.is_uncounted(),

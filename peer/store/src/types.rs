@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use sorcha_peer_core::delivery::{CursorState, SkippedNumbers};
 use sorcha_peer_core::envelope::{Envelope, SignedRecord};
+use sorcha_peer_core::failover::CursorReplica;
 use sorcha_peer_core::register::{RegisterId, StoredRegister};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
 
@@ -50,12 +51,18 @@ pub enum Source {
     Client(String),
     /// Another peer. No client waits, so the transaction may wait longer for its group.
     Peer,
+    /// As `Peer`, for a transaction whose idempotency key counts here too.
+    ServingPeer(String),
 }
 
 impl Source {
+    pub(crate) fn is_client(&self) -> bool {
+        matches!(self, Self::Client(_))
+    }
+
     pub(crate) fn idempotency_key(&self) -> &str {
         match self {
-            Self::Client(key) => key,
+            Self::Client(key) | Self::ServingPeer(key) => key,
             Self::Peer => "",
         }
     }
@@ -118,6 +125,42 @@ pub struct CursorLag {
     pub behind: u64,
     /// Whether retention has removed such transactions.
     pub has_gap: bool,
+    /// Acknowledged transactions after the first unacknowledged position.
+    pub ahead: u64,
+    /// Transactions that are parked or being retried.
+    pub parked: u32,
+    /// The peer that has claimed it last, if other peers keep it too.
+    pub server: Option<PeerId>,
+}
+
+/// A change of a cursor that has a replica. Nothing of it applies if a cursor of a greater identity has taken the name.
+#[derive(Debug, Clone, Default)]
+pub struct CursorChange {
+    /// Is merged into the replica. A greater identity replaces the cursor.
+    pub update: CursorReplica,
+    /// The position of the cursor, if this change creates it.
+    pub start: u64,
+    /// Are acknowledged.
+    pub positions: CursorState,
+    /// With `update`, the replica has the numbers of all transactions up to this position.
+    pub exported_to: u64,
+}
+
+impl From<CursorReplica> for CursorChange {
+    fn from(update: CursorReplica) -> Self {
+        Self { update, ..Self::default() }
+    }
+}
+
+/// A cursor that has a replica, at one moment.
+#[derive(Debug, Clone)]
+pub struct ReplicatedCursor {
+    /// What does not depend on positions.
+    pub replica: Arc<CursorReplica>,
+    /// The acknowledged positions.
+    pub state: CursorState,
+    /// See [`CursorChange::exported_to`].
+    pub exported_to: u64,
 }
 
 /// A chunk of a body, its proof, and the transaction's register if that is private.
@@ -144,6 +187,8 @@ pub struct StoreStats {
     pub oldest: Option<WallTime>,
     /// Transactions that retention has removed since the start.
     pub removed: u64,
+    /// Transactions since the start whose idempotency key stood for another one: a retry at another peer overtook the first attempt.
+    pub overtaken_keys: u64,
     /// Transactions that were found damaged since the start.
     pub damaged: u64,
     /// Damaged transactions that other peers have not sent again yet.

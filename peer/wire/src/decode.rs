@@ -8,6 +8,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::chunk_set::ChunkSet;
 use sorcha_peer_core::envelope::{Carried, Envelope, Header, Record, SignedRecord};
+use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::message::{
     Fingerprint, Frame, GoodbyeReason, Hello, Marks, Message, Missing, PingNotice, Push, Sync, SyncBound,
     SyncContent, SyncRange,
@@ -67,7 +68,13 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
         return Err(FrameError::invalid("header.sequence", 0, "sequences start at 1"));
     }
     value_at_most("header.body_bytes", header.body_bytes, BODY_BYTES_MAX)?;
+    // Earlier versions relay any value of these fields, so a wrong one must not make the header invalid.
+    let hash = header.idempotency_hash[..].try_into().ok();
+    let has_peers = (1..=SharedKey::PEERS_BYTES_MAX).contains(&header.serving_peers.len());
     Ok(Header {
+        shared_key: hash
+            .filter(|_| has_peers)
+            .map(|hash| SharedKey { hash, peers: header.serving_peers.into() }),
         network: header.network,
         origin: PeerId::from_bytes(exactly("header.origin", &header.origin)?),
         incarnation: header.incarnation,
@@ -295,7 +302,11 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
             Message::WitnessedDeclarations { declarations: registers::read_signed(&witnessed.declarations)? }
         }
         // The transport handles these without the core.
-        Body::ReportRequest(_) | Body::Reports(_) | Body::Relay(_) | Body::PushGroup(_) => Message::Unknown,
+        Body::ReportRequest(_)
+        | Body::Reports(_)
+        | Body::Relay(_)
+        | Body::PushGroup(_)
+        | Body::CursorExchange(_) => Message::Unknown,
     })
 }
 

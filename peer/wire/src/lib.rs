@@ -10,6 +10,7 @@ mod coding;
 mod decode;
 mod encode;
 mod error;
+mod failover;
 mod fields;
 mod push_group;
 mod registers;
@@ -20,4 +21,5 @@ pub use encode::{
     encode_frame, encode_header, encode_record, encode_record_bytes, frame_len, frame_to_proto,
 };
 pub use error::FrameError;
+pub use failover::{CURSOR_EXCHANGE, decode_replica, encode_replica, exchange_from_proto, exchange_to_proto};
 pub use push_group::{GROUP_BYTES_MAX, OpenGroup, PUSH_GROUP, split_group};

@@ -31,6 +31,7 @@ fn envelope(body_bytes: u64) -> Arc<Envelope> {
         register: String::new(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1),
         body_bytes,
         body_root: Hash::from_bytes([0; 32]),

@@ -36,6 +36,7 @@ fn push(sequence: u64, Traits { origin, private, is_referring, ack, body_bytes }
         register: "acme.example/orders".into(),
         private: (private > 0).then_some(RegisterId([private; 16])),
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: body_bytes as u64,
         body_root: Hash::from_bytes([sequence as u8; 32]),

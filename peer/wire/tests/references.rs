@@ -23,6 +23,7 @@ fn envelope() -> Arc<Envelope> {
         register: "ledger/main".into(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: BODY_BYTES as u64,
         body_root: Hash::from_bytes([9; 32]),

@@ -74,6 +74,7 @@ fn private_header() -> v1::TransactionHeader {
         register: "acme.example/orders".into(),
         private: Some(RegisterId([7; 16])),
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1),
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

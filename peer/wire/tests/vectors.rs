@@ -51,6 +51,7 @@ fn header_of(body: &Bytes, sequence: u64) -> Header {
         register: "ledger/main".into(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1_700_000_000_123),
         body_bytes: body.len() as u64,
         body_root: Body::new(body.clone()).root(),

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::cursor::{CursorState, Run};
-use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, StreamOrder};
+use super::order::{FeedItem, PREDECESSOR_WAIT, READ_AHEAD_MAX, Series, StreamOrder};
 use super::skipped::{SequenceRun, SkippedNumbers};
 use crate::config::INCARNATION_SPREAD_MS;
 use crate::envelope::Header;
@@ -133,6 +133,12 @@ impl Feed {
         }
         let items = self.order.take_overdue(self.read_to, true, now);
         if items.is_empty() { FeedStep::Wait(self.order.deadline()) } else { FeedStep::Deliver(items) }
+    }
+
+    /// Prepares for a transaction of a cursor that other peers have served. `last` returns the highest number below its own that they have
+    /// acknowledged in its stream. The numbers in between are then reported as a gap if retention removed them before this peer got them.
+    pub fn continue_after(&mut self, header: &Header, last: impl FnOnce(Series) -> Option<u64>) {
+        self.order.continue_after(header, last);
     }
 
     /// Takes a transaction that was read; `following` are those read in the same batch after it. Returns what can be delivered now.

@@ -71,10 +71,25 @@ type Number = (u64, u64);
 
 /// One of an origin's series of sequence numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Series {
+pub enum Series {
+    /// The one that all open registers share.
     AllOpen,
+    /// That of one open register.
     Open(RegisterId),
+    /// That of one private register.
     Private(RegisterId),
+}
+
+impl Series {
+    /// The series of a transaction and its sequence there. `None` if its origin has set no sequence for its register.
+    pub(crate) fn of(header: &Header, is_by_register: bool) -> Option<(Self, u64)> {
+        match header.private {
+            Some(id) => Some((Self::Private(id), header.sequence)),
+            None if !is_by_register => Some((Self::AllOpen, header.sequence)),
+            None if header.register_sequence == 0 => None,
+            None => Some((Self::Open(header.register_id()), header.register_sequence)),
+        }
+    }
 }
 
 /// An origin and one of its series.
@@ -82,12 +97,7 @@ type Stream = (PeerId, Series);
 
 /// The stream of a transaction and its number there. `None` if its origin has set no sequence for its register: it is delivered unordered.
 fn locate(header: &Header, is_by_register: bool) -> Option<(Stream, Number)> {
-    let (series, sequence) = match header.private {
-        Some(id) => (Series::Private(id), header.sequence),
-        None if !is_by_register => (Series::AllOpen, header.sequence),
-        None if header.register_sequence == 0 => return None,
-        None => (Series::Open(header.register_id()), header.register_sequence),
-    };
+    let (series, sequence) = Series::of(header, is_by_register)?;
     Some(((header.origin, series), (header.incarnation, sequence)))
 }
 
@@ -197,6 +207,17 @@ impl StreamOrder {
             self.waiting -= queue.release(&mut items);
         }
         items
+    }
+
+    /// Lets a stream of which nothing is known continue after a number that was acknowledged at another peer.
+    pub(super) fn continue_after(&mut self, header: &Header, last: impl FnOnce(Series) -> Option<u64>) {
+        let Some((stream, (incarnation, _))) = locate(header, self.is_by_register) else { return };
+        if let Some(last) = (!self.streams.contains_key(&stream)).then(|| last(stream.1)).flatten() {
+            let learned_at = self.removed_to + 1;
+            let queue = self.queue(stream, &header.register);
+            (queue.incarnation, queue.next, queue.learned_at) =
+                (incarnation, last.saturating_add(1), learned_at);
+        }
     }
 
     /// Records a transaction that is not read yet, so that a new stream starts at its lowest sequence.

@@ -14,6 +14,7 @@ use crate::envelope::{Envelope, SignedRecord, SyncKey};
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
 use crate::payload::Payload;
 use crate::register::{RegisterId, SignedDeclaration, StoredAs};
+use crate::shared_key::SharedKey;
 use crate::tree::Body;
 use crate::types::{Address, Hash, LinkId, OpId, PeerId, TransportKind, TxId, WallTime};
 
@@ -213,6 +214,8 @@ pub enum Input {
     CompareRegister(RegisterId),
     /// Cancel a drain and accept submissions again.
     Resume,
+    /// Replaces the peers that keep the same cursors as this one. It stays linked to those of them that exist.
+    CursorKeepers(Vec<PeerId>),
     /// Stop accepting, say goodbye on every link.
     Shutdown {
         /// Whether the peer leaves for good: its record says so, and the others forget it.
@@ -272,6 +275,8 @@ pub struct Submit {
     pub body: Arc<Body>,
     /// Empty: none.
     pub idempotency_key: String,
+    /// Goes into the header, so that other peers know the idempotency key too.
+    pub shared_key: Option<SharedKey>,
     /// Other peers that the caller will wait for. A private register with fewer other members refuses the submission.
     pub holders_wanted: u32,
 }

@@ -1,8 +1,9 @@
 //! Dials *co-members*: peers that hold the same registers (named series of transactions) as this peer. `Connector` calls this after the
 //! dials for the grid, the rows of peers through which transactions spread, whose links ignore registers.
 //!
-//! Links are wanted to the other members of private registers and, if some peers are *partial* (hold only some open registers), to peers
-//! that hold all open registers. A co-member that cannot be dialled is reached through a relay: a peer that is linked to both.
+//! Links are wanted to the other members of private registers, to the peers that keep the same cursors and, if some peers are *partial*
+//! (hold only some open registers), to peers that hold all open registers. A co-member that cannot be dialled is reached through a relay: a
+//! peer that is linked to both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +45,8 @@ struct Target {
 pub(crate) struct CoMembers {
     targets: BTreeMap<PeerId, Target>,
     /// The version of the registers, and the checksum and partial peers of the member table, that `targets` was computed from.
-    computed_from: (u64, u64, u16),
+    computed_from: Option<(u64, u64, u16)>,
+    cursor_keepers: Vec<PeerId>,
     pub(crate) operations: Operations<PeerId>,
 }
 
@@ -94,6 +96,10 @@ impl CoMembers {
         Size { name: "links wanted to co-members", len: self.targets.len(), max: ctx.config.links_max }
     }
 
+    pub(super) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>) {
+        (self.cursor_keepers, self.computed_from) = (keepers, None);
+    }
+
     /// Whether a link to this peer is wanted.
     pub(super) fn wants(&self, peer: &PeerId) -> bool {
         self.targets.contains_key(peer)
@@ -114,12 +120,13 @@ impl CoMembers {
     /// Recomputes the wanted links after a change. They take at most half of the links, nearest neighbours of all sets first.
     fn update_targets(&mut self, directory: &Directory, ctx: &Context) {
         let from = (ctx.registers.version, directory.checksum(), directory.members.known.partial);
-        if std::mem::replace(&mut self.computed_from, from) == from {
+        if self.computed_from.replace(from) == Some(from) {
             return;
         }
         let sets = ctx.registers.holder_sets().map(|set| neighbours_in(set, &ctx.me));
+        let keepers = self.cursor_keepers.iter().filter(|peer| directory.members.get(peer).is_some());
         let mut ranked: Vec<(usize, PeerId)> = sets
-            .chain([full_holders(directory, ctx)])
+            .chain([full_holders(directory, ctx), keepers.copied().collect()])
             .flat_map(|peers| peers.into_iter().enumerate())
             .collect();
         ranked.sort_unstable();

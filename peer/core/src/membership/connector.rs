@@ -53,6 +53,12 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
+    /// Replaces the peers with which this one exchanges cursors.
+    pub(crate) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>, ctx: &mut Context) {
+        self.co_members.set_cursor_keepers(keepers);
+        ctx.wake_at(Timer::Dial, ctx.now.time);
+    }
+
     /// A ban has ended: the peer may be dialled at once.
     pub(crate) fn readmit(&mut self, peer: &PeerId, ctx: &Context) {
         self.dial_scheduler.contacts.renewed(peer, ctx.now.time);

@@ -64,6 +64,7 @@ fn push() -> impl Strategy<Value = Push> {
                 register: String::new(),
                 private: None,
                 register_sequence: 0,
+                shared_key: None,
                 published: WallTime::from_unix_ms(published),
                 body_bytes,
                 body_root: body.root(),
@@ -513,7 +514,7 @@ proptest! {
                     register: String::new(),
                     body: Arc::new(Body::new(Bytes::from(vec![0; bytes]))),
                     idempotency_key: String::new(),
-                    holders_wanted: 0,
+                    holders_wanted: 0, shared_key: None,
                 })),
                 Step::Shutdown(leaving) => peer.handle(now, Input::Shutdown { leaving }),
             }

@@ -8,6 +8,7 @@ use crate::ban::Ban;
 use crate::dissemination::PENDING_MAX;
 use crate::event::TransportKind;
 use crate::links::budget::LOADS_MAX;
+use crate::register::RegisterId;
 use crate::types::{Now, PeerId, TxId};
 use crate::view::{OutboxView, PeerView, QuarantineView, RegisterView, Size, StatusView};
 
@@ -65,6 +66,11 @@ impl Views<'_> {
 
     fn register_views(&self) -> RegisterViews<'_> {
         RegisterViews::new(&self.peer.links, &self.peer.membership, &self.peer.trust, &self.peer.context)
+    }
+
+    /// Whether a peer may learn of a private register, because both are its members.
+    pub fn may_disclose(&self, register: RegisterId, peer: &PeerId) -> bool {
+        self.peer.context.registers.may_disclose(Some(register), peer)
     }
 
     /// The full names of the private registers that this peer owns.

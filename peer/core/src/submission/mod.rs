@@ -237,7 +237,7 @@ impl Submissions {
         };
         let numbers = self.numbering.take(private, &submission.submit.register);
         submission.numbers = Some(numbers);
-        let Submit { register, body, .. } = &submission.submit;
+        let Submit { register, body, shared_key, .. } = &submission.submit;
         let header = Header {
             network: ctx.config.network.clone(),
             origin: ctx.me,
@@ -250,6 +250,7 @@ impl Submissions {
             published: if private.is_some() { ctx.now.wall } else { ctx.now.wall.max(ctx.store.floor) },
             body_bytes: body.bytes().len() as u64,
             body_root: body.root(),
+            shared_key: shared_key.clone(),
         };
         let op = self.wait(submission, ctx);
         ctx.output(Output::Sign { op, header });
@@ -353,7 +354,14 @@ mod tests {
 
     fn submit(token: u64, register: &str, bytes: usize, key: &str) -> Submit {
         let body = Arc::new(Body::new(Bytes::from(vec![0; bytes])));
-        Submit { token, register: register.into(), body, idempotency_key: key.into(), holders_wanted: 0 }
+        Submit {
+            token,
+            register: register.into(),
+            body,
+            idempotency_key: key.into(),
+            holders_wanted: 0,
+            shared_key: None,
+        }
     }
 
     fn context(body_bytes_max: u64, submissions_max: usize) -> Context {

@@ -278,8 +278,14 @@ impl Network {
 
     pub(crate) fn submit_with(&mut self, at: usize, token: u64, body: Vec<u8>, key: &str) {
         let body = Arc::new(Body::of((self.packs)(Bytes::from(body))));
-        let submit =
-            Submit { token, register: "r".into(), body, idempotency_key: key.into(), holders_wanted: 0 };
+        let submit = Submit {
+            token,
+            register: "r".into(),
+            body,
+            idempotency_key: key.into(),
+            holders_wanted: 0,
+            shared_key: None,
+        };
         self.input(at, Input::Submit(submit));
     }
 

@@ -70,6 +70,7 @@ fn header(uri: &str, network: &str, published: WallTime) -> Header {
         register: "r".to_owned(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published,
         body_bytes: 0,
         body_root: Hash::from_bytes([0; 32]),

@@ -62,7 +62,7 @@ pub use crate::error_text::printable;
 pub use config::{Timeouts, TransportConfig};
 pub use connection::{ConnectionError, PeerInfo};
 pub use dial::{ProbedPeer, probe};
-pub use link::{ReportRequest, Traffic};
+pub use link::{KeeperMessage, ReportRequest, Traffic};
 pub use relay::RelayStats;
 pub use tcp::{connect, connect_directly};
 
@@ -135,6 +135,20 @@ impl Transport {
     pub fn send_reports(&self, link: LinkId, reports: v1::Reports) {
         if let Some(link) = self.context.links.get(link) {
             link.send_reports(reports);
+        }
+    }
+
+    /// Keeps links to the peers that keep the same cursors, and passes their messages to `messages`.
+    pub async fn set_cursor_keepers(&self, keepers: Vec<PeerId>, messages: mpsc::Sender<KeeperMessage>) {
+        self.context.links.cursor_inbox.open(keepers.clone(), messages);
+        // Fails only if the peer is stopping.
+        let _ = self.context.inputs.send(Input::CursorKeepers(keepers)).await;
+    }
+
+    /// Sends a message to such a peer. It is dropped if there is no link, or the link is too slow.
+    pub fn send_cursors(&self, keeper: &PeerId, message: v1::CursorExchange) {
+        if let Some(link) = self.context.links.to_keeper(keeper) {
+            link.send_cursors(message);
         }
     }
 

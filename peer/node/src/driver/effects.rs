@@ -8,7 +8,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use sorcha_peer_core::ban::Ban;
+use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::event::{LoadWhat, Loaded, StoreFault, Verifiable};
+use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::payload::Payload;
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
@@ -23,6 +25,7 @@ use sorcha_peer_system::clock::wall_now;
 use tokio::sync::watch;
 
 use super::completions::Completions;
+use crate::handle::Failover;
 use crate::telemetry::metrics::Metrics;
 
 /// Transactions that one thread reads from the store (guess: with many transactions, parallel reads matter more).
@@ -53,6 +56,8 @@ pub struct Effects {
     pub compresses: bool,
     /// The current bans, for the task that saves them.
     pub bans: watch::Sender<Vec<Ban>>,
+    /// The origins whose idempotency keys count here.
+    pub failover: watch::Receiver<Failover>,
     /// Carries the results back to the driver.
     pub completions: Completions,
     /// Started at the end of the driver's turn.
@@ -85,7 +90,7 @@ impl Effects {
             }
             Output::Verify { op, item } => self.batch.checks.push((op, item)),
             Output::Persist { op, envelope, body, submitted } => {
-                let source = submitted.map_or(Source::Peer, Source::Client);
+                let source = submitted.map_or_else(|| self.source_of(envelope.header()), Source::Client);
                 self.store.persist(envelope, body, source, wall_now(), self.complete_write(op));
             }
             Output::Replace { op, envelope } => self.store.replace(envelope, self.complete_write(op)),
@@ -129,6 +134,18 @@ impl Effects {
                 unreachable!("the driver handles replies and events itself")
             }
         }
+    }
+
+    /// The source of a transaction that another peer has sent.
+    fn source_of(&self, header: &Header) -> Source {
+        let counts = |_: &&SharedKey| {
+            self.failover.borrow().peers().is_some_and(|peers| peers.contains(&header.origin))
+        };
+        header
+            .shared_key
+            .as_ref()
+            .filter(counts)
+            .map_or(Source::Peer, |key| Source::ServingPeer(key.stored_key()))
     }
 
     /// Makes the store wake the driver once after each group commit, when the results of all its writes are queued.

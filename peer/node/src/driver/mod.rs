@@ -215,10 +215,18 @@ impl Driver {
         self.last_token += 1;
         let token = self.last_token;
         match command {
-            Command::Submit { register, body, idempotency_key, holders_wanted, privacy, reply: sender } => {
+            Command::Submit {
+                register,
+                body,
+                idempotency_key,
+                shared_key,
+                holders_wanted,
+                privacy,
+                reply: sender,
+            } => {
                 self.submissions.insert(token, sender);
                 self.effects.signer.note_submissions(self.submissions.len());
-                let submit = Submit { token, register, body, idempotency_key, holders_wanted };
+                let submit = Submit { token, register, body, idempotency_key, shared_key, holders_wanted };
                 self.handle(match privacy {
                     Privacy::Optional => Input::Submit(submit),
                     Privacy::Required => Input::SubmitPrivate(submit),
@@ -254,6 +262,12 @@ impl Driver {
             Command::Declare(declaration, sender) => {
                 self.declarations.insert(token, sender);
                 self.handle(Input::Declare { token, declaration });
+            }
+            Command::Disclosable { peers, registers, reply: sender } => {
+                let view = self.core.view();
+                let of_peer =
+                    |peer| registers.iter().copied().filter(|id| view.may_disclose(*id, peer)).collect();
+                reply(sender, peers.iter().map(of_peer).collect::<Vec<_>>());
             }
             Command::Bans(sender) => reply(sender, self.core.view().bans()),
             Command::Drain { leaving, leave, reply: sender } => {

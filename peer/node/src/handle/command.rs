@@ -1,12 +1,14 @@
 //! The requests that a `NodeHandle` sends to the driver. Each has a channel for its reply.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
-use sorcha_peer_core::register::SignedDeclaration;
+use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_core::view::{DrainView, OutboxView, PeerView, QuarantineView, RegisterView, StatusView};
@@ -33,6 +35,8 @@ pub enum Command {
         body: Arc<Body>,
         /// Empty: none.
         idempotency_key: String,
+        /// The key as other serving peers get it.
+        shared_key: Option<SharedKey>,
         /// How many other peers the caller will wait for to hold the transaction.
         holders_wanted: u32,
         /// Whether the register must be private.
@@ -79,6 +83,15 @@ pub enum Command {
     /// Passes a declaration (the signed members and roles of a private register) to the core. The reply comes once it is admitted and
     /// durable, or says why it is not.
     Declare(Arc<SignedDeclaration>, oneshot::Sender<Result<(), String>>),
+    /// Finds out which peers may learn of which private registers.
+    Disclosable {
+        /// The peers.
+        peers: Vec<PeerId>,
+        /// The registers.
+        registers: BTreeSet<RegisterId>,
+        /// Gets those of each peer.
+        reply: oneshot::Sender<Vec<BTreeSet<RegisterId>>>,
+    },
     /// Lists the bans.
     Bans(oneshot::Sender<Vec<Ban>>),
     /// Lists all other peers.

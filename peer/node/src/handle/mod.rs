@@ -6,8 +6,10 @@ pub mod history;
 mod name_locks;
 mod own_labels;
 mod removed_while_away;
+mod serving;
 mod settings;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use bytes::Bytes;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
+use sorcha_peer_core::failover::ServingPeers;
 use sorcha_peer_core::label;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
@@ -36,6 +39,7 @@ pub(crate) use self::name_locks::NameGuard;
 use self::name_locks::NameLocks;
 pub use self::own_labels::{OwnLabels, SavedLabels};
 pub use self::removed_while_away::RemovedWhileAway;
+pub use self::serving::{Duty, Failover, HAND_OVER_MAX, Serving, SubmissionKey};
 pub use self::settings::{Identity, RegisterSettings, SubmitSettings};
 use crate::bans::BanFile;
 
@@ -64,6 +68,7 @@ pub struct NodeHandle {
     register_settings: Arc<RegisterSettings>,
     register_locks: Arc<NameLocks>,
     ban_file: Option<BanFile>,
+    serving: Serving,
 }
 
 impl NodeHandle {
@@ -88,6 +93,7 @@ impl NodeHandle {
             register_settings: Arc::default(),
             register_locks: Arc::default(),
             ban_file: None,
+            serving: Serving::default(),
         }
     }
 
@@ -109,6 +115,32 @@ impl NodeHandle {
             Some(file) => file.save().await,
             None => Ok(()),
         }
+    }
+
+    /// With which peers this one serves applications, and whether it does so now.
+    pub fn serving(&self) -> &Serving {
+        &self.serving
+    }
+
+    /// Replaces the peers that serve the same applications; `None`: this one serves alone.
+    pub fn set_serving_peers(&self, peers: Option<Arc<ServingPeers>>) {
+        let new = peers.map_or(Failover::Alone, Failover::Shared);
+        self.serving.failover.send_if_modified(|failover| {
+            let is_changed = *failover != new;
+            if is_changed {
+                *failover = new;
+            }
+            is_changed
+        });
+    }
+
+    /// For each of these peers, those of the private registers that it may learn of.
+    pub async fn disclosable(
+        &self,
+        peers: Vec<PeerId>,
+        registers: BTreeSet<RegisterId>,
+    ) -> Result<Vec<BTreeSet<RegisterId>>, Stopped> {
+        self.ask(|reply| Command::Disclosable { peers, registers, reply }).await
     }
 
     /// Settings for registers.
@@ -215,7 +247,7 @@ impl NodeHandle {
         body: Bytes,
         idempotency_key: String,
     ) -> Result<Accepted, SubmitRefused> {
-        self.submit_for(register, body, idempotency_key, 0, Privacy::Optional).await
+        self.submit_for(register, body, SubmissionKey::Local(idempotency_key), 0, Privacy::Optional).await
     }
 
     /// As [`Self::submit`], for a caller that will wait for `holders_wanted` other peers. A private register with fewer other members refuses
@@ -224,7 +256,7 @@ impl NodeHandle {
         &self,
         register: String,
         body: Bytes,
-        idempotency_key: String,
+        key: SubmissionKey,
         holders_wanted: u32,
         privacy: Privacy,
     ) -> Result<Accepted, SubmitRefused> {
@@ -242,8 +274,20 @@ impl NodeHandle {
             hashed.await.map_err(|_| SubmitRefused::Draining)?
         };
         let body = Arc::new(body);
+        let (idempotency_key, shared_key) = match key {
+            SubmissionKey::Local(key) => (key, None),
+            SubmissionKey::Shared(key) => (key.stored_key(), Some(key)),
+        };
         let submitted = self
-            .ask(|reply| Command::Submit { register, body, idempotency_key, holders_wanted, privacy, reply })
+            .ask(|reply| Command::Submit {
+                register,
+                body,
+                idempotency_key,
+                shared_key,
+                holders_wanted,
+                privacy,
+                reply,
+            })
             .await;
         submitted.unwrap_or(Err(SubmitRefused::Draining))
     }
@@ -359,6 +403,7 @@ impl NodeHandle {
         wait: Duration,
     ) -> Result<DrainView, Stopped> {
         let until = Instant::now() + wait;
+        self.serving.hand_over(HAND_OVER_MAX).await;
         let mut view = self.ask(|reply| Command::Drain { leaving, leave, reply }).await?;
         while !view.drained && Instant::now() < until {
             tokio::time::sleep_until(until.min(Instant::now() + STATUS_INTERVAL)).await;
@@ -372,11 +417,13 @@ impl NodeHandle {
 
     /// Ends a drain.
     pub async fn resume(&self) -> Result<(), Stopped> {
+        self.serving.duty.send_replace(Duty::Serving);
         self.handle(Input::Resume).await
     }
 
     /// Begins to leave the network for good.
     pub async fn leave(&self) -> Result<(), Stopped> {
+        self.serving.hand_over(HAND_OVER_MAX).await;
         self.ask(Command::Leave).await
     }
 }

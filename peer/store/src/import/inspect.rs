@@ -13,7 +13,6 @@ use crate::operation::WriteOperation;
 use crate::report::{CheckReport, StatsReport};
 use crate::state::State;
 use crate::state::cursors::Cursor;
-use crate::types::Source;
 use crate::verify::{IdsDigest, add_findings, list_cursors};
 
 /// What the transactions add up to.
@@ -70,7 +69,7 @@ pub(crate) fn inspect(mut old: OldStore) -> Result<(CheckReport, StatsReport), O
                 {
                     census.add(envelope, false);
                     state.positions.head += 1;
-                    old.state.outbox.extend((*source != Source::Peer).then(|| envelope.id()));
+                    old.state.outbox.extend(source.is_client().then(|| envelope.id()));
                 }
                 new_keys.extend(Some(source.idempotency_key()).filter(|key| !key.is_empty()).map(digest_key));
             }

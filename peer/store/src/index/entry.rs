@@ -10,7 +10,7 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use twox_hash::XxHash3_64;
 
 use crate::log::frame::Kind;
-use crate::log::record::{IdempotencyKey, Transaction, counted_bytes};
+use crate::log::record::{IdempotencyKey, Transaction, counted_bytes, key_accepted_at};
 use crate::log::scan::{ScanResult, Scanned, ScannedTransaction};
 use crate::log::segment::Extent;
 
@@ -203,7 +203,8 @@ impl EntryCollector {
         match scanned {
             Scanned::Transaction(found) => {
                 let (entry, record) = (self.maker.scanned(found), &found.record);
-                let (accepted, id) = (WallTime::from_unix_ms(record.received_unix_ms), entry.row.key.id);
+                let (received, id) = (WallTime::from_unix_ms(record.received_unix_ms), entry.row.key.id);
+                let accepted = key_accepted_at(&found.header, received);
                 let key = record.key_digest[..].try_into().ok();
                 self.candidates.push(Candidate {
                     entry,

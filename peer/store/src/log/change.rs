@@ -12,7 +12,7 @@ use crate::filter::CursorFilter;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ChangeRecord {
-    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(crate) change: Option<Change>,
 }
 
@@ -44,6 +44,8 @@ pub(crate) enum Change {
     /// Adds the state of a snapshot, or of an imported store.
     #[prost(message, boxed, tag = "11")]
     Restore(Box<Summary>),
+    #[prost(message, tag = "12")]
+    MergeReplica(ReplicaRecord),
 }
 
 /// Positions, as a Roaring bitmap in its portable format.
@@ -151,6 +153,17 @@ pub(crate) struct CursorRecord {
     /// Set where it changes.
     #[prost(message, optional, tag = "4")]
     pub(crate) filter: Option<CursorFilter>,
+}
+
+/// An update of what a cursor has beside positions. One of a new identity also deletes the positions.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ReplicaRecord {
+    /// An encoded `CursorUpdate`.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) update: Vec<u8>,
+    /// The replica now has the numbers of all transactions up to this position.
+    #[prost(uint64, tag = "2")]
+    pub(crate) exported_to: u64,
 }
 
 /// What another peer says about itself.

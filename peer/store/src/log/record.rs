@@ -82,6 +82,11 @@ pub(crate) fn digest_key(key: &str) -> KeyDigest {
     *Sha256::digest(key).first_chunk().expect("SHA-256 has 32 bytes")
 }
 
+/// From when the lifetime of a transaction's idempotency key counts. A key of another peer may arrive long after it was used.
+pub(crate) fn key_accepted_at(header: &Header, received: WallTime) -> WallTime {
+    if header.shared_key.is_some() { received.min(header.published) } else { received }
+}
+
 /// An idempotency key, and the transaction that was accepted under it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct IdempotencyKey {
@@ -281,7 +286,8 @@ impl Transaction {
 
     /// The idempotency key in this record.
     pub(crate) fn idempotency_key(&self) -> Option<IdempotencyKey> {
-        let (accepted, id, position) = (self.received, self.envelope.id(), self.position);
+        let (id, position) = (self.envelope.id(), self.position);
+        let accepted = key_accepted_at(self.envelope.header(), self.received);
         self.key.map(|digest| IdempotencyKey { digest, accepted, id, position })
     }
 }

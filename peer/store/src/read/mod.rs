@@ -3,4 +3,5 @@
 
 pub(crate) mod by_id;
 pub(crate) mod by_position;
+pub(crate) mod numbers;
 pub(crate) mod summaries;

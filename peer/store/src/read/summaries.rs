@@ -65,6 +65,11 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
     let (state, positions) = (&contents.state, &contents.state.positions);
     let Some(cursor) = state.cursors.get(name).cloned() else { return Ok(None) };
     let has_lost = positions.count_unacknowledged(&cursor.state, positions.before_oldest()) > 0;
+    let ahead =
+        cursor.state.ahead.iter().map(|(from, to)| positions.held.range_cardinality(*from..=*to)).sum();
+    let replica = state.cursors.replica(name);
+    let parked = replica.map_or(0, |replica| replica.parked.present().count() as u32);
+    let server = replica.and_then(|replica| replica.claim).map(|claim| claim.server);
     let (behind, has_gap) =
         if let Some(filter) = cursor.filter.as_ref().filter(|filter| !filter.matches_all()) {
             let has_gap = has_lost && state.may_have_removed(cursor.state.position + 1, filter);
@@ -76,7 +81,7 @@ pub(crate) fn read_cursor_lag(shared: &Shared, name: &str) -> Result<Option<Curs
             let unread = cursor.state.lacks((cursor.state.position.saturating_add(1), positions.head));
             (unread.into_iter().map(|(from, to)| positions.held.range_cardinality(from..=to)).sum(), has_lost)
         };
-    Ok(Some(CursorLag { name: name.to_owned(), state: cursor.state, behind, has_gap }))
+    Ok(Some(CursorLag { name: name.to_owned(), state: cursor.state, behind, has_gap, ahead, parked, server }))
 }
 
 /// See `Store::visit_own_open_registers`.

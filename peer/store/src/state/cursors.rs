@@ -1,14 +1,23 @@
 //! Named cursors: what a subscriber has acknowledged, and which transactions it wants.
 //!
 //! A cursor is a position up to which everything is acknowledged, and runs (inclusive ranges) of further positions that were acknowledged
-//! out of order.
+//! out of order. Its replica has what does not depend on positions: the parked transactions and, if other peers keep the cursor too, its
+//! progress in sequence numbers.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use sorcha_peer_core::delivery::CursorState;
+use sorcha_peer_core::failover::{CursorReplica, Replicas};
 
 use crate::filter::CursorFilter;
-use crate::log::change::CursorRecord;
+use crate::log::change::{Change, CursorRecord, ReplicaRecord};
+
+/// Most cursors in a store; a further one is refused (guess: an application has a handful).
+pub(crate) const CURSORS_MAX: usize = 4096;
+/// Beyond this, replicas of deleted cursors are forgotten. A peer that was away may then bring such a cursor back.
+const REPLICAS_MAX: usize = 2 * CURSORS_MAX;
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Cursor {
@@ -38,35 +47,81 @@ pub(crate) fn read_state(record: &CursorRecord) -> CursorState {
 }
 
 #[derive(Default)]
-pub(crate) struct Cursors(BTreeMap<String, Cursor>);
+pub(crate) struct Cursors {
+    by_name: BTreeMap<String, Cursor>,
+    replicas: Replicas,
+    /// See [`ReplicaRecord::exported_to`].
+    exported_to: BTreeMap<String, u64>,
+}
 
 impl Cursors {
     pub(crate) fn get(&self, name: &str) -> Option<&Cursor> {
-        self.0.get(name)
+        self.by_name.get(name)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.len()
+        self.by_name.len()
     }
 
     /// All cursors, by name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Cursor)> {
-        self.0.iter()
+        self.by_name.iter()
+    }
+
+    pub(crate) fn replica(&self, name: &str) -> Option<&Arc<CursorReplica>> {
+        self.replicas.get(name)
+    }
+
+    pub(crate) fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
+    pub(crate) fn exported_to(&self, name: &str) -> u64 {
+        self.exported_to.get(name).copied().unwrap_or(0)
     }
 
     pub(super) fn save(&mut self, record: &CursorRecord) {
-        let cursor = self.0.entry(record.name.clone()).or_default();
+        let cursor = self.by_name.entry(record.name.clone()).or_default();
         cursor.state.merge(&read_state(record));
         if record.filter.is_some() {
             cursor.filter.clone_from(&record.filter);
         }
     }
 
-    pub(super) fn delete(&mut self, name: &str) {
-        self.0.remove(name);
+    pub(super) fn merge_replica(&mut self, record: &ReplicaRecord) {
+        let Ok((name, update)) = sorcha_peer_wire::decode_replica(&record.update) else { return };
+        match self.replica(&name).map(|present| present.identity.cmp(&update.identity)) {
+            Some(Ordering::Greater) => return,
+            Some(Ordering::Less) => self.delete(&name),
+            Some(Ordering::Equal) | None => {}
+        }
+        self.exported_to.insert(name.clone(), self.exported_to(&name).max(record.exported_to));
+        let replica =
+            self.replicas.entry(name).or_insert_with(|| Arc::new(CursorReplica::empty(update.identity)));
+        // Always a new allocation, by which readers notice the change.
+        let mut merged = CursorReplica::clone(replica);
+        merged.merge(&update);
+        *replica = Arc::new(merged);
+        if self.replicas.len() > REPLICAS_MAX
+            && let Some((name, _)) = self.replicas.iter().find(|(_, replica)| replica.identity.is_deleted())
+        {
+            self.delete(&name.clone());
+        }
     }
 
-    pub(super) fn to_records(&self) -> impl Iterator<Item = CursorRecord> {
-        self.0.iter().map(|(name, cursor)| cursor.to_record(name, true))
+    pub(super) fn delete(&mut self, name: &str) {
+        self.by_name.remove(name);
+        self.replicas.remove(name);
+        self.exported_to.remove(name);
+    }
+
+    /// The changes that lead from no cursors to these.
+    pub(super) fn to_changes(&self) -> impl Iterator<Item = Change> {
+        let replicas = self.replicas.iter().map(|(name, replica)| ReplicaRecord {
+            update: sorcha_peer_wire::encode_replica(name, replica),
+            exported_to: self.exported_to(name),
+        });
+        let cursors = self.by_name.iter().map(|(name, cursor)| cursor.to_record(name, true));
+        replicas.map(Change::MergeReplica).chain(cursors.map(Change::SaveCursor))
     }
 }

@@ -81,6 +81,7 @@ impl State {
                 self.positions.set_aside -= positions;
             }
             Change::SaveCursor(record) => self.cursors.save(record),
+            Change::MergeReplica(record) => self.cursors.merge_replica(record),
             Change::DeleteCursor(name) => self.cursors.delete(name),
             Change::SavePeer(PeerRecord { peer, record }) => {
                 self.peers
@@ -142,7 +143,7 @@ impl State {
             Change::SaveRegister(Box::new(RegisterChange { register, set_aside, returned }))
         };
         let mut changes = vec![Change::Restore(Box::new(summary))];
-        changes.extend(self.cursors.to_records().map(Change::SaveCursor));
+        changes.extend(self.cursors.to_changes());
         changes.extend(self.peers.iter().map(peer));
         changes.extend(self.registers.records().cloned().map(register));
         changes

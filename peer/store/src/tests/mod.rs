@@ -199,6 +199,7 @@ fn transaction(number: u64, published: u64, body: impl Into<Bytes>) -> Transacti
         register: "orders".to_owned(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published: at(published),
         body_bytes: body.bytes().len() as u64,
         body_root: body.root(),

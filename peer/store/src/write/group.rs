@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use foldhash::HashSet;
+use sorcha_peer_core::failover::Replicas;
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
@@ -33,6 +34,7 @@ pub(super) struct Group {
     pub(super) oldest_private: Vec<(RegisterId, WallTime)>,
     /// The cursors, idempotency keys, transactions, private registers and peers that the records concern.
     pub(super) cursors: BTreeMap<String, Cursor>,
+    pub(super) replicas: Replicas,
     pub(super) keys: BTreeSet<KeyDigest>,
     pub(super) ids: HashSet<TxId>,
     pub(super) registers: BTreeSet<RegisterId>,
@@ -63,7 +65,7 @@ impl Group {
             WriteOperation::SaveRegister { update, .. } => self.registers.contains(&update.id),
             WriteOperation::SaveRecord(record) => self.peers.contains(&record.peer),
             WriteOperation::DeleteRecord(peer) => self.peers.contains(peer),
-            WriteOperation::Acknowledge { .. } => false,
+            WriteOperation::Acknowledge { .. } | WriteOperation::ChangeCursor(..) => false,
             WriteOperation::EraseBody(_)
             | WriteOperation::ListOutbox(_)
             | WriteOperation::ApplyRetention { .. }

@@ -4,6 +4,7 @@
 //! Nothing in memory changes before the sync. So a group that fails is simply refused, and the next one finds the store as it was.
 
 pub(crate) mod appender;
+mod cursors;
 mod group;
 mod plan;
 pub(crate) mod retention;

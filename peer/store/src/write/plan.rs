@@ -4,9 +4,9 @@
 //! the declarations of its register do not allow it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use roaring::RoaringTreemap;
-use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
 use sorcha_peer_core::event::{OutboxItem, OutboxList, StoreFault};
 use sorcha_peer_core::register::RegisterUpdate;
@@ -14,23 +14,20 @@ use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::bounds::KNOWN_MEMBERS_MAX;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 
+use super::cursors::CursorPlanner;
 use super::group::Group;
 use super::retention;
 use crate::error::StoreError;
-use crate::filter::CursorFilter;
 use crate::index::entry::Entry;
 use crate::index::view::View;
 use crate::log::change::{Change, PeerRecord, RegisterChange};
-use crate::log::record::{IdempotencyKey, KeyDigest, Placement, Record, StoredBody, Transaction, digest_key};
+use crate::log::record::{
+    IdempotencyKey, KeyDigest, Placement, Record, StoredBody, Transaction, digest_key, key_accepted_at,
+};
 use crate::log::register_record::RegisterRecord;
 use crate::operation::{Outcome, WriteOperation};
 use crate::shared::Shared;
 use crate::types::Source;
-
-/// Most cursors in a store; a further one is refused (guess: an application has a handful).
-const CURSORS_MAX: usize = 4096;
-/// Runs acknowledged beyond a cursor's position, 64 KiB: twice what a subscription holds back.
-const CURSOR_RUNS_MAX: usize = 4096;
 
 /// The outcome of an operation, or its refusal. The outer error is one of the disk.
 type Planned = Result<Result<Outcome, StoreFault>, StoreError>;
@@ -55,7 +52,10 @@ impl Planner<'_> {
             }
             WriteOperation::Replace(envelope) => return self.replace(envelope),
             WriteOperation::Acknowledge { name, state, filter } => {
-                return Ok(self.acknowledge(name, state, filter.as_ref()));
+                return Ok(self.cursors().acknowledge(name, state, filter.as_ref()).map(|()| outcome));
+            }
+            WriteOperation::ChangeCursor(name, change) => {
+                return Ok(self.cursors().change(name, change).map(|existed| Outcome { existed, ..outcome }));
             }
             WriteOperation::EraseBody(id) => outcome.existed = self.erase_body(id)?,
             WriteOperation::ListOutbox(limit) => outcome.outbox = self.list_outbox(*limit)?,
@@ -67,7 +67,7 @@ impl Planner<'_> {
                 self.save_register(update, *own)?;
                 outcome.position = self.group.head;
             }
-            WriteOperation::DeleteCursor(name) => outcome.existed = self.delete_cursor(name),
+            WriteOperation::DeleteCursor(name) => outcome.existed = self.cursors().delete(name),
             WriteOperation::SaveRecord(record) => self.save_peer(record),
             WriteOperation::DeleteRecord(peer) => self.delete_peer(*peer),
             WriteOperation::Append(records) => self.append(records)?,
@@ -83,7 +83,7 @@ impl Planner<'_> {
         source: &Source,
         received: WallTime,
     ) -> Planned {
-        let id = envelope.id();
+        let (id, accepted) = (envelope.id(), key_accepted_at(envelope.header(), received));
         // A new transaction is nearly always younger than the sealed segments, so its id is looked up in memory alone.
         let position = match self.shared.find(&id, envelope.header().published <= self.newest_sealed)? {
             Some((_, _, true)) => {
@@ -95,8 +95,8 @@ impl Planner<'_> {
             Some((view, entry, false)) => {
                 let position = entry.row.position;
                 self.replace_if_later(&view, entry, envelope)?;
-                if let Some(digest) = self.new_key(source, received)? {
-                    let key = IdempotencyKey { digest, accepted: received, id, position };
+                if let Some(digest) = self.new_key(source, &id, accepted)? {
+                    let key = IdempotencyKey { digest, accepted, id, position };
                     self.group.records.push(Record::IdempotencyKey(key));
                 }
                 position
@@ -106,9 +106,9 @@ impl Planner<'_> {
                     return Ok(Err(StoreFault::Failed(detail)));
                 }
                 let position = self.shared.damage.position_of(&id).unwrap_or(self.group.head + 1);
-                let placement = Placement { enters_outbox: *source != Source::Peer, ..Placement::default() };
+                let placement = Placement { enters_outbox: source.is_client(), ..Placement::default() };
                 let (envelope, body, key) =
-                    (Arc::clone(envelope), Arc::clone(body).into(), self.new_key(source, received)?);
+                    (Arc::clone(envelope), Arc::clone(body).into(), self.new_key(source, &id, accepted)?);
                 self.group.add_transaction(
                     Transaction { position, envelope, received, body, placement, key },
                     None,
@@ -119,18 +119,29 @@ impl Planner<'_> {
         Ok(Ok(stored_at(position)))
     }
 
-    /// The idempotency key to be stored, unless it stands for a transaction that has just arrived. The caller has looked for older ones.
-    fn new_key(&mut self, source: &Source, received: WallTime) -> Result<Option<KeyDigest>, StoreError> {
+    /// The idempotency key to be stored, unless it stands for another transaction. For a client, the caller has looked among the older keys.
+    fn new_key(
+        &mut self,
+        source: &Source,
+        id: &TxId,
+        accepted: WallTime,
+    ) -> Result<Option<KeyDigest>, StoreError> {
         let Some(digest) = Some(source.idempotency_key()).filter(|key| !key.is_empty()).map(digest_key)
         else {
             return Ok(None);
         };
-        let is_taken = self.shared.lookup().find_key(&digest, false)?.is_some_and(|earlier| {
+        if !source.is_client() && accepted < self.shared.keys_from() {
+            return Ok(None);
+        }
+        let earlier = self.shared.lookup().find_key(&digest, !source.is_client())?.filter(|earlier| {
             let state = &self.shared.contents.lock().state;
-            received.as_unix_ms().saturating_sub(earlier.accepted.as_unix_ms()) < state.key_age_ms
+            accepted.as_unix_ms().saturating_sub(earlier.accepted.as_unix_ms()) < state.key_age_ms
                 && !state.positions.lost.contains(earlier.position)
         });
-        Ok((!is_taken && self.group.keys.insert(digest)).then_some(digest))
+        let is_new = earlier.is_none() && self.group.keys.insert(digest);
+        let is_overtaken = !is_new && earlier.is_none_or(|earlier| earlier.id != *id);
+        self.shared.counters.overtaken_keys.fetch_add(is_overtaken.into(), Ordering::Relaxed);
+        Ok(is_new.then_some(digest))
     }
 
     fn replace(&mut self, envelope: &Arc<Envelope>) -> Planned {
@@ -259,51 +270,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Adds acknowledged positions to a cursor, and creates it where it does not exist. No position is taken back.
-    fn acknowledge(
-        &mut self,
-        name: &str,
-        acknowledged: &CursorState,
-        filter: Option<&CursorFilter>,
-    ) -> Result<Outcome, StoreFault> {
-        let contents = self.shared.contents.lock();
-        let (stored, planned) = (&contents.state.cursors, &self.group.cursors);
-        let before = planned.get(name).or_else(|| stored.get(name)).cloned();
-        let count = || stored.len() + planned.keys().filter(|name| stored.get(name).is_none()).count();
-        if before.is_none() && count() >= CURSORS_MAX {
-            return Err(StoreFault::Refused(format!(
-                "cursor '{name}' would be one more than the {CURSORS_MAX} that a peer keeps: delete one that is not needed (sorcha-peer cursors delete NAME, or DELETE /v1/cursors/NAME), or subscribe with one that exists"
-            )));
-        }
-        drop(contents);
-        // A cursor never skips transactions that are yet to arrive.
-        let (head, mut cursor) = (self.group.head, before.clone().unwrap_or_default());
-        cursor.state.add_up_to(acknowledged.position.min(head));
-        acknowledged.ahead.iter().for_each(|(from, to)| cursor.state.add((*from, (*to).min(head))));
-        if cursor.state.ahead.len() > CURSOR_RUNS_MAX {
-            return Err(StoreFault::Refused(format!(
-                "cursor '{name}' has more than {CURSOR_RUNS_MAX} separate runs acknowledged: acknowledge in the order of delivery"
-            )));
-        }
-        let has_new_filter = filter.is_some() && filter != cursor.filter.as_ref();
-        if has_new_filter {
-            cursor.filter = filter.cloned();
-        }
-        if before.as_ref() != Some(&cursor) {
-            self.group.add_change(Change::SaveCursor(cursor.to_record(name, has_new_filter)));
-            self.group.cursors.insert(name.to_owned(), cursor);
-        }
-        Ok(Outcome::default())
-    }
-
-    /// Returns whether the cursor existed.
-    fn delete_cursor(&mut self, name: &str) -> bool {
-        let existed = self.shared.contents.lock().state.cursors.get(name).is_some();
-        if existed {
-            self.group.add_change(Change::DeleteCursor(name.to_owned()));
-            self.group.is_closed = true;
-        }
-        existed
+    fn cursors(&mut self) -> CursorPlanner<'_> {
+        CursorPlanner { shared: self.shared, group: self.group }
     }
 
     /// Stores a record, unless a newer one of the same peer is there or there are too many.

@@ -3,12 +3,14 @@
 //! [`Link`] is the state of one link, and sends frames through its [`send_queue`]. [`LinkTable`] holds all links and reads their frames,
 //! as fast as [`message_cost`] allows. [`reports`] handles the frames that bypass the protocol's state machine.
 
+mod cursor_exchange;
 mod message_cost;
 mod reports;
 mod send_queue;
 mod state;
 mod table;
 
+pub use cursor_exchange::KeeperMessage;
 pub use reports::ReportRequest;
 pub use state::Traffic;
 pub(super) use state::{Link, outgoing_frames};

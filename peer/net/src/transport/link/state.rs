@@ -1,6 +1,6 @@
 //! The state of one link: the frames that it has to send, its traffic, and how it is closed.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use futures::Stream;
 use prost::Message as _;
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Message};
-use sorcha_peer_wire::PUSH_GROUP;
+use sorcha_peer_wire::{CURSOR_EXCHANGE, PUSH_GROUP};
 use sorcha_proto::v1;
 use sorcha_proto::v1::frame::Body;
 use tokio::sync::Notify;
@@ -50,6 +50,8 @@ pub(crate) struct Link {
     /// For further calls on the connection of a link that this side has dialled.
     pub(crate) channel: OnceLock<Channel>,
     pub(super) reports: LinkReports,
+    /// The Hello of the remote peer has named the frame for cursors.
+    pub(super) reads_cursors: AtomicBool,
     /// The relayed connections that this link carries.
     pub(crate) relay: Arc<LinkRelay>,
     /// Why this side closed it; the first reason counts.
@@ -71,6 +73,7 @@ impl Link {
             outdated: Notify::new(),
             channel: OnceLock::new(),
             reports: LinkReports::default(),
+            reads_cursors: AtomicBool::new(false),
             close_reason: OnceLock::new(),
             read_ended: CancellationToken::new(),
         }
@@ -103,15 +106,26 @@ impl Link {
         reports::offer(frame);
         self.relay.offer(frame);
         if let Some(Body::Hello(hello)) = &mut frame.body {
-            hello.extensions.push(PUSH_GROUP);
+            hello.extensions.extend([PUSH_GROUP, CURSOR_EXCHANGE]);
         }
     }
 
     /// Looks for the remote peer's Hello among the frames that the link receives.
     pub(super) fn note_received(&self, frame: &v1::Frame) {
         self.relay.note_received(frame);
-        if matches!(&frame.body, Some(Body::Hello(hello)) if hello.extensions.contains(&PUSH_GROUP)) {
+        let Some(Body::Hello(hello)) = &frame.body else { return };
+        if hello.extensions.contains(&PUSH_GROUP) {
             self.queue.start_grouping();
+        }
+        self.reads_cursors.store(hello.extensions.contains(&CURSOR_EXCHANGE), Ordering::Relaxed);
+    }
+
+    /// The message is dropped if the queue is full.
+    pub(crate) fn send_cursors(&self, message: v1::CursorExchange) {
+        let frame = v1::Frame { body: Some(Body::CursorExchange(message)), ..v1::Frame::default() };
+        let bytes = frame.encoded_len();
+        if self.queue.push(SendPriority::Control, frame, bytes).is_ok() {
+            self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     }
 

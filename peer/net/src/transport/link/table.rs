@@ -1,7 +1,7 @@
 //! The table of all open links, and the task that reads each of them.
 //!
 //! A link is a gRPC stream of frames to one remote peer. Received frames go as `Input`s to the driver, the task that runs the core (the
-//! protocol's state machine). Frames about status reports, and those of connections that are relayed over the link, are handled within the
+//! protocol's state machine). Frames about reports and cursors, and those of connections that are relayed over the link, are handled within the
 //! transport.
 
 use std::collections::BTreeMap;
@@ -25,6 +25,7 @@ use tokio::sync::{Notify, broadcast, mpsc};
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::cursor_exchange::CursorInbox;
 use super::message_cost::MessageCostLimit;
 use super::reports::ReportRequest;
 use super::send_queue::QueuedBytes;
@@ -56,6 +57,7 @@ pub(crate) struct LinkTable {
     inputs: mpsc::Sender<Input>,
     queued: QueuedBytes,
     pub(crate) report_requests: broadcast::Sender<ReportRequest>,
+    pub(crate) cursor_inbox: CursorInbox,
     pub(crate) forwarder: Forwarder,
     /// Notified whenever a link is removed.
     removed: Notify,
@@ -70,6 +72,7 @@ impl LinkTable {
             inputs,
             queued: QueuedBytes::default(),
             report_requests: broadcast::Sender::new(REPORT_REQUESTS_MAX),
+            cursor_inbox: CursorInbox::default(),
             forwarder,
             removed: Notify::new(),
         }
@@ -93,6 +96,13 @@ impl LinkTable {
         let mut open = by_id.values().filter(|link| link.close_reason.get().is_none());
         let link = open.rfind(|link| link.info.peer.id == peer && link.relay.is_ready())?;
         Some(Arc::clone(&link.relay))
+    }
+
+    /// The newest link to this peer that can carry cursors.
+    pub(crate) fn to_keeper(&self, peer: &PeerId) -> Option<Arc<Link>> {
+        let by_id = self.by_id.lock();
+        let mut open = by_id.values().filter(|link| link.close_reason.get().is_none());
+        open.rfind(|link| link.info.peer.id == *peer && link.reads_cursors.load(Ordering::Relaxed)).cloned()
     }
 
     /// The next direct link after `last` that this side has dialled, in round-robin order.
@@ -215,6 +225,12 @@ impl LinkTable {
                     tokio::time::sleep(costs.take_relay_request(Instant::now())).await;
                 }
                 self.forwarder.receive(&link.relay, relay, |peer| self.relay_to(peer));
+                continue;
+            }
+            if let Some(Body::CursorExchange(message)) = frame.body {
+                if !self.cursor_inbox.receive(link.info.peer.id, message) {
+                    tokio::time::sleep(costs.take_report(Instant::now())).await;
+                }
                 continue;
             }
             link.note_received(&frame);

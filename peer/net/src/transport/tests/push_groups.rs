@@ -24,6 +24,7 @@ fn push(sequence: u64) -> Frame {
         register: "orders".into(),
         private: None,
         register_sequence: 0,
+        shared_key: None,
         published: WallTime::from_unix_ms(1),
         body_bytes: 200,
         body_root: Hash::from_bytes([9; 32]),

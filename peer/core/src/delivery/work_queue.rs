@@ -1,0 +1,258 @@
+//! Shares one cursor (a named subscription that the peer stores) between several consumers. Each consumer leases a batch of deliveries
+//! until a deadline. What it does not process is delivered again, to any consumer.
+//!
+//! With a [`RetryPolicy`], a transaction that has failed is retried alone while the others go on, and is finally *parked*: given back to
+//! the caller, to be set aside. In an outage of the consumers' database everything fails, and nothing should be parked. So a transaction
+//! is parked only if it is the only one that fails, or if few fail and a later batch has succeeded.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crate::types::Time;
+
+/// The longest time for which a consumer has a batch, with all extensions: half a day.
+pub const LEASE_MAX: Duration = Duration::from_hours(12);
+/// The backoff doubles up to this, unless it begins higher.
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// If more transactions than this have failed since the last success, the consumers are at fault (guess).
+const FAILING_MAX: usize = 8;
+/// After a failure, new transactions get this long to fill the next batch, so that retries do not take every turn. Guess: a few reads.
+const FRESH_TURN: Duration = Duration::from_millis(20);
+
+/// What happens to a transaction that fails.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RetryPolicy {
+    /// Failed attempts after which it is parked. 0: it is repeated at once and for ever, before all later ones.
+    pub park_after: u32,
+    /// The pause after its first failure.
+    pub backoff: Duration,
+}
+
+/// A delivery and its history.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Job<T> {
+    /// What the caller needs to deliver it again.
+    pub item: T,
+    /// Attempts that have failed, or whose lease has ended.
+    pub failures: u32,
+    /// `false`: a gap, which is never parked and says nothing about the consumers.
+    is_transaction: bool,
+    /// The last batch that had been granted when it first failed.
+    first_failed_after: u64,
+    /// `WorkQueue::successes` when it last failed.
+    failed_after_successes: Option<u64>,
+}
+
+impl<T> Job<T> {
+    /// A first attempt.
+    pub fn new(item: T, is_transaction: bool) -> Self {
+        Self { item, failures: 0, is_transaction, first_failed_after: 0, failed_after_successes: None }
+    }
+}
+
+/// A batch that is with a consumer.
+#[derive(Debug)]
+pub struct Lease<T> {
+    /// When the consumer got it.
+    pub granted: Time,
+    /// When it ends.
+    pub until: Time,
+    /// The deliveries that are not processed.
+    pub jobs: Vec<Job<T>>,
+    /// The deliveries before them.
+    processed: usize,
+}
+
+/// The deliveries of one cursor that are with a consumer, or wait to be delivered again.
+#[derive(Debug)]
+pub struct WorkQueue<T> {
+    /// Of the consumer that has asked last.
+    pub policy: RetryPolicy,
+    /// How many more transactions the caller can park.
+    pub parking_room: usize,
+    leases: BTreeMap<u64, Lease<T>>,
+    last_batch: u64,
+    /// To be repeated at once, in order.
+    returned: VecDeque<Job<T>>,
+    /// To be retried alone, by the time from which they are due.
+    retries: VecDeque<(Time, Job<T>)>,
+    /// No retry is due before this; `None`: the next consumer sets it, see [`FRESH_TURN`].
+    retries_from: Option<Time>,
+    parked: Vec<Job<T>>,
+    /// How often consumers have processed transactions, and the latest batch in which one has.
+    successes: u64,
+    last_succeeded_batch: u64,
+    /// Different transactions that have failed since the last success.
+    failing: usize,
+}
+
+impl<T> Default for WorkQueue<T> {
+    fn default() -> Self {
+        Self {
+            policy: RetryPolicy::default(),
+            parking_room: usize::MAX,
+            leases: BTreeMap::new(),
+            last_batch: 0,
+            returned: VecDeque::new(),
+            retries: VecDeque::new(),
+            retries_from: Some(Time::default()),
+            parked: Vec::new(),
+            successes: 0,
+            last_succeeded_batch: 0,
+            failing: 0,
+        }
+    }
+}
+
+impl<T> WorkQueue<T> {
+    /// The batches that are with consumers, by number.
+    pub fn leases(&self) -> impl Iterator<Item = (u64, &Lease<T>)> {
+        self.leases.iter().map(|(batch, lease)| (*batch, lease))
+    }
+
+    /// Deliveries that are with consumers.
+    pub fn leased(&self) -> usize {
+        self.leases.values().map(|lease| lease.jobs.len()).sum()
+    }
+
+    /// Deliveries that have failed and wait for their next attempt.
+    pub fn retrying(&self) -> usize {
+        self.retries.len() + self.returned.iter().filter(|job| job.failures > 0).count()
+    }
+
+    /// All deliveries that are neither processed nor parked.
+    pub fn unfinished(&self) -> usize {
+        self.leased() + self.returned.len() + self.retries.len()
+    }
+
+    /// Whether so many transactions fail that none is parked.
+    pub fn is_outage(&self) -> bool {
+        self.failing > FAILING_MAX
+    }
+
+    /// Hands deliveries to a consumer. Returns the number of the batch.
+    pub fn grant(&mut self, jobs: Vec<Job<T>>, lease: Duration, now: Time) -> u64 {
+        self.last_batch += 1;
+        self.leases.insert(self.last_batch, Lease { granted: now, until: now + lease, jobs, processed: 0 });
+        self.last_batch
+    }
+
+    /// Takes back all but the first `count` deliveries of a batch that the consumer has not got yet.
+    pub fn shorten(&mut self, batch: u64, count: usize) {
+        let rest = self.leases.get_mut(&batch).map(|lease| lease.jobs.split_off(count.min(lease.jobs.len())));
+        self.give_back(rest.unwrap_or_default());
+    }
+
+    /// Extends a lease from now on. `processed` counts from the beginning of the batch; returns those of them that are new. `None`: the
+    /// lease has ended.
+    pub fn extend(&mut self, batch: u64, processed: usize, duration: Duration, now: Time) -> Option<Vec<T>> {
+        let lease = self.leases.get_mut(&batch).filter(|lease| now < lease.granted + LEASE_MAX)?;
+        lease.until = (now + duration).min(lease.granted + LEASE_MAX);
+        self.take_processed(batch, processed)
+    }
+
+    /// Ends a batch, and returns what is new among its first `processed` deliveries. The next `failed` ones have failed; the consumer has
+    /// not begun the rest. `None`: the lease has ended before.
+    pub fn finish(&mut self, batch: u64, processed: usize, failed: usize, now: Time) -> Option<Vec<T>> {
+        let done = self.take_processed(batch, processed)?;
+        let mut jobs = self.leases.remove(&batch)?.jobs;
+        self.give_back(jobs.split_off(failed.min(jobs.len())));
+        self.fail(jobs, now);
+        Some(done)
+    }
+
+    fn take_processed(&mut self, batch: u64, processed: usize) -> Option<Vec<T>> {
+        let lease = self.leases.get_mut(&batch)?;
+        let count = processed.saturating_sub(lease.processed).min(lease.jobs.len());
+        lease.processed += count;
+        let done: Vec<Job<T>> = lease.jobs.drain(..count).collect();
+        if done.iter().any(|job| job.is_transaction) {
+            if self.is_outage() {
+                self.retries.iter_mut().for_each(|(due, _)| *due = Time::default());
+            }
+            (self.successes, self.failing) = (self.successes + 1, 0);
+            self.last_succeeded_batch = self.last_succeeded_batch.max(batch);
+        }
+        Some(done.into_iter().map(|job| job.item).collect())
+    }
+
+    /// Ends the leases whose time is over. Any of their deliveries may have made the consumer fail.
+    pub fn expire(&mut self, now: Time) {
+        let ended: Vec<_> = self.leases.extract_if(.., |_, lease| lease.until <= now).collect();
+        // The latest batch first, so that the deliveries of the earliest come first in the end.
+        for (_, lease) in ended.into_iter().rev() {
+            self.fail(lease.jobs, now);
+        }
+    }
+
+    /// Ends all leases, without counting a failure.
+    pub fn release(&mut self) {
+        for lease in std::mem::take(&mut self.leases).into_values().rev() {
+            self.give_back(lease.jobs);
+        }
+    }
+
+    fn fail(&mut self, mut jobs: Vec<Job<T>>, now: Time) {
+        for job in &mut jobs {
+            if job.failures == 0 {
+                job.first_failed_after = self.last_batch;
+            }
+            job.failures = job.failures.saturating_add(1);
+            let is_counted = job.failed_after_successes.replace(self.successes) == Some(self.successes);
+            self.failing += usize::from(job.is_transaction && !is_counted);
+        }
+        let (is_alone, RetryPolicy { park_after, backoff }) = (jobs.len() == 1, self.policy);
+        let (retried, repeated) = jobs.into_iter().partition(|job| job.is_transaction && park_after > 0);
+        self.give_back(repeated);
+        for job in retried {
+            let is_at_fault =
+                self.failing == 1 || !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
+            if !is_alone {
+                self.retry(job, now);
+            } else if job.failures >= park_after && is_at_fault && self.parking_room > 0 {
+                self.parking_room -= 1;
+                self.parked.push(job);
+            } else {
+                let pause = backoff.saturating_mul(2_u32.saturating_pow(job.failures - 1));
+                self.retry(job, now + pause.min(BACKOFF_MAX.max(backoff)));
+                self.retries_from = None;
+            }
+        }
+    }
+
+    /// Delivers a transaction alone, from this time on.
+    pub fn retry(&mut self, job: Job<T>, due: Time) {
+        self.retries.insert(self.retries.partition_point(|(other, _)| *other <= due), (due, job));
+    }
+
+    fn give_back(&mut self, jobs: Vec<Job<T>>) {
+        for job in jobs.into_iter().rev() {
+            self.returned.push_front(job);
+        }
+    }
+
+    /// The next batch of deliveries that must be repeated, at most `max`; empty if new ones come next.
+    pub fn take_repeats(&mut self, max: usize, now: Time) -> Vec<Job<T>> {
+        if !self.returned.is_empty() {
+            self.retries_from.get_or_insert(now);
+            return self.returned.drain(..max.min(self.returned.len())).collect();
+        }
+        let is_turn = *self.retries_from.get_or_insert(now + FRESH_TURN) <= now;
+        let due = self.retries.pop_front_if(|(due, _)| is_turn && *due <= now);
+        due.map(|(_, job)| job).into_iter().collect()
+    }
+
+    /// The transactions that are to be parked. They are no longer in the queue.
+    pub fn take_parked(&mut self) -> Vec<Job<T>> {
+        std::mem::take(&mut self.parked)
+    }
+
+    /// When the next lease ends or the next retry is due.
+    pub fn deadline(&self) -> Option<Time> {
+        let retry = self.retries.front().map(|(due, _)| self.retries_from.unwrap_or_default().max(*due));
+        self.leases.values().map(|lease| lease.until).chain(retry).min()
+    }
+}
+
+#[cfg(test)]
+mod tests;

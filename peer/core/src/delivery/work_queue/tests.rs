@@ -1,0 +1,105 @@
+//! Leases, attempts and parking, with consumers that are a closure.
+
+use super::*;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn at(seconds: u64) -> Time {
+    Time::from_micros(seconds * 1_000_000)
+}
+
+fn grant(queue: &mut WorkQueue<u32>, items: &[u32], seconds: u64) -> u64 {
+    queue.grant(items.iter().map(|item| Job::new(*item, true)).collect(), Duration::from_secs(seconds), at(0))
+}
+
+/// Each item with its failures.
+fn repeats(queue: &mut WorkQueue<u32>, max: usize) -> Vec<(u32, u32)> {
+    queue.take_repeats(max, at(0)).into_iter().map(|job| (job.item, job.failures)).collect()
+}
+
+#[test]
+fn an_expired_lease_is_delivered_again_in_order() {
+    let mut queue = WorkQueue::default();
+    let [first, second, third] = [(&[1, 2, 3][..], 10), (&[4, 5], 20), (&[6], 15)]
+        .map(|(items, until)| grant(&mut queue, items, until));
+    assert_eq!((first, queue.leased(), queue.deadline()), (1, 6, Some(at(10))));
+    queue.expire(at(9));
+    assert_eq!(repeats(&mut queue, 9), []);
+    queue.expire(at(15));
+    assert_eq!(repeats(&mut queue, 2), [(1, 1), (2, 1)]);
+    assert_eq!(repeats(&mut queue, 9), [(3, 1), (6, 1)]);
+    assert_eq!(queue.finish(first, 3, 0, at(15)), None, "another consumer has it");
+    assert_eq!(queue.finish(third, 1, 0, at(15)), None);
+    assert_eq!(queue.finish(second, usize::MAX, 0, at(15)), Some(vec![4, 5]));
+    assert_eq!(queue.unfinished(), 0);
+}
+
+#[test]
+fn the_rest_of_a_batch_comes_before_anything_else_and_only_a_failure_counts() {
+    let mut queue = WorkQueue::default();
+    let (early, late) = (grant(&mut queue, &[1, 2, 3], 10), grant(&mut queue, &[4, 5], 10));
+    assert_eq!(queue.finish(late, 0, 0, at(0)), Some(vec![]));
+    assert_eq!(queue.finish(early, 1, 1, at(0)), Some(vec![1]));
+    assert_eq!(repeats(&mut queue, 9), [(2, 1), (3, 0), (4, 0), (5, 0)]);
+}
+
+#[test]
+fn an_extended_lease_keeps_its_batch_for_half_a_day_at_most() {
+    let mut queue = WorkQueue::default();
+    let batch = grant(&mut queue, &[1, 2, 3, 4], 10);
+    assert_eq!(queue.extend(batch, 2, MINUTE, at(9)), Some(vec![1, 2]));
+    queue.expire(at(68));
+    assert_eq!(queue.extend(batch, 1, LEASE_MAX, at(68)), Some(vec![]), "a late request takes nothing back");
+    assert_eq!(queue.deadline(), Some(at(0) + LEASE_MAX));
+    assert_eq!(queue.extend(batch, 3, MINUTE, at(0) + LEASE_MAX), None);
+    assert_eq!(queue.finish(batch, 3, 0, at(70)), Some(vec![3]));
+    queue.release();
+    assert_eq!(repeats(&mut queue, 9), [(4, 0)]);
+}
+
+/// One consumer takes batches of 100 from `count` transactions for an hour, ten a second. `is_atomic`: a failure undoes the whole batch.
+/// Returns what it has processed, and what was parked.
+fn consume(count: u32, is_atomic: bool, fails: impl Fn(u32, Time) -> bool) -> (Vec<u32>, Vec<u32>) {
+    let policy = RetryPolicy { park_after: 3, backoff: Duration::from_secs(1) };
+    let (mut queue, mut fresh) = (WorkQueue { policy, ..WorkQueue::default() }, 0..count);
+    let (mut done, mut parked) = (Vec::new(), Vec::new());
+    for now in (0..36_000).map(|tick| Time::from_micros(tick * 100_000)) {
+        let mut jobs = queue.take_repeats(100, now);
+        if jobs.is_empty() {
+            jobs.extend(fresh.by_ref().take(100).map(|item| Job::new(item, true)));
+        }
+        let (processed, failed) = match jobs.iter().position(|job| fails(job.item, now)) {
+            None => (jobs.len(), 0),
+            Some(_) if is_atomic => (0, usize::MAX),
+            Some(first) => (first, 1),
+        };
+        let batch = queue.grant(jobs, MINUTE, now);
+        done.extend(queue.finish(batch, processed, failed, now).expect("leased"));
+        parked.extend(queue.take_parked().into_iter().map(|job| job.item));
+    }
+    done.sort_unstable();
+    parked.sort_unstable();
+    (done, parked)
+}
+
+#[test]
+fn transactions_that_always_fail_are_parked_wherever_they_are_and_the_rest_is_done() {
+    for is_atomic in [false, true] {
+        for bad in [&[0][..], &[600], &[1_199], &[3, 4, 5, 700]] {
+            let (done, parked) = consume(1_200, is_atomic, |item, _| bad.contains(&item));
+            assert_eq!(parked, bad, "atomic: {is_atomic}");
+            assert_eq!(done, (0..1_200).filter(|item| !bad.contains(item)).collect::<Vec<_>>());
+        }
+    }
+}
+
+#[test]
+fn nothing_is_parked_while_everything_fails() {
+    for (count, is_atomic) in [(2, false), (20, false), (1_200, false), (20, true), (1_200, true)] {
+        let (done, parked) = consume(count, is_atomic, |_, now| now < at(1_800));
+        assert_eq!((done.len(), parked), (count as usize, vec![]), "atomic: {is_atomic}");
+    }
+    let (done, parked) =
+        consume(1_200, false, |item, now| item == 900 || (at(0) + FRESH_TURN..at(1_800)).contains(&now));
+    assert_eq!((done.len(), parked), (1_199, vec![900]), "after the outage the bad one is found");
+}

@@ -1,0 +1,358 @@
+//! Keeps the replicas of the other keepers current, notices which keepers are there, and decides which one serves a cursor.
+//!
+//! Each keeper sends each other what that one lacks, one message at a time, and sends it again unless it is confirmed. Messages may be
+//! lost, repeated or reordered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::replica::{Claim, CursorReplica};
+use crate::register::RegisterId;
+use crate::sha256::sha256;
+use crate::types::{PeerId, Time};
+
+/// A keeper sends at least this often.
+const HEARTBEAT: Duration = Duration::from_millis(500);
+/// A keeper that is silent for so long is gone. Guess: longer than a busy machine stalls, and a mistake only repeats deliveries.
+pub const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// Updates that are not confirmed in this time are sent again.
+const RESEND_AFTER: Duration = Duration::from_secs(1);
+/// How long a keeper that expects others waits for the first of them, before it serves what it knows. Guess: DNS and a few dials.
+const FIRST_CONTACT_WAIT: Duration = Duration::from_secs(15);
+/// Bytes of the updates in a message, which has to fit into a frame of 64 KiB.
+const MESSAGE_BYTES_MAX: usize = 56 * 1024;
+
+/// The stored replicas, by the name of the cursor. A replica that has not changed keeps its allocation.
+pub type Replicas = BTreeMap<String, Arc<CursorReplica>>;
+
+/// Whether a keeper serves cursors.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// It has not heard all that the others know.
+    #[default]
+    Starting,
+    /// It lacks transactions, and takes a cursor over only if no other keeper can.
+    CatchingUp,
+    /// It serves.
+    Serving,
+    /// It has handed its cursors over.
+    Leaving,
+}
+
+/// What one keeper sends another.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ExchangeMessage {
+    /// Of the sender.
+    pub incarnation: u64,
+    /// Increases with each message of an incarnation.
+    pub number: u64,
+    /// As the sender knows it. The updates assume what that incarnation has confirmed.
+    pub receiver_incarnation: u64,
+    /// The number of the receiver's last message with updates that the sender has stored.
+    pub stored: u64,
+    /// Of the sender.
+    pub phase: Phase,
+    /// With these updates the receiver has all that the sender knows.
+    pub is_complete: bool,
+    /// By the name of the cursor.
+    pub updates: Vec<(String, CursorReplica)>,
+}
+
+/// Where a cursor is served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// At this peer, which must store a claim first unless it has the last one.
+    Here,
+    /// At that keeper.
+    Elsewhere(PeerId),
+    /// No keeper can serve it at the moment.
+    Nowhere,
+}
+
+/// A message with updates that is not confirmed.
+#[derive(Debug)]
+struct InFlight {
+    number: u64,
+    sent: Time,
+    /// What the remote keeper has of each cursor once it has stored the message.
+    known: Replicas,
+}
+
+/// Another keeper, in its current incarnation.
+#[derive(Debug, Default)]
+struct Remote {
+    incarnation: u64,
+    /// The time and the number of its latest message.
+    heard: Option<(Time, u64)>,
+    phase: Phase,
+    /// It has sent all that it knew at some time.
+    has_sent_all: bool,
+    /// The number of its last message that is stored here.
+    stored: u64,
+    /// It waits for a message: a confirmation, or the first one.
+    is_owed_answer: bool,
+    /// The private registers that both peers are members of.
+    shared: BTreeSet<RegisterId>,
+    /// What it has confirmed.
+    known: Replicas,
+    in_flight: Option<InFlight>,
+    /// The time and the phase of the last message to it.
+    sent: Option<(Time, Phase)>,
+}
+
+impl Remote {
+    fn is_alive(&self, now: Time) -> bool {
+        self.heard.is_some_and(|(heard, _)| now.since(heard) < SILENCE_MAX)
+    }
+
+    /// Adds what the remote keeper lacks to a message. Returns what it will then have.
+    fn add_updates(&self, replicas: &Replicas, message: &mut ExchangeMessage) -> Replicas {
+        let (mut room, mut known_after) = (MESSAGE_BYTES_MAX, Replicas::new());
+        message.is_complete = true;
+        // Each message begins at another cursor, so that a busy one does not keep the later ones waiting.
+        let first = message.number as usize % replicas.len().max(1);
+        for (name, replica) in replicas.iter().skip(first).chain(replicas.iter().take(first)) {
+            let known = self.known.get(name);
+            if known.is_some_and(|known| Arc::ptr_eq(known, replica)) {
+                continue;
+            }
+            let news = replica.news_for(known.map(Arc::as_ref), &self.shared, &mut room);
+            if news.is_complete {
+                known_after.insert(name.clone(), Arc::clone(replica));
+            } else if let Some(update) = &news.update {
+                let mut known = known.cloned().unwrap_or_default();
+                Arc::make_mut(&mut known).note_sent(update);
+                known_after.insert(name.clone(), known);
+            }
+            if let Some(update) = news.update {
+                room = room.saturating_sub(name.len());
+                message.updates.push((name.clone(), update));
+            }
+            if !news.is_complete {
+                message.is_complete = false;
+                break;
+            }
+        }
+        known_after
+    }
+}
+
+/// One keeper's side of the exchange.
+#[derive(Debug)]
+pub struct CursorExchange {
+    me: PeerId,
+    incarnation: u64,
+    started: Time,
+    /// When the first other keeper was heard. The rest get [`SILENCE_MAX`] from then on.
+    first_heard: Option<Time>,
+    /// Any but `Leaving`.
+    phase: Phase,
+    is_leaving: bool,
+    last_number: u64,
+    remotes: BTreeMap<PeerId, Remote>,
+}
+
+impl CursorExchange {
+    /// `keepers` may include this peer. A peer without other keepers serves at once.
+    pub fn new(me: PeerId, incarnation: u64, keepers: impl Iterator<Item = PeerId>, now: Time) -> Self {
+        let mut exchange = Self {
+            me,
+            incarnation,
+            started: now,
+            first_heard: None,
+            phase: Phase::Starting,
+            is_leaving: false,
+            last_number: 0,
+            remotes: BTreeMap::new(),
+        };
+        exchange.set_keepers(keepers);
+        exchange
+    }
+
+    /// Replaces the keepers.
+    pub fn set_keepers(&mut self, keepers: impl Iterator<Item = PeerId>) {
+        let mut before = std::mem::take(&mut self.remotes);
+        let others = keepers.filter(|keeper| *keeper != self.me);
+        self.remotes = others.map(|keeper| (keeper, before.remove(&keeper).unwrap_or_default())).collect();
+        if self.remotes.is_empty() {
+            self.phase = Phase::Serving;
+        }
+    }
+
+    /// The other keepers.
+    pub fn remotes(&self) -> impl Iterator<Item = PeerId> {
+        self.remotes.keys().copied()
+    }
+
+    /// Sets the private registers that a remote keeper may learn of. Call it before [`Self::poll_message`], for the same replicas.
+    pub fn set_shared(&mut self, keeper: &PeerId, shared: BTreeSet<RegisterId>) {
+        let Some(remote) = self.remotes.get_mut(keeper) else { return };
+        if !shared.is_subset(&remote.shared) {
+            (remote.known, remote.in_flight) = (Replicas::new(), None);
+        }
+        remote.shared = shared;
+    }
+
+    /// Moves on from `Starting` and `CatchingUp`. `is_caught_up`: reconciliation has found nothing missing. `expects_others`: another
+    /// keeper probably exists.
+    pub fn advance(&mut self, is_caught_up: bool, expects_others: bool, now: Time) {
+        if self.phase == Phase::Starting && self.has_heard_all(expects_others, now) {
+            self.phase = Phase::CatchingUp;
+        }
+        if self.phase == Phase::CatchingUp && is_caught_up {
+            self.phase = Phase::Serving;
+        }
+    }
+
+    /// Whether [`Self::advance`] has nothing left to do.
+    pub fn is_settled(&self) -> bool {
+        self.phase == Phase::Serving
+    }
+
+    /// Whether another keeper has been heard since the start.
+    pub fn has_heard_any(&self) -> bool {
+        self.first_heard.is_some()
+    }
+
+    fn has_heard_all(&self, expects_others: bool, now: Time) -> bool {
+        let Some(first_heard) = self.first_heard else {
+            return now.since(self.started) >= if expects_others { FIRST_CONTACT_WAIT } else { SILENCE_MAX };
+        };
+        let alive = || self.remotes.values().filter(|remote| remote.is_alive(now));
+        // Keepers that start together may all lack what a slower one knows.
+        let has_current_source = alive().any(|remote| remote.phase != Phase::Starting);
+        let waited = now.since(first_heard);
+        alive().all(|remote| remote.has_sent_all) && (has_current_source || waited >= SILENCE_MAX)
+            || waited >= FIRST_CONTACT_WAIT
+    }
+
+    /// Begins to hand all cursors over, or serves again. Before it begins, the replicas must have all that was acknowledged here.
+    pub fn set_leaving(&mut self, is_leaving: bool) {
+        self.is_leaving = is_leaving;
+    }
+
+    /// Whether every keeper that is there has all replicas, and was told to take over.
+    pub fn has_handed_over(&self, now: Time) -> bool {
+        let was_told = |remote: &Remote| matches!(remote.sent, Some((_, Phase::Leaving)));
+        self.remotes.values().filter(|remote| remote.is_alive(now)).all(was_told)
+    }
+
+    /// Whether the updates of a message are to be stored, before it is passed to [`Self::receive`].
+    pub fn accepts(&self, from: &PeerId, message: &ExchangeMessage) -> bool {
+        self.remotes.contains_key(from) && message.receiver_incarnation == self.incarnation
+    }
+
+    /// Takes a message. `is_stored`: its updates were accepted, and are durable.
+    pub fn receive(&mut self, from: &PeerId, message: &ExchangeMessage, is_stored: bool, now: Time) {
+        let Some(remote) = self.remotes.get_mut(from) else { return };
+        self.first_heard.get_or_insert(now);
+        if remote.incarnation != message.incarnation {
+            let shared = std::mem::take(&mut remote.shared);
+            *remote = Remote {
+                incarnation: message.incarnation,
+                shared,
+                is_owed_answer: true,
+                ..Remote::default()
+            };
+        }
+        if remote.heard.is_none_or(|(_, number)| number < message.number) {
+            (remote.heard, remote.phase) = (Some((now, message.number)), message.phase);
+        }
+        if message.receiver_incarnation != self.incarnation {
+            return;
+        }
+        if let Some(confirmed) = remote.in_flight.take_if(|sent| sent.number == message.stored) {
+            remote.known.extend(confirmed.known);
+        }
+        remote.has_sent_all |= is_stored && message.is_complete;
+        if is_stored && !message.updates.is_empty() {
+            (remote.stored, remote.is_owed_answer) = (remote.stored.max(message.number), true);
+        }
+    }
+
+    /// The message for a remote keeper, if one is due. Call it for each after [`Self::receive`], when the replicas have changed, and a few
+    /// times a second.
+    pub fn poll_message(&mut self, to: &PeerId, replicas: &Replicas, now: Time) -> Option<ExchangeMessage> {
+        let remote = self.remotes.get_mut(to)?;
+        remote.in_flight.take_if(|sent| now.since(sent.sent) >= RESEND_AFTER);
+        remote.known.retain(|name, _| replicas.contains_key(name));
+        let mut message = ExchangeMessage {
+            incarnation: self.incarnation,
+            number: self.last_number + 1,
+            receiver_incarnation: remote.incarnation,
+            stored: remote.stored,
+            phase: self.phase,
+            ..ExchangeMessage::default()
+        };
+        if remote.is_alive(now) && remote.in_flight.is_none() {
+            let known = remote.add_updates(replicas, &mut message);
+            if message.updates.is_empty() {
+                remote.known.extend(known);
+            } else {
+                remote.in_flight = Some(InFlight { number: message.number, sent: now, known });
+            }
+        }
+        // The remote keeper takes over when it reads `Leaving`, so it must have confirmed all progress by then.
+        let has_all = message.is_complete && message.updates.is_empty();
+        if self.is_leaving && (has_all || matches!(remote.sent, Some((_, Phase::Leaving)))) {
+            message.phase = Phase::Leaving;
+        }
+        let is_due =
+            remote.sent.is_none_or(|(sent, phase)| now.since(sent) >= HEARTBEAT || phase != message.phase);
+        if !std::mem::take(&mut remote.is_owed_answer) && !is_due && message.updates.is_empty() {
+            return None;
+        }
+        (remote.sent, self.last_number) = (Some((now, message.phase)), message.number);
+        Some(message)
+    }
+
+    /// The phase of a keeper; `None`: it is not there.
+    fn phase_of(&self, keeper: &PeerId, now: Time) -> Option<Phase> {
+        if *keeper == self.me {
+            return Some(if self.is_leaving { Phase::Leaving } else { self.phase });
+        }
+        self.remotes.get(keeper).filter(|remote| remote.is_alive(now)).map(|remote| remote.phase)
+    }
+
+    /// Decides where a cursor is served: by the keeper with the last claim while that one serves, and otherwise by the one that ranks
+    /// highest for this name, so that all keepers choose the same. `takes_over`: the client cannot reach another keeper.
+    pub fn route(&self, name: &str, claim: Option<Claim>, takes_over: bool, now: Time) -> Route {
+        self.route_among(name, claim, takes_over, |_| true, now)
+    }
+
+    /// As [`Self::route`], for a cursor that only some keepers can serve, such as the members of a private register.
+    pub fn route_among(
+        &self,
+        name: &str,
+        claim: Option<Claim>,
+        takes_over: bool,
+        is_eligible: impl Fn(&PeerId) -> bool,
+        now: Time,
+    ) -> Route {
+        let can_serve = |keeper: &PeerId| {
+            is_eligible(keeper)
+                && matches!(self.phase_of(keeper, now), Some(Phase::CatchingUp | Phase::Serving))
+        };
+        // A peer that has just started has not heard every keeper yet.
+        let may_be_linking = |keeper: &PeerId| {
+            is_eligible(keeper)
+                && self.remotes.get(keeper).is_some_and(|remote| remote.heard.is_none())
+                && self.first_heard.is_some_and(|first| now.since(first) < SILENCE_MAX)
+        };
+        let rank = |keeper: &PeerId| {
+            (
+                self.phase_of(keeper, now) == Some(Phase::Serving),
+                sha256(&[keeper.as_bytes(), name.as_bytes()]),
+            )
+        };
+        let server =
+            claim.map(|claim| claim.server).filter(|server| can_serve(server) || may_be_linking(server));
+        match server.or_else(|| self.remotes().chain([self.me]).filter(can_serve).max_by_key(rank)) {
+            _ if takes_over && can_serve(&self.me) => Route::Here,
+            Some(server) if server == self.me => Route::Here,
+            Some(server) => Route::Elsewhere(server),
+            None => Route::Nowhere,
+        }
+    }
+}

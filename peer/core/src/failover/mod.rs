@@ -1,0 +1,22 @@
+//! Lets an application continue at another peer when its own is gone, without consensus (docs/internals/failover.md).
+//!
+//! The *serving peers* are those that serve the same applications. The first few of them, the *keepers*, each store a [`CursorReplica`] of
+//! every cursor, and merge what the others send. Progress is a set of sequence numbers that only grows, so a merge can cause a repeated
+//! delivery and never a skipped one.
+//!
+//! No I/O, and separate from the peer's state machine. The caller owns the replicas, passes them to [`CursorExchange`] and carries its
+//! messages.
+
+mod exchange;
+mod numbers;
+mod parked;
+mod replica;
+mod serving_peers;
+
+pub use exchange::{CursorExchange, ExchangeMessage, Phase, Replicas, Route, SILENCE_MAX};
+pub use numbers::{AcknowledgedNumbers, Numbered, Stream};
+pub use parked::{PARKED_MAX, ParkedEntry, ParkedSet, ParkedState, REASON_CHARS_MAX};
+pub use replica::{Claim, CursorIdentity, CursorReplica, SharedFilter};
+pub use serving_peers::{KEEPERS_MAX, ServingPeers};
+
+pub use crate::shared_key::SharedKey;

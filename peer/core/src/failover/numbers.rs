@@ -1,0 +1,223 @@
+//! The progress of a cursor in a form that holds at every peer: the sequence numbers that origins have given their transactions.
+//!
+//! A peer converts between these and its own positions. It adds the numbers of the positions that were acknowledged to it, and
+//! acknowledges the positions whose numbers it is sent.
+
+use std::collections::BTreeMap;
+
+use crate::delivery::{Run, Series};
+use crate::envelope::Header;
+use crate::register::RegisterId;
+use crate::types::PeerId;
+
+/// Streams of one cursor, about 1 MB. Beyond it those of the earliest incarnations are forgotten.
+const STREAMS_MAX: usize = 8_192;
+/// Ranges of one stream, a third of a message. Beyond it the earliest are forgotten, except the first, which is usually long.
+const RANGES_MAX: usize = 1_024;
+
+/// One series of sequence numbers of one start of an origin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stream {
+    /// The origin's start. First, so that the oldest streams sort first.
+    pub incarnation: u64,
+    /// The publishing peer.
+    pub origin: PeerId,
+    /// Which of its series.
+    pub series: Series,
+}
+
+impl Stream {
+    /// The private register of its transactions, if they have one.
+    pub fn private(&self) -> Option<RegisterId> {
+        match self.series {
+            Series::Private(id) => Some(id),
+            Series::AllOpen | Series::Open(_) => None,
+        }
+    }
+}
+
+/// A transaction's position at this peer, and its number everywhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Numbered {
+    /// In this peer's order of arrival.
+    pub position: u64,
+    /// Its stream.
+    pub stream: Stream,
+    /// Its number there.
+    pub sequence: u64,
+}
+
+impl Numbered {
+    /// `is_by_register`: the peer holds only some open registers, so the series that they all share would have holes.
+    pub fn new(position: u64, header: &Header, is_by_register: bool) -> Self {
+        let (series, sequence) =
+            Series::of(header, is_by_register).unwrap_or((Series::AllOpen, header.sequence));
+        Self {
+            position,
+            stream: Stream { incarnation: header.incarnation, origin: header.origin, series },
+            sequence,
+        }
+    }
+}
+
+/// The acknowledged numbers of each stream. At its bounds it forgets numbers, whose transactions may then be delivered again.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AcknowledgedNumbers(BTreeMap<Stream, Vec<Run>>);
+
+impl AcknowledgedNumbers {
+    /// Each stream with its ranges: ascending, neither touching nor overlapping.
+    pub fn iter(&self) -> impl Iterator<Item = (&Stream, &[Run])> {
+        self.0.iter().map(|(stream, ranges)| (stream, ranges.as_slice()))
+    }
+
+    /// Whether no number is acknowledged.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn ranges(&self, stream: &Stream) -> &[Run] {
+        self.0.get(stream).map_or(&[], Vec::as_slice)
+    }
+
+    /// Adds ranges, in any order.
+    pub fn add(&mut self, stream: Stream, new: &[Run]) {
+        let mut ranges = [self.ranges(&stream), new].concat();
+        ranges.retain(|(from, to)| from <= to);
+        ranges.sort_unstable();
+        ranges.dedup_by(|(from, to), (_, last)| {
+            let touches = *from <= last.saturating_add(1);
+            *last = if touches { (*last).max(*to) } else { *last };
+            touches
+        });
+        if let Some(excess) = ranges.len().checked_sub(RANGES_MAX) {
+            ranges.drain(1..=excess);
+        }
+        self.replace(stream, ranges);
+    }
+
+    pub(super) fn replace(&mut self, stream: Stream, ranges: Vec<Run>) {
+        if !ranges.is_empty() {
+            self.0.insert(stream, ranges);
+        }
+        if self.0.len() > STREAMS_MAX {
+            self.0.pop_first();
+        }
+    }
+
+    /// The union.
+    pub fn merge(&mut self, other: &Self) {
+        for (stream, ranges) in other.iter() {
+            self.add(*stream, ranges);
+        }
+    }
+
+    fn contains(&self, Numbered { stream, sequence, .. }: &Numbered) -> bool {
+        let ranges = self.ranges(stream);
+        ranges.get(ranges.partition_point(|(_, to)| to < sequence)).is_some_and(|(from, _)| from <= sequence)
+    }
+
+    /// Whether the transaction is acknowledged, by either of its numbers.
+    pub fn covers(&self, header: &Header) -> bool {
+        [false, true]
+            .into_iter()
+            .any(|is_by_register| self.contains(&Numbered::new(0, header, is_by_register)))
+    }
+
+    /// Whether all of these numbers are acknowledged in a stream.
+    pub fn covers_range(&self, stream: &Stream, (from, to): Run) -> bool {
+        self.ranges(stream).iter().any(|(first, last)| *first <= from && to <= *last)
+    }
+
+    /// The highest acknowledged number below that of a transaction, in one of its series.
+    pub fn last_before(&self, header: &Header, series: Series) -> Option<u64> {
+        let Numbered { stream, sequence, .. } = Numbered::new(0, header, matches!(series, Series::Open(_)));
+        let ranges = self.ranges(&stream);
+        let (_, to) = ranges[..ranges.partition_point(|(from, _)| *from < sequence)].last()?;
+        Some((*to).min(sequence - 1))
+    }
+
+    /// The positions to acknowledge at this peer. `unacknowledged` lists the next transactions after the position `after` that it holds and
+    /// has not acknowledged, without leaving one out.
+    ///
+    /// Empty positions before an acknowledged transaction are included: the peer that served the cursor has reported what was missing.
+    pub fn find_positions(&self, mut after: u64, unacknowledged: &[Numbered]) -> Vec<Run> {
+        let mut runs: Vec<Run> = Vec::new();
+        for numbered in unacknowledged {
+            match runs.last_mut() {
+                _ if !self.contains(numbered) => {}
+                Some((_, to)) if *to == after => *to = numbered.position,
+                _ => runs.push((after + 1, numbered.position)),
+            }
+            after = numbered.position;
+        }
+        runs
+    }
+}
+
+impl FromIterator<Numbered> for AcknowledgedNumbers {
+    fn from_iter<I: IntoIterator<Item = Numbered>>(all: I) -> Self {
+        let mut streams: BTreeMap<Stream, Vec<Run>> = BTreeMap::new();
+        for Numbered { stream, sequence, .. } in all {
+            let ranges = streams.entry(stream).or_default();
+            match ranges.last_mut() {
+                Some((_, to)) if to.checked_add(1) == Some(sequence) => *to = sequence,
+                _ => ranges.push((sequence, sequence)),
+            }
+        }
+        let mut numbers = Self::default();
+        for (stream, ranges) in streams {
+            numbers.add(stream, &ranges);
+        }
+        numbers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::envelope;
+
+    fn stream(incarnation: u64) -> Stream {
+        Stream { incarnation, origin: PeerId::of_uri("origin"), series: Series::AllOpen }
+    }
+
+    fn numbered(position: u64, sequence: u64) -> Numbered {
+        Numbered { position, stream: stream(1), sequence }
+    }
+
+    #[test]
+    fn a_hole_stays_open_when_later_numbers_are_acknowledged() {
+        let mut numbers: AcknowledgedNumbers = [5, 1, 2, 9].into_iter().map(|it| numbered(0, it)).collect();
+        numbers.add(stream(1), &[(6, 7), (4, 3), (u64::MAX, u64::MAX)]);
+        assert_eq!(numbers.ranges(&stream(1)), [(1, 2), (5, 7), (9, 9), (u64::MAX, u64::MAX)]);
+        // This peer has received them in another order, and has started again before position 100.
+        let log = [(11, 2), (12, 1), (13, 3), (100, 5), (101, 6), (102, 8)]
+            .map(|(at, sequence)| numbered(at, sequence));
+        assert_eq!(numbers.find_positions(10, &log), [(11, 12), (14, 101)]);
+    }
+
+    #[test]
+    fn at_its_bounds_it_forgets_numbers_and_invents_none() {
+        let mut numbers: AcknowledgedNumbers =
+            (0..2 * RANGES_MAX as u64).map(|it| numbered(0, 2 * it + 1)).collect();
+        let ranges = numbers.ranges(&stream(1));
+        assert_eq!((ranges.len(), ranges[0]), (RANGES_MAX, (1, 1)));
+        assert!(ranges.iter().all(|(from, to)| from == to && from % 2 == 1));
+        assert!(numbers.contains(&numbered(0, 4 * RANGES_MAX as u64 - 1)), "new progress is kept");
+        for incarnation in 2..=STREAMS_MAX as u64 + 1 {
+            numbers.add(stream(incarnation), &[(1, 1)]);
+        }
+        assert_eq!((numbers.iter().count(), numbers.ranges(&stream(1))), (STREAMS_MAX, &[][..]));
+    }
+
+    #[test]
+    fn a_transaction_is_covered_by_its_number_within_its_register_too() {
+        let header = |register: &str| Header {
+            register: register.to_owned(),
+            register_sequence: 1,
+            ..envelope(9, 0).header().clone()
+        };
+        let numbers: AcknowledgedNumbers = [Numbered::new(1, &header("orders"), true)].into_iter().collect();
+        assert!(numbers.covers(&header("orders")) && !numbers.covers(&header("invoices")));
+    }
+}

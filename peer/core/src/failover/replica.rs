@@ -1,0 +1,199 @@
+//! What each keeper stores of a cursor. A part of a replica is a replica too, and replicas merge in any order to the same result.
+
+use std::cmp::{Ordering, Reverse};
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::numbers::AcknowledgedNumbers;
+use super::parked::ParkedSet;
+use crate::register::RegisterId;
+use crate::types::PeerId;
+
+/// Upper bounds of the encoded size of a replica's parts, without their texts and lists.
+const HEAD_BYTES: usize = 96;
+const ENTRY_BYTES: usize = 80;
+const RANGE_BYTES: usize = 20;
+
+/// Tells a cursor from others that have had its name. The greater identity replaces the other with all its progress.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CursorIdentity {
+    /// Deletions and creations of the name so far: odd while it is deleted.
+    pub life: u64,
+    /// When it was created, unless it began at the earliest transaction. What a cursor has left out at its start counts as acknowledged,
+    /// so a peer that creates it again without knowing of it must not add to the progress of the earlier one.
+    pub started_unix_ms: u64,
+}
+
+impl CursorIdentity {
+    /// Whether this stands for a deletion.
+    pub fn is_deleted(self) -> bool {
+        self.life % 2 == 1
+    }
+
+    /// The identity that deletes this cursor.
+    #[must_use]
+    pub fn deleted(self) -> Self {
+        Self { life: self.life | 1, started_unix_ms: 0 }
+    }
+
+    /// The identity of a new cursor, whose name was last known with `before`.
+    pub fn created(before: Option<Self>, started_unix_ms: u64) -> Self {
+        Self { life: before.map_or(0, |before| before.life.saturating_add(1) & !1), started_unix_ms }
+    }
+}
+
+impl Ord for CursorIdentity {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (self.life, Reverse(self.started_unix_ms)).cmp(&(other.life, Reverse(other.started_unix_ms)))
+    }
+}
+
+impl PartialOrd for CursorIdentity {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// A peer's statement that it serves a cursor. The greater one wins. Two peers that serve at once repeat deliveries, and lose none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    /// One more than that of the last claim that the peer knew.
+    pub number: u64,
+    /// The peer.
+    pub server: PeerId,
+}
+
+/// What the subscriber of a cursor asks for, so that every keeper can count how far it is behind.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SharedFilter {
+    /// In the encoding of the store.
+    pub encoded: Bytes,
+    /// The private registers that it names.
+    pub private: Vec<RegisterId>,
+}
+
+/// The state of one cursor that does not depend on positions.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CursorReplica {
+    /// Which cursor of this name it is.
+    pub identity: CursorIdentity,
+    /// `None`: no peer has served it.
+    pub claim: Option<Claim>,
+    /// Belongs to the claim.
+    pub filter: Option<SharedFilter>,
+    /// The transactions that kept failing.
+    pub parked: ParkedSet,
+    /// The progress.
+    pub acknowledged: AcknowledgedNumbers,
+}
+
+/// What a remote peer lacks of a replica.
+pub(super) struct News {
+    pub(super) update: Option<CursorReplica>,
+    /// The update has all of it.
+    pub(super) is_complete: bool,
+}
+
+impl CursorReplica {
+    /// A replica without a claim or progress.
+    pub fn empty(identity: CursorIdentity) -> Self {
+        Self { identity, ..Self::default() }
+    }
+
+    /// The update by which `server` claims this cursor.
+    #[must_use]
+    pub fn claimed_by(&self, server: PeerId, filter: Option<SharedFilter>) -> Self {
+        let number = self.claim.map_or(1, |claim| claim.number.saturating_add(1));
+        Self { claim: Some(Claim { number, server }), filter, ..Self::empty(self.identity) }
+    }
+
+    /// Adds an update.
+    pub fn merge(&mut self, other: &Self) {
+        match other.identity.cmp(&self.identity) {
+            Ordering::Less => return,
+            Ordering::Equal => {}
+            Ordering::Greater => *self = Self::empty(other.identity),
+        }
+        if (other.claim, &other.filter) > (self.claim, &self.filter) {
+            (self.claim, self.filter) = (other.claim, other.filter.clone());
+        }
+        self.parked.merge(&other.parked);
+        self.acknowledged.merge(&other.acknowledged);
+    }
+
+    /// The private registers of which it says something. An id may come several times.
+    pub fn private_registers(&self) -> impl Iterator<Item = RegisterId> {
+        let of_filter = self.filter.iter().flat_map(|filter| filter.private.iter().copied());
+        let of_parked = self.parked.iter().filter_map(|(_, entry)| entry.private);
+        of_filter.chain(of_parked).chain(self.acknowledged.iter().filter_map(|(stream, _)| stream.private()))
+    }
+
+    /// What a remote peer lacks that has been sent `known`, is a member of the private registers `shared`, and has `room` bytes left in
+    /// its message.
+    ///
+    /// Parked transactions go first: their numbers are acknowledged, so a peer that got only those would skip them.
+    pub(super) fn news_for(
+        &self,
+        known: Option<&Self>,
+        shared: &BTreeSet<RegisterId>,
+        room: &mut usize,
+    ) -> News {
+        let known = known.filter(|known| known.identity == self.identity);
+        let is_shared = |private: Option<RegisterId>| private.is_none_or(|id| shared.contains(&id));
+        let filter =
+            self.filter.as_ref().filter(|filter| filter.private.iter().all(|id| shared.contains(id)));
+        let has_new_head = known.is_none_or(|known| {
+            known.claim != self.claim || filter.is_some() && known.filter.as_ref() != filter
+        });
+        let mut update = Self {
+            claim: self.claim,
+            filter: filter.filter(|_| has_new_head).cloned(),
+            ..Self::empty(self.identity)
+        };
+        let filter_bytes = update
+            .filter
+            .as_ref()
+            .map_or(0, |filter| filter.encoded.len() + RANGE_BYTES * filter.private.len());
+        let mut left = room.checked_sub(HEAD_BYTES + filter_bytes);
+        let has_room_for_head = left.is_some();
+        let mut fits = |bytes: usize| {
+            left = left.and_then(|left| left.checked_sub(bytes));
+            left.is_some()
+        };
+        let (mut has_news, mut is_complete) = (has_new_head, has_room_for_head);
+        for (id, entry) in self.parked.iter().filter(|(_, entry)| is_shared(entry.private)) {
+            if known.and_then(|known| known.parked.get(id)) != Some(entry) {
+                (has_news, is_complete) = (true, fits(ENTRY_BYTES + entry.reason.len()));
+                update.parked.extend(is_complete.then(|| (*id, entry.clone())));
+            }
+        }
+        for (stream, ranges) in self.acknowledged.iter().filter(|(stream, _)| is_shared(stream.private())) {
+            if known.is_none_or(|known| known.acknowledged.ranges(stream) != ranges) {
+                (has_news, is_complete) = (true, fits(ENTRY_BYTES + RANGE_BYTES * ranges.len()));
+                if is_complete {
+                    update.acknowledged.replace(*stream, ranges.to_vec());
+                }
+            }
+        }
+        if !has_news {
+            return News { update: None, is_complete: true };
+        }
+        *room = left.unwrap_or(0);
+        News { update: has_room_for_head.then_some(update), is_complete }
+    }
+
+    /// Records that a remote peer, which had been sent this replica, now has an update too.
+    pub(super) fn note_sent(&mut self, update: &Self) {
+        if self.identity != update.identity {
+            *self = Self::empty(update.identity);
+        }
+        if update.filter.is_some() || self.claim != update.claim {
+            (self.claim, self.filter) = (update.claim, update.filter.clone());
+        }
+        self.parked.extend(update.parked.iter().map(|(id, entry)| (*id, entry.clone())));
+        for (stream, ranges) in update.acknowledged.iter() {
+            self.acknowledged.replace(*stream, ranges.to_vec());
+        }
+    }
+}

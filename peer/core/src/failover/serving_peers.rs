@@ -1,0 +1,155 @@
+//! The peers that serve the same applications, as `failover.peers` lists them.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use sorcha_text::excerpt;
+
+use crate::shared_key::{ORDINAL, SharedKey};
+use crate::types::PeerId;
+
+/// The peers that keep cursors. Each tells every other of each change, so the traffic grows with the square of this.
+pub const KEEPERS_MAX: usize = 8;
+/// `{ordinal}` stands for the numbers below this (more than a pool of the operator has peers).
+const ORDINALS_MAX: usize = 4_096;
+
+/// A peer that keeps cursors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Keeper {
+    id: PeerId,
+    name: String,
+    address: String,
+}
+
+/// The peers that serve the same applications.
+#[derive(Debug)]
+pub struct ServingPeers {
+    /// A peer's URI without its name.
+    network: String,
+    /// Name and address, by name, so that the order in a file does not matter.
+    entries: Vec<(String, String)>,
+    names: Arc<str>,
+    keepers: Vec<Keeper>,
+    /// Computed on first use: the file is read often and changes seldom.
+    ids: OnceLock<BTreeSet<PeerId>>,
+}
+
+impl PartialEq for ServingPeers {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.network, &self.entries) == (&other.network, &other.entries)
+    }
+}
+
+impl Eq for ServingPeers {}
+
+impl ServingPeers {
+    /// `entries`: the name of each peer, and the address of its port for applications. The error says what to change.
+    pub fn new(own_uri: &str, mut entries: Vec<(String, String)>) -> Result<Self, String> {
+        entries.sort();
+        entries.iter().try_for_each(|(name, address)| check_entry(name, address))?;
+        let names = entries.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(",");
+        if names.len() > SharedKey::PEERS_BYTES_MAX {
+            let max = SharedKey::PEERS_BYTES_MAX;
+            return Err(format!(
+                "the names have {} bytes together, at most {max}: list fewer peers",
+                names.len()
+            ));
+        }
+        let (network, own_name) = own_uri.rsplit_once('/').unwrap_or_default();
+        let (network, names) = (network.to_owned(), names.into());
+        let mut peers = Self { network, entries, names, keepers: Vec::new(), ids: OnceLock::new() };
+        peers.keepers = peers.expand().take(KEEPERS_MAX).collect();
+        if peers.shared_key([0; 16]).duplicate_mark(own_uri, "").is_none() {
+            return Err(format!("this peer, '{own_name}', is not listed: add it"));
+        }
+        Ok(peers)
+    }
+
+    /// All peers, the lowest ordinals first: scaling down removes those last.
+    fn expand(&self) -> impl Iterator<Item = Keeper> {
+        (0..ORDINALS_MAX).flat_map(move |ordinal| {
+            let entries = self.entries.iter().filter(move |(name, _)| ordinal == 0 || name.contains(ORDINAL));
+            entries.map(move |(name, address)| {
+                let [name, address] = [name, address].map(|text| text.replace(ORDINAL, &ordinal.to_string()));
+                Keeper { id: PeerId::of_uri(&format!("{}/{name}", self.network)), name, address }
+            })
+        })
+    }
+
+    /// Whether idempotency keys from this origin count.
+    pub fn contains(&self, peer: &PeerId) -> bool {
+        self.ids.get_or_init(|| self.expand().map(|peer| peer.id).collect()).contains(peer)
+    }
+
+    /// The peers that keep cursors. Some may not exist.
+    pub fn keepers(&self) -> impl Iterator<Item = PeerId> {
+        self.keepers.iter().map(|keeper| keeper.id)
+    }
+
+    /// The name of a keeper, and the address of its port for applications.
+    pub fn describe(&self, peer: &PeerId) -> Option<(&str, &str)> {
+        let keeper = self.keepers.iter().find(|keeper| keeper.id == *peer)?;
+        Some((&keeper.name, &keeper.address))
+    }
+
+    /// The key for the header of a transaction that is submitted here.
+    pub fn shared_key(&self, hash: [u8; 16]) -> SharedKey {
+        SharedKey { hash, peers: Arc::clone(&self.names) }
+    }
+}
+
+fn check_entry(name: &str, address: &str) -> Result<(), String> {
+    let plain = name.replacen(ORDINAL, "0", 1);
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
+    if plain.is_empty() || !plain.chars().all(is_allowed) {
+        return Err(format!(
+            "'{}' is no name of a peer: use a-z 0-9 . _ -, and {ORDINAL} for a number",
+            excerpt(name)
+        ));
+    }
+    let plain = address.replace(ORDINAL, "0");
+    let is_host = |host: &str| {
+        !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c))
+    };
+    match plain.rsplit_once(':') {
+        Some((host, port)) if is_host(host) && port.parse::<u16>().is_ok() => Ok(()),
+        _ => Err(format!("'{}' is no address of peer '{name}': write HOST:PORT", excerpt(address))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peers(own: &str, entries: &[(&str, &str)]) -> Result<ServingPeers, String> {
+        let entries = entries.iter().map(|(name, address)| ((*name).to_owned(), (*address).to_owned()));
+        ServingPeers::new(&format!("spiffe://a.example/net/{own}"), entries.collect())
+    }
+
+    #[test]
+    fn the_lowest_ordinals_of_a_pool_keep_cursors_and_all_share_keys() {
+        let id = |name: &str| PeerId::of_uri(&format!("spiffe://a.example/net/{name}"));
+        let pool =
+            peers("p-20", &[("p-{ordinal}", "p-{ordinal}.svc:7453"), ("berlin", "[::1]:1")]).expect("valid");
+        assert_eq!(pool.keepers().count(), KEEPERS_MAX);
+        assert_eq!(pool.describe(&id("p-6")), Some(("p-6", "p-6.svc:7453")));
+        assert_eq!(
+            (pool.describe(&id("p-7")), pool.describe(&id("berlin"))),
+            (None, Some(("berlin", "[::1]:1")))
+        );
+        assert!(pool.contains(&id("p-999")) && !pool.contains(&id("p-x-1")));
+    }
+
+    #[test]
+    fn a_wrong_entry_is_named() {
+        for (name, address, expected) in [
+            ("a,b", "h:1", "no name"),
+            ("a", "https://h:1", "no address"),
+            ("a", "h", "no address"),
+            ("b", "h:1", "not listed"),
+        ] {
+            let error = peers("a", &[(name, address)]).expect_err(expected);
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

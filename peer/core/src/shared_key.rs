@@ -1,0 +1,70 @@
+//! An idempotency key that travels in the header of its transaction, so that the other serving peers recognise a retry.
+
+use std::sync::Arc;
+
+use crate::sha256::sha256;
+
+/// In a peer's name, stands for the number of a peer in its pool.
+pub(crate) const ORDINAL: &str = "{ordinal}";
+
+/// A keyed hash of an application's idempotency key, and the peers at which the submission may be retried.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedKey {
+    /// Only the serving peers can compute it.
+    pub hash: [u8; 16],
+    /// Their names, separated by commas.
+    pub peers: Arc<str>,
+}
+
+impl SharedKey {
+    /// Bytes of [`Self::peers`], which every such header carries.
+    pub const PEERS_BYTES_MAX: usize = 512;
+
+    /// The idempotency key under which a serving peer stores the transaction. A caller cannot send it over REST, whose keys are visible
+    /// ASCII, nor as an application, whose keys are hashed.
+    pub fn stored_key(&self) -> String {
+        format!("\u{1}{}", hex::encode(self.hash))
+    }
+
+    /// A value that is equal for a transaction and for its retry at another of [`Self::peers`]. `None` if the origin is not one of them.
+    ///
+    /// Any peer can compute it. One that copies the hash into its own header must name other peers, and so gets another value.
+    pub fn duplicate_mark(&self, origin_uri: &str, register: &str) -> Option<[u8; 16]> {
+        let (network, name) = origin_uri.rsplit_once('/')?;
+        self.peers.split(',').find(|pattern| matches_name(pattern, name))?;
+        let parts =
+            [&self.hash, network.as_bytes(), b"\0", self.peers.as_bytes(), b"\0", register.as_bytes()];
+        sha256(&parts).first_chunk().copied()
+    }
+}
+
+fn matches_name(pattern: &str, name: &str) -> bool {
+    let Some((before, after)) = pattern.split_once(ORDINAL) else { return pattern == name };
+    let ordinal = name.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
+    ordinal.is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_named_peers_can_mark_a_transaction_as_a_duplicate() {
+        let mark = |peers: &str, origin: &str, register: &str| {
+            SharedKey { hash: [7; 16], peers: peers.into() }
+                .duplicate_mark(&format!("spiffe://{origin}"), register)
+        };
+        let peers = "berlin,pool-{ordinal}";
+        let first = mark(peers, "a.example/net/berlin", "orders").expect("a serving peer");
+        assert_eq!(mark(peers, "a.example/net/pool-12", "orders"), Some(first));
+        for stranger in ["pool-", "pool-x-1", "paris"] {
+            assert_eq!(mark(peers, &format!("a.example/net/{stranger}"), "orders"), None, "{stranger}");
+        }
+        let others = [
+            mark("berlin,paris,pool-{ordinal}", "a.example/net/paris", "orders"),
+            mark(peers, "b.example/net/berlin", "orders"),
+            mark(peers, "a.example/net/berlin", "invoices"),
+        ];
+        assert!(others.iter().all(|other| other.is_some_and(|other| other != first)), "{others:?}");
+    }
+}

@@ -1,0 +1,86 @@
+//! What the parts of a peer share about serving applications together with other peers: which peers those are, and the hand-over of
+//! cursors before this one stops serving.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_core::failover::{ServingPeers, SharedKey};
+use tokio::sync::watch;
+
+/// The longest wait for the hand-over: time for consumers to finish their batches, and for one message to be lost.
+pub const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+
+/// The idempotency key of a submission.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SubmissionKey {
+    /// Known at this peer alone; empty: there is none.
+    Local(String),
+    /// Known at all serving peers.
+    Shared(SharedKey),
+}
+
+/// The configured serving peers.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Failover {
+    /// The peer has no port for applications, or has not read its file yet.
+    #[default]
+    Unknown,
+    /// This peer serves alone.
+    Alone,
+    /// It is one of these.
+    Shared(Arc<ServingPeers>),
+}
+
+impl Failover {
+    /// The serving peers, if there are several.
+    pub fn peers(&self) -> Option<&Arc<ServingPeers>> {
+        match self {
+            Self::Shared(peers) => Some(peers),
+            Self::Unknown | Self::Alone => None,
+        }
+    }
+}
+
+/// Whether this peer serves cursors to applications.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Duty {
+    /// It does.
+    #[default]
+    Serving,
+    /// It gives no new batches, and waits for the last acknowledgements.
+    Closing,
+    /// It takes no acknowledgements either, and sends its progress to the others.
+    HandingOver,
+    /// The others have taken over.
+    HandedOver,
+}
+
+/// Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub struct Serving {
+    /// Set by the port for applications.
+    pub failover: watch::Sender<Failover>,
+    /// The task that keeps cursors moves it on from `Closing`.
+    pub duty: watch::Sender<Duty>,
+}
+
+impl Serving {
+    /// Hands the cursors over, and waits until that is done, at most for `wait`.
+    pub async fn hand_over(&self, wait: Duration) {
+        if self.failover.borrow().peers().is_none() {
+            return;
+        }
+        self.duty.send_if_modified(|duty| {
+            let begins = *duty == Duty::Serving;
+            *duty = if begins { Duty::Closing } else { *duty };
+            begins
+        });
+        let mut duty = self.duty.subscribe();
+        let done = duty.wait_for(|duty| matches!(duty, Duty::HandedOver | Duty::Serving));
+        if tokio::time::timeout(wait, done).await.is_err() {
+            tracing::warn!(
+                "not every serving peer has confirmed the cursors: their last acknowledgements may be repeated"
+            );
+        }
+    }
+}

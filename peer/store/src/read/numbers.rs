@@ -1,0 +1,46 @@
+//! Finds the sequence numbers of the transactions at given positions, for cursors that other peers keep too.
+
+use roaring::RoaringTreemap;
+use sorcha_peer_core::delivery::{Run, Series};
+use sorcha_peer_core::failover::{Numbered, Stream};
+
+use crate::error::StoreError;
+use crate::index::entry::Entry;
+use crate::shared::Shared;
+use crate::state::positions::after;
+
+/// See `Store::numbers_in`.
+pub(crate) fn read_numbers(
+    shared: &Shared,
+    runs: &[Run],
+    limit: usize,
+    is_by_register: bool,
+) -> Result<Vec<Numbered>, StoreError> {
+    let contents = shared.contents.lock();
+    let (view, held) = (contents.view.clone(), &contents.state.positions.held);
+    let within =
+        |&(from, to): &Run| after(held, from.saturating_sub(1)).take_while(move |position| *position <= to);
+    let positions: Vec<u64> = runs.iter().flat_map(within).take(limit).collect();
+    drop(contents);
+    let (Some((first, _)), Some(last)) = (runs.first(), positions.last()) else { return Ok(Vec::new()) };
+    // A damaged transaction returns to its position, which must not count as empty meanwhile.
+    shared.damage.check_gap((*first, *last))?;
+    if is_by_register {
+        // The index lacks the numbers within open registers.
+        let stored = view.read(&positions)?;
+        return Ok(stored.iter().map(|it| Numbered::new(it.position, it.envelope.header(), true)).collect());
+    }
+    let wanted: RoaringTreemap = positions.iter().collect();
+    let mut found = Vec::with_capacity(positions.len());
+    for part in view.parts().iter().filter(|part| part.first <= *last && part.last >= *first) {
+        found.extend(part.entries_among(&(&wanted & &part.held))?.iter().map(to_numbered));
+    }
+    found.sort_unstable_by_key(|numbered| numbered.position);
+    Ok(found)
+}
+
+fn to_numbered(entry @ Entry { row, label }: &Entry) -> Numbered {
+    let series = entry.private_register().map_or(Series::AllOpen, Series::Private);
+    let stream = Stream { incarnation: label.incarnation, origin: label.origin, series };
+    Numbered { position: row.position, stream, sequence: row.sequence }
+}

@@ -1,0 +1,143 @@
+//! Turns the operations on cursors into the records of a group.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use sorcha_peer_core::delivery::CursorState;
+use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::CursorReplica;
+
+use super::group::Group;
+use crate::filter::CursorFilter;
+use crate::log::change::{Change, ReplicaRecord};
+use crate::shared::Shared;
+use crate::state::cursors::{CURSORS_MAX, Cursor};
+use crate::types::CursorChange;
+
+/// Runs acknowledged beyond a cursor's position, 64 KiB: twice what a subscription holds back.
+const CURSOR_RUNS_MAX: usize = 4096;
+
+pub(super) struct CursorPlanner<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) group: &'a mut Group,
+}
+
+impl CursorPlanner<'_> {
+    /// The cursor with the changes of this group. Fails if there is none, and no room for it.
+    fn find(&self, name: &str) -> Result<Option<Cursor>, StoreFault> {
+        let contents = self.shared.contents.lock();
+        let (stored, planned) = (&contents.state.cursors, &self.group.cursors);
+        let found = planned.get(name).or_else(|| stored.get(name)).cloned();
+        let count = || stored.len() + planned.keys().filter(|name| stored.get(name).is_none()).count();
+        if found.is_none() && count() >= CURSORS_MAX {
+            return Err(StoreFault::Refused(format!(
+                "cursor '{name}' would be one more than the {CURSORS_MAX} that a peer keeps: delete one that is not needed (sorcha-peer cursors delete NAME, or DELETE /v1/cursors/NAME), or subscribe with one that exists"
+            )));
+        }
+        Ok(found)
+    }
+
+    /// A cursor never skips transactions that are yet to arrive.
+    fn add_positions(&self, cursor: &mut Cursor, acknowledged: &CursorState) {
+        let head = self.group.head;
+        cursor.state.add_up_to(acknowledged.position.min(head));
+        acknowledged.ahead.iter().for_each(|(from, to)| cursor.state.add((*from, (*to).min(head))));
+    }
+
+    fn save(&mut self, name: &str, before: Option<&Cursor>, cursor: Cursor) {
+        if before != Some(&cursor) {
+            let has_new_filter = before.is_none_or(|before| before.filter != cursor.filter);
+            self.group.add_change(Change::SaveCursor(cursor.to_record(name, has_new_filter)));
+            self.group.cursors.insert(name.to_owned(), cursor);
+        }
+    }
+
+    /// Adds acknowledged positions to a cursor, and creates it where it does not exist. No position is taken back.
+    pub(super) fn acknowledge(
+        &mut self,
+        name: &str,
+        acknowledged: &CursorState,
+        filter: Option<&CursorFilter>,
+    ) -> Result<(), StoreFault> {
+        let before = self.find(name)?;
+        let mut cursor = before.clone().unwrap_or_default();
+        self.add_positions(&mut cursor, acknowledged);
+        if cursor.state.ahead.len() > CURSOR_RUNS_MAX {
+            return Err(StoreFault::Refused(format!(
+                "cursor '{name}' has more than {CURSOR_RUNS_MAX} separate runs acknowledged: acknowledge in the order of delivery"
+            )));
+        }
+        cursor.filter = filter.cloned().or(cursor.filter);
+        self.save(name, before.as_ref(), cursor);
+        Ok(())
+    }
+
+    /// Returns whether the change applies: no other cursor has replaced the one that it was made for.
+    pub(super) fn change(&mut self, name: &str, change: &CursorChange) -> Result<bool, StoreFault> {
+        let CursorChange { update, start, positions, exported_to } = change;
+        let stored = self.shared.contents.lock().state.cursors.replica(name).cloned();
+        let present = self.group.replicas.get(name).cloned().or(stored);
+        let identity = present.as_ref().map(|replica| replica.identity);
+        if identity > Some(update.identity) {
+            return Ok(false);
+        }
+        let is_replaced = identity.is_some_and(|identity| identity != update.identity);
+        let before =
+            if update.identity.is_deleted() { None } else { self.find(name)?.filter(|_| !is_replaced) };
+        let replica = self.merge(name, present, update, *exported_to);
+        self.group.is_closed |= is_replaced;
+        if update.identity.is_deleted() {
+            return Ok(true);
+        }
+        let new = || Cursor { state: CursorState { position: *start, ahead: Vec::new() }, filter: None };
+        let mut cursor = before.clone().unwrap_or_else(new);
+        self.add_positions(&mut cursor, positions);
+        // The caller adds the numbers of further runs to the replica, or they are delivered again.
+        cursor.state.ahead.truncate(CURSOR_RUNS_MAX);
+        let filter =
+            replica.filter.as_ref().and_then(|filter| CursorFilter::decode(filter.encoded.clone()).ok());
+        cursor.filter = filter.or(cursor.filter);
+        self.save(name, before.as_ref(), cursor);
+        Ok(true)
+    }
+
+    /// Records an update if it changes the replica. That record precedes the positions, which may be those of parked transactions.
+    fn merge(
+        &mut self,
+        name: &str,
+        present: Option<Arc<CursorReplica>>,
+        update: &CursorReplica,
+        exported_to: u64,
+    ) -> Arc<CursorReplica> {
+        let is_empty = *update == CursorReplica::empty(update.identity);
+        if let Some(present) =
+            present.as_ref().filter(|present| is_empty && present.identity == update.identity)
+        {
+            return Arc::clone(present);
+        }
+        let mut merged = present.as_deref().cloned().unwrap_or_else(|| CursorReplica::empty(update.identity));
+        merged.merge(update);
+        let merged = Arc::new(merged);
+        if present.as_ref() != Some(&merged) {
+            let record =
+                ReplicaRecord { update: sorcha_peer_wire::encode_replica(name, update), exported_to };
+            // Twice where its loss would skip a transaction, so that one changed bit cannot cause that.
+            if present.is_none_or(|it| it.identity != merged.identity || it.parked != merged.parked) {
+                self.group.add_change(Change::MergeReplica(record.clone()));
+            }
+            self.group.add_change(Change::MergeReplica(record));
+            self.group.replicas.insert(name.to_owned(), Arc::clone(&merged));
+        }
+        merged
+    }
+
+    /// Returns whether the cursor existed.
+    pub(super) fn delete(&mut self, name: &str) -> bool {
+        let existed = self.shared.contents.lock().state.cursors.get(name).is_some();
+        if existed {
+            self.group.add_change(Change::DeleteCursor(name.to_owned()));
+            self.group.is_closed = true;
+        }
+        existed
+    }
+}

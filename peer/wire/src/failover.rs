@@ -1,0 +1,162 @@
+//! Converts what the keepers of cursors exchange (failover.proto). The store writes replicas in the same encoding.
+
+use bytes::Bytes;
+use prost::Message as _;
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::{
+    Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, REASON_CHARS_MAX,
+    SharedFilter, Stream,
+};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_proto::v1;
+use sorcha_proto::v1::{cursor_exchange, parked_entry};
+
+use crate::error::FrameError;
+use crate::fields::{at_most, exactly};
+
+/// The protobuf field number of `CursorExchange` in `Frame`. A peer lists it in `Hello.extensions` to show that it reads that message.
+pub const CURSOR_EXCHANGE: u32 = 42;
+/// The names of an application and of its cursor, and a separator.
+const NAME_BYTES_MAX: usize = 127;
+
+/// The message for a frame.
+pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
+    let phase = match message.phase {
+        Phase::Starting => cursor_exchange::Phase::Starting,
+        Phase::CatchingUp => cursor_exchange::Phase::CatchingUp,
+        Phase::Serving => cursor_exchange::Phase::Serving,
+        Phase::Leaving => cursor_exchange::Phase::Leaving,
+    };
+    v1::CursorExchange {
+        incarnation: message.incarnation,
+        number: message.number,
+        receiver_incarnation: message.receiver_incarnation,
+        stored: message.stored,
+        phase: phase.into(),
+        is_complete: message.is_complete,
+        updates: message.updates.iter().map(|(name, update)| update_to_proto(name, update)).collect(),
+    }
+}
+
+/// Reads the message of a frame. An unknown phase counts as one that serves nothing.
+pub fn exchange_from_proto(message: v1::CursorExchange) -> Result<ExchangeMessage, FrameError> {
+    Ok(ExchangeMessage {
+        incarnation: message.incarnation,
+        number: message.number,
+        receiver_incarnation: message.receiver_incarnation,
+        stored: message.stored,
+        phase: match message.phase() {
+            cursor_exchange::Phase::Starting => Phase::Starting,
+            cursor_exchange::Phase::CatchingUp => Phase::CatchingUp,
+            cursor_exchange::Phase::Serving => Phase::Serving,
+            cursor_exchange::Phase::Leaving => Phase::Leaving,
+        },
+        is_complete: message.is_complete,
+        updates: message.updates.into_iter().map(update_from_proto).collect::<Result<_, _>>()?,
+    })
+}
+
+/// Encodes a replica, or a part of one, with the name of its cursor.
+pub fn encode_replica(name: &str, replica: &CursorReplica) -> Vec<u8> {
+    update_to_proto(name, replica).encode_to_vec()
+}
+
+/// Reads what [`encode_replica`] has written.
+pub fn decode_replica(bytes: &[u8]) -> Result<(String, CursorReplica), FrameError> {
+    update_from_proto(v1::CursorUpdate::decode(bytes).map_err(|error| FrameError(error.to_string()))?)
+}
+
+fn register_bytes(id: Option<RegisterId>) -> Bytes {
+    id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default()
+}
+
+fn read_register(field: &'static str, bytes: &[u8]) -> Result<Option<RegisterId>, FrameError> {
+    (!bytes.is_empty()).then(|| exactly(field, bytes).map(RegisterId)).transpose()
+}
+
+fn update_to_proto(name: &str, replica: &CursorReplica) -> v1::CursorUpdate {
+    let parked = replica.parked.iter().map(|(id, entry)| v1::ParkedEntry {
+        id: Bytes::copy_from_slice(id.as_bytes()),
+        private_id: register_bytes(entry.private),
+        changed_unix_ms: entry.changed.as_unix_ms(),
+        state: match entry.state {
+            ParkedState::Parked => parked_entry::State::Parked.into(),
+            ParkedState::Retrying => parked_entry::State::Retrying.into(),
+            ParkedState::Gone => parked_entry::State::Gone.into(),
+        },
+        attempts: entry.attempts,
+        reason: entry.reason.clone(),
+    });
+    let acknowledged = replica.acknowledged.iter().map(|(stream, ranges)| v1::AcknowledgedNumbers {
+        origin: Bytes::copy_from_slice(stream.origin.as_bytes()),
+        incarnation: stream.incarnation,
+        register_id: match stream.series {
+            Series::AllOpen => Bytes::new(),
+            Series::Open(id) | Series::Private(id) => register_bytes(Some(id)),
+        },
+        is_private: stream.private().is_some(),
+        bounds: ranges.iter().flat_map(|(from, to)| [*from, *to]).collect(),
+    });
+    v1::CursorUpdate {
+        name: name.to_owned(),
+        life: replica.identity.life,
+        started_unix_ms: replica.identity.started_unix_ms,
+        server: replica
+            .claim
+            .map(|claim| Bytes::copy_from_slice(claim.server.as_bytes()))
+            .unwrap_or_default(),
+        claim: replica.claim.map_or(0, |claim| claim.number),
+        filter: replica.filter.as_ref().map(|filter| v1::CursorSelection {
+            encoded: filter.encoded.clone(),
+            private_ids: filter.private.iter().map(|id| register_bytes(Some(*id))).collect(),
+        }),
+        parked: parked.collect(),
+        acknowledged: acknowledged.collect(),
+    }
+}
+
+fn update_from_proto(update: v1::CursorUpdate) -> Result<(String, CursorReplica), FrameError> {
+    at_most("update.name", update.name.len(), NAME_BYTES_MAX)?;
+    let mut replica =
+        CursorReplica::empty(CursorIdentity { life: update.life, started_unix_ms: update.started_unix_ms });
+    if !update.server.is_empty() {
+        let server = PeerId::from_bytes(exactly("update.server", &update.server)?);
+        replica.claim = Some(Claim { number: update.claim, server });
+    }
+    if let Some(filter) = update.filter {
+        let private = filter.private_ids.iter().map(|id| exactly("filter.private_ids", id).map(RegisterId));
+        // A copy, so that the replica does not keep the whole frame in memory.
+        let encoded = Bytes::copy_from_slice(&filter.encoded);
+        replica.filter = Some(SharedFilter { encoded, private: private.collect::<Result<_, _>>()? });
+    }
+    replica.parked = update.parked.iter().map(read_parked).collect::<Result<_, _>>()?;
+    for numbers in update.acknowledged {
+        let series = match (read_register("numbers.register_id", &numbers.register_id)?, numbers.is_private) {
+            (None, false) => Series::AllOpen,
+            (Some(id), false) => Series::Open(id),
+            (Some(id), true) => Series::Private(id),
+            (None, true) => return Err(FrameError::missing("numbers.register_id")),
+        };
+        let origin = PeerId::from_bytes(exactly("numbers.origin", &numbers.origin)?);
+        let ranges: Vec<_> = numbers.bounds.as_chunks().0.iter().map(|[from, to]| (*from, *to)).collect();
+        replica.acknowledged.add(Stream { incarnation: numbers.incarnation, origin, series }, &ranges);
+    }
+    Ok((update.name, replica))
+}
+
+fn read_parked(entry: &v1::ParkedEntry) -> Result<(TxId, ParkedEntry), FrameError> {
+    at_most("parked.reason", entry.reason.chars().count(), REASON_CHARS_MAX)?;
+    let read = ParkedEntry {
+        changed: WallTime::from_unix_ms(entry.changed_unix_ms),
+        state: match entry.state() {
+            parked_entry::State::Parked => ParkedState::Parked,
+            parked_entry::State::Retrying => ParkedState::Retrying,
+            parked_entry::State::Gone => ParkedState::Gone,
+        },
+        attempts: entry.attempts,
+        reason: entry.reason.clone(),
+        private: read_register("parked.private_id", &entry.private_id)?,
+    };
+    Ok((TxId::from_bytes(exactly("parked.id", &entry.id)?), read))
+}

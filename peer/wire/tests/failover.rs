@@ -1,0 +1,93 @@
+//! Tests of the encoding of what the keepers of cursors exchange and store.
+
+use bytes::Bytes;
+use prost::Message as _;
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::{
+    Claim, CursorIdentity, CursorReplica, ExchangeMessage, ParkedEntry, ParkedState, Phase, REASON_CHARS_MAX,
+    SharedFilter, Stream,
+};
+use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_wire::{decode_replica, encode_replica, exchange_from_proto, exchange_to_proto};
+use sorcha_proto::v1;
+
+/// Has every kind of entry and of series.
+fn replica() -> CursorReplica {
+    let (peer, register) = (PeerId::from_bytes([1; 32]), RegisterId([2; 16]));
+    let entry = |(number, state, private)| {
+        let (changed, reason) = (WallTime::from_unix_ms(3), "ü".repeat(REASON_CHARS_MAX));
+        (TxId::from_bytes([number; 32]), ParkedEntry { changed, state, attempts: 4, reason, private })
+    };
+    let entries = [
+        (1, ParkedState::Parked, None),
+        (2, ParkedState::Retrying, Some(register)),
+        (3, ParkedState::Gone, None),
+    ];
+    let mut replica = CursorReplica {
+        claim: Some(Claim { number: 5, server: peer }),
+        filter: Some(SharedFilter { encoded: Bytes::from_static(b"filter"), private: vec![register] }),
+        parked: entries.into_iter().map(entry).collect(),
+        ..CursorReplica::empty(CursorIdentity { life: 6, started_unix_ms: 7 })
+    };
+    for series in [Series::AllOpen, Series::Open(register), Series::Private(register)] {
+        replica.acknowledged.add(Stream { incarnation: 8, origin: peer, series }, &[(1, 9), (11, u64::MAX)]);
+    }
+    replica
+}
+
+fn message(phase: Phase) -> ExchangeMessage {
+    ExchangeMessage {
+        incarnation: 1,
+        number: 2,
+        receiver_incarnation: 3,
+        stored: 4,
+        phase,
+        is_complete: true,
+        updates: vec![
+            ("shop/orders".to_owned(), replica()),
+            ("shop/new".to_owned(), CursorReplica::default()),
+        ],
+    }
+}
+
+#[test]
+fn a_message_is_the_same_after_encoding_and_decoding() {
+    for message in [Phase::Starting, Phase::CatchingUp, Phase::Serving, Phase::Leaving].map(message) {
+        let bytes = exchange_to_proto(&message).encode_to_vec();
+        let decoded = v1::CursorExchange::decode(bytes.as_slice()).expect("protobuf");
+        assert_eq!(exchange_from_proto(decoded).expect("valid"), message);
+    }
+}
+
+#[test]
+fn a_stored_replica_is_the_same_after_encoding_and_decoding() {
+    let decoded = decode_replica(&encode_replica("shop/orders", &replica())).expect("valid");
+    assert_eq!(decoded, ("shop/orders".to_owned(), replica()));
+}
+
+#[test]
+fn an_unknown_phase_serves_nothing_and_an_unknown_state_stays_parked() {
+    let mut encoded = exchange_to_proto(&message(Phase::Serving));
+    encoded.phase = 99;
+    encoded.updates[0].parked.iter_mut().for_each(|entry| entry.state = 99);
+    let decoded = exchange_from_proto(encoded).expect("valid");
+    assert_eq!(decoded.phase, Phase::Starting);
+    assert!(decoded.updates[0].1.parked.iter().all(|(_, entry)| entry.state == ParkedState::Parked));
+}
+
+#[test]
+fn a_wrong_field_is_refused_by_name() {
+    let check = |field: &str, change: fn(&mut v1::CursorUpdate)| {
+        let mut encoded = exchange_to_proto(&message(Phase::Serving));
+        change(&mut encoded.updates[0]);
+        let error = exchange_from_proto(encoded).expect_err(field).to_string();
+        assert!(error.contains(field), "{error}");
+    };
+    check("update.name", |update| update.name = "x".repeat(128));
+    check("update.server", |update| update.server.truncate(31));
+    check("parked.id", |update| update.parked[0].id.clear());
+    check("parked.reason", |update| update.parked[0].reason.push('x'));
+    check("numbers.origin", |update| update.acknowledged[0].origin.clear());
+    check("numbers.register_id", |update| update.acknowledged[0].is_private = true);
+}
