@@ -114,6 +114,16 @@ impl Rest {
             .header("content-type", form)
             .header("accept", "application/json")
             .body(Body::from(bytes))?;
+        self.answer(request)
+    }
+
+    /// Submits a transaction with an idempotency key, at a peer's port for applications.
+    pub fn submit(&self, path: &str, key: &str, body: &[u8]) -> anyhow::Result<Answer> {
+        self.answer(Request::post(path).header("idempotency-key", key).body(Body::from(body.to_vec()))?)
+    }
+
+    fn answer(&self, request: Request<Body>) -> anyhow::Result<Answer> {
+        let (method, path) = (request.method().clone(), request.uri().clone());
         runtime()
             .block_on(async {
                 let response = self.client.send(request).await?;

@@ -113,6 +113,42 @@ fn any_peer_shows_which_members_are_away_and_how_far_they_are_behind() -> anyhow
 }
 
 #[test]
+fn a_parked_transaction_is_shown_retried_and_dropped() -> anyhow::Result<()> {
+    let Some(browser) = Browser::start(1280, 1100)? else {
+        skip!("dashboard", NO_BROWSER);
+    };
+    let peer = Solo::prepare("alice")?;
+    let _running = peer.start()?;
+    peer.submit("a bad order")?.ok()?;
+    let fail = || -> anyhow::Result<()> {
+        let take = |query: &str| {
+            let path = format!("/v1/cursors/billing/take?parkAfter=1&{query}");
+            sorcha_e2e::plain::request(&peer.api(), "POST", &path, None, &[], NOTICED * 2)
+                .map(|answer| answer.json())
+        };
+        let batch = take("wait=20s")?["batch"].as_str().context("a batch")?.to_owned();
+        take(&format!(
+            "max=0&processed=0&done={batch}&reason={}",
+            HOSTILE.replace(' ', "+").replace('<', "%3C").replace('>', "%3E")
+        ))?;
+        browser.until("the reason", NOTICED, &page_contains(HOSTILE))
+    };
+    let press = |label: &str| {
+        let find = format!(
+            "[...document.querySelectorAll('#parked-table button')].find((it) => it.textContent === '{label}')"
+        );
+        browser.run(&format!("window.confirm = () => true; {find}.click()"))
+    };
+    browser.open(&format!("http://{}/dashboard/#transactions", peer.admin()))?;
+    fail()?;
+    press("Retry")?;
+    browser.until("that it is retried", NOTICED, &page_contains("being retried"))?;
+    fail()?;
+    press("Drop")?;
+    browser.until("that it is gone", NOTICED, "document.getElementById('parked').hidden")
+}
+
+#[test]
 fn activity_is_shown_and_hostile_texts_stay_texts() -> anyhow::Result<()> {
     let Some(browser) = Browser::start(1280, 900)? else {
         skip!("dashboard", NO_BROWSER);

@@ -26,6 +26,7 @@ use sorcha_cli::runtime::block_on;
 use sorcha_cli::text::duration;
 use sorcha_cli::{Console, Failure, Format};
 use sorcha_client::bundle::BundleArgs;
+use sorcha_client::cursors::{self, CursorsVerb};
 use sorcha_client::drain::{self, DrainArgs};
 use sorcha_client::events::{self, EventsArgs};
 use sorcha_client::get::{self, GetArgs};
@@ -118,6 +119,9 @@ enum Verb {
     /// What no other peer is known to hold yet
     #[command(subcommand)]
     Outbox(OutboxVerb),
+    /// Cursors of subscribers and applications, and their parked transactions
+    #[command(subcommand)]
+    Cursors(CursorsVerb),
     /// Private registers of a peer, and who could read them
     #[command(subcommand)]
     Register(RegisterReadVerb),
@@ -211,6 +215,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Trace(args) => trace::trace(&cluster.selected_peer().await?, &args, console).await,
         Verb::Register(verb) => registers::read(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Holders(args) => outbox::holders(&cluster.selected_peer().await?, &args, console).await,
+        Verb::Cursors(verb) => cursors::cursors(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Application(verb) => application::run(&cluster, &verb, console).await,
         Verb::Bans => sorcha_client::bans::list(&cluster.selected_peer().await?, console).await,

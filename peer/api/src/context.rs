@@ -1,12 +1,16 @@
 //! The context of one request to the local API: the peer that serves it, and the rights of its caller.
 
+use std::sync::Arc;
+
 use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_pki::SpiffeId;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::access::Access;
 use crate::error::{ApiError, ErrorKind};
+use crate::failover::keeper::Keeper;
 
 /// What the functions behind REST and gRPC need for a request. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -15,6 +19,8 @@ pub(crate) struct RequestContext {
     /// The rights of the caller.
     pub(crate) access: Access,
     pub(crate) readiness: Readiness,
+    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) metrics: Metrics,
     /// Cancelled when the peer stops, which ends all streams.
     pub(crate) shutdown: CancellationToken,
 }

@@ -47,6 +47,8 @@ pub(crate) enum ErrorKind {
     Conflict,
     /// Another subscriber has taken over the cursor.
     Fenced,
+    /// Another peer serves the cursor.
+    Misdirected,
 }
 
 impl ErrorKind {
@@ -66,6 +68,7 @@ impl ErrorKind {
             Self::Unavailable => (503, Code::Unavailable, "The peer cannot do this now"),
             Self::Conflict => (409, Code::FailedPrecondition, "This request does not fit"),
             Self::Fenced => (409, Code::Aborted, "Another subscriber took over"),
+            Self::Misdirected => (421, Code::Unavailable, "Another peer serves this"),
         }
     }
 }
@@ -88,6 +91,8 @@ pub(crate) struct ApiError {
     pub(crate) field: Option<&'static str>,
     /// When to retry, if that helps.
     pub(crate) retry_after: Option<Duration>,
+    /// The address of the peer to ask instead.
+    pub(crate) peer: Option<Box<str>>,
 }
 
 impl ApiError {
@@ -98,7 +103,7 @@ impl ApiError {
             ErrorKind::StoreFull | ErrorKind::Unavailable => Some(RETRY_LATER),
             _ => None,
         };
-        Self { kind, message: message.into(), field: None, retry_after }
+        Self { kind, message: message.into(), field: None, retry_after, peer: None }
     }
 
     /// A field's value is wrong.
@@ -116,10 +121,21 @@ impl ApiError {
         SubmitRefused::Draining.into()
     }
 
+    /// Whether the client should continue at another peer.
+    pub(crate) fn is_failover(&self) -> bool {
+        matches!(self.kind, ErrorKind::Misdirected | ErrorKind::Unavailable)
+    }
+
     /// For gRPC.
     pub(crate) fn status(&self) -> Status {
         let (_, code, _) = self.kind.describe();
-        let Some(after) = self.retry_after else { return Status::new(code, self.message.clone()) };
+        let Some(after) = self.retry_after else {
+            let mut status = Status::new(code, self.message.clone());
+            if let Some(peer) = self.peer.as_ref().and_then(|peer| peer.parse().ok()) {
+                status.metadata_mut().insert("sorcha-peer", peer);
+            }
+            return status;
+        };
         let details = retry_info(code, &self.message, after);
         let mut status = Status::with_details(code, self.message.clone(), details);
         // gRFC A6: clients with a retry policy wait this long.
@@ -250,6 +266,10 @@ pub(crate) struct Problem<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "&str")]
     field: Option<&'static str>,
+    /// With status 421: `host:port` of the peer to ask instead.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "&str")]
+    peer: Option<&'a str>,
 }
 
 impl ApiError {
@@ -261,7 +281,8 @@ impl ApiError {
     /// As a problem in JSON.
     pub(crate) fn problem(&self) -> serde_json::Value {
         let (status, _, title) = self.kind.describe();
-        let problem = Problem { title, status, detail: &self.message, field: self.field };
+        let problem =
+            Problem { title, status, detail: &self.message, field: self.field, peer: self.peer.as_deref() };
         serde_json::to_value(problem).expect("a problem has only text and numbers")
     }
 }

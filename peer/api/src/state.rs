@@ -3,17 +3,21 @@
 use std::sync::Arc;
 
 use http::Extensions;
+use sorcha_peer_net::transport::Transport;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_peer_node::presence::reports::Reports;
+use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use tokio_util::sync::CancellationToken;
 
 use crate::auth::access::Access;
 use crate::context::RequestContext;
+use crate::failover::keeper::Keeper;
+use crate::failover::task::KeeperTask;
 use crate::publish::ack_level::HolderWaits;
 use crate::publish::body_budget::BodyBudget;
 use crate::subscribe::registry::SubscriptionRegistry;
-use crate::subscribe::shared_cursor::SharedCursors;
+use crate::subscribe::shared_cursors::SharedCursors;
 
 /// State of the local API, which the dashboard shares. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -26,6 +30,8 @@ pub struct LocalApi {
     pub(crate) holder_waits: HolderWaits,
     pub(crate) subscriptions: Arc<SubscriptionRegistry>,
     pub(crate) shared_cursors: Arc<SharedCursors>,
+    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) metrics: Metrics,
     pub(crate) shutdown: CancellationToken,
 }
 
@@ -37,6 +43,8 @@ impl LocalApi {
         let subscriptions = Arc::new(SubscriptionRegistry::new(node.identity().incarnation));
         let shared_cursors = Arc::new(SharedCursors::new(Arc::clone(&subscriptions)));
         Self {
+            keeper: Arc::new(Keeper::new(node.clone())),
+            metrics: Metrics::default(),
             node,
             readiness,
             reports: None,
@@ -54,12 +62,26 @@ impl LocalApi {
         Self { reports: Some(reports), ..self }
     }
 
+    /// Counts in these metrics.
+    #[must_use]
+    pub fn with_metrics(self, metrics: Metrics) -> Self {
+        Self { metrics, ..self }
+    }
+
+    /// Keeps the cursors of the port for applications together with the other serving peers, until the peer stops.
+    pub async fn keep_cursors(self, transport: Transport) {
+        let task = KeeperTask::new(self.keeper, transport, move || self.shared_cursors.has_failover_leases());
+        self.shutdown.run_until_cancelled(task.run()).await;
+    }
+
     /// The context of the request with these extensions, in which authentication has left the caller's rights.
     pub(crate) fn context(&self, extensions: &Extensions) -> RequestContext {
         RequestContext {
             node: self.node.clone(),
             access: Access::of(extensions),
             readiness: self.readiness.clone(),
+            keeper: Arc::clone(&self.keeper),
+            metrics: self.metrics.clone(),
             shutdown: self.shutdown.clone(),
         }
     }

@@ -223,6 +223,7 @@ impl Parts {
             signatures: SignaturePool::start(Arc::clone(&self.tls), settings::count_processors())?,
             compresses: self.node.submit_settings().compresses,
             bans,
+            failover: self.node.serving().failover.subscribe(),
             signer: HeaderSigner::new(Arc::clone(&self.tls)),
             completions: self.completions.clone(),
             batch: Batch::default(),

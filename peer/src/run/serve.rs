@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use sorcha_config::Config;
 use sorcha_peer_node::certificates::sources::CertificateSources;
-use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::handle::{HAND_OVER_MAX, NodeHandle};
 use sorcha_peer_node::members::RosterExchange;
 use sorcha_peer_node::presence::reports::Reports;
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::apis::{ApiListeners, ApiServers};
@@ -34,10 +35,27 @@ pub(crate) async fn serve(
     started: impl FnOnce(&NodeHandle) -> Result<(), RunError>,
 ) -> Result<Instant, RunError> {
     let (peer, main_loop) = RunningPeer::start(&config, &file, started).await?;
-    let (deadline, stop_now) = (config.shutdown_deadline, signals.stop_now.clone());
+    let stop_now = signals.stop_now.clone();
+    let hand_over_time = config.listen_applications.map(|_| HAND_OVER_MAX.min(config.shutdown_deadline / 4));
+    let deadline = config.shutdown_deadline.saturating_sub(hand_over_time.unwrap_or_default());
+    let signals = hand_over_first(signals, &peer.parts.node, hand_over_time);
     let links_deadline = deadline.saturating_sub(CLOSE_TIME).max(deadline / 2);
     let stop_requested_at = main_loop.run(signals, links_deadline).await;
     Ok(peer.stop(stop_requested_at + deadline, &stop_now).await)
+}
+
+/// Delays the request to stop until the cursors of applications are handed over, which needs the links, at most for `wait`.
+fn hand_over_first(signals: StopSignals, node: &NodeHandle, wait: Option<Duration>) -> StopSignals {
+    let Some(wait) = wait else { return signals };
+    let (serving, (delayed, stop)) = (node.serving().clone(), oneshot::channel());
+    tokio::spawn(async move {
+        if let Ok(stop) = signals.stop.await {
+            serving.hand_over(wait).await;
+            // The main loop may have ended by itself.
+            let _gone = delayed.send(stop);
+        }
+    });
+    StopSignals { stop, stop_now: signals.stop_now }
 }
 
 /// Everything that runs beside the main loop, and stops after it.
@@ -70,6 +88,7 @@ impl RunningPeer {
             peer = %parts.peer_address,
             api = %listeners.local_address,
             admin = %listeners.admin_address,
+            applications = listeners.applications_address(),
             version = env!("CARGO_PKG_VERSION"),
             "started"
         );

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
 use sorcha_peer_core::event::Privacy;
+use sorcha_peer_core::failover::PARKED_MAX;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::REGISTER_BYTES_MAX;
 use sorcha_proto::v1;
@@ -21,7 +22,8 @@ use crate::publish::submit::{self, CompleteSubmission};
 use crate::registers::{self, label_warnings};
 use crate::state::LocalApi;
 use crate::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader};
-use crate::subscribe::{cursors, subscription};
+use crate::subscribe::take_request::read_lease;
+use crate::subscribe::{cursors, parked, subscription};
 use crate::transactions::lookup::{self, IdPrefix};
 use crate::transactions::trace;
 use crate::view;
@@ -37,6 +39,17 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 fn parse_ids(request: &Request<v1::OutboxIds>) -> Result<Vec<TxId>, ApiError> {
     request.get_ref().ids.iter().map(|id| outbox::parse_id("ids", id)).collect()
+}
+
+fn parse_parked(request: &Request<v1::ParkedIds>) -> Result<(&str, Vec<IdPrefix>), ApiError> {
+    let v1::ParkedIds { cursor, ids } = request.get_ref();
+    if ids.len() > PARKED_MAX {
+        return Err(ApiError::invalid(
+            "ids",
+            format!("{} ids are too many: name at most {PARKED_MAX}", ids.len()),
+        ));
+    }
+    Ok((cursor, ids.iter().map(|id| IdPrefix::from_bytes(id)).collect::<Result<_, _>>()?))
 }
 
 /// Serves the methods of `Node`.
@@ -62,7 +75,8 @@ impl NodeService {
         let context = self.context(&request);
         let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms } = request.into_inner();
         let level = AckLevel::new(&self.api.node, holders, wait_ms.into())?;
-        let body = self.api.body_budget.reserve(body)?;
+        context.access.admit_submission()?;
+        let body = self.api.body_budget.reserve(&context.access, body)?;
         let submission = CompleteSubmission { register, body, idempotency_key, level, privacy };
         let durable = submit::accept(&context, &self.api.holder_waits, submission).await?;
         Ok(Response::new(durable.response(&context.node).await))
@@ -153,6 +167,38 @@ impl Node for NodeService {
         Ok(Response::new(self.api.shared_cursors.take(&context, request.into_inner().try_into()?).await?))
     }
 
+    async fn extend_lease(&self, request: Request<v1::ExtendLeaseRequest>) -> GrpcResult<v1::LeaseExtension> {
+        let (context, shared) = (self.context(&request), &self.api.shared_cursors);
+        let v1::ExtendLeaseRequest { cursor, batch, lease_ms, processed } = request.into_inner();
+        Ok(Response::new(
+            shared.extend(&context, &cursor, &batch, processed as usize, read_lease(lease_ms)?).await?,
+        ))
+    }
+
+    async fn release_leases(&self, request: Request<v1::ReleaseLeasesRequest>) -> GrpcResult<v1::Cursor> {
+        let context = self.context(&request);
+        Ok(Response::new(
+            cursors::release(&context, &self.api.shared_cursors, &request.get_ref().cursor).await?,
+        ))
+    }
+
+    async fn list_parked(
+        &self,
+        request: Request<v1::ListParkedRequest>,
+    ) -> GrpcResult<v1::ParkedTransactions> {
+        Ok(Response::new(parked::list(&self.context(&request), &request.get_ref().cursor).await?))
+    }
+
+    async fn retry_parked(&self, request: Request<v1::ParkedIds>) -> GrpcResult<v1::ParkedTransactions> {
+        let (cursor, ids) = parse_parked(&request)?;
+        Ok(Response::new(parked::retry(&self.context(&request), cursor, &ids).await?))
+    }
+
+    async fn drop_parked(&self, request: Request<v1::ParkedIds>) -> GrpcResult<v1::ParkedTransactions> {
+        let (cursor, ids) = parse_parked(&request)?;
+        Ok(Response::new(parked::discard(&self.context(&request), cursor, &ids).await?))
+    }
+
     async fn get_transaction(
         &self,
         request: Request<v1::GetTransactionRequest>,
@@ -228,13 +274,13 @@ impl Node for NodeService {
 
     async fn list_cursors(&self, request: Request<v1::ListCursorsRequest>) -> GrpcResult<v1::Cursors> {
         let context = self.context(&request);
-        Ok(Response::new(cursors::list(&context, &self.api.subscriptions).await?))
+        Ok(Response::new(cursors::list(&context, &self.api.shared_cursors).await?))
     }
 
     async fn delete_cursor(&self, request: Request<v1::DeleteCursorRequest>) -> GrpcResult<v1::Cursors> {
         let context = self.context(&request);
         Ok(Response::new(
-            cursors::delete(&context, &self.api.subscriptions, &request.into_inner().name).await?,
+            cursors::delete(&context, &self.api.shared_cursors, &request.into_inner().name).await?,
         ))
     }
 

@@ -19,24 +19,30 @@ pub(super) struct BatchJson {
     pub(super) cursor: String,
     /// Whether `done` was acknowledged; otherwise its transactions come again.
     pub(super) acknowledged: bool,
-    /// As in `/v1/subscribe`, each with its name in `event`.
+    /// Why the batch is empty although transactions wait, or why none is parked.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) warning: String,
+    /// Transactions with the same `idempotencyHash` are one submission if they were published less than this apart.
+    pub(super) duplicate_window_ms: u64,
+    /// As in `/v1/subscribe`, each with its name in `event`. A transaction also has `attempt`, from 1.
     pub(super) events: Vec<Value>,
 }
 
 /// Converts a batch to JSON; each event has its name in the field `event`.
 pub(super) fn batch(batch: v1::Batch, cursor: String) -> BatchJson {
-    let events = batch.events.into_iter().filter_map(|event| {
+    let v1::Batch { batch, events, acknowledged, warning, duplicate_window_ms } = batch;
+    let events = events.into_iter().filter_map(|event| {
         let (name, mut data) = describe(event.event?)?;
         data["event"] = name.into();
         Some(data)
     });
-    BatchJson { cursor, batch: batch.batch, acknowledged: batch.acknowledged, events: events.collect() }
+    BatchJson { cursor, batch, acknowledged, warning, duplicate_window_ms, events: events.collect() }
 }
 
 /// The name and the data of an event.
 pub(super) fn describe(event: Event) -> Option<(&'static str, Value)> {
     Some(match event {
-        Event::Delivery(v1::Delivery { position, transaction, more, late }) => {
+        Event::Delivery(v1::Delivery { position, transaction, more, late, attempt, idempotency_hash }) => {
             let transaction = v1::Transaction { position, ..transaction.unwrap_or_default() };
             let body = STANDARD.encode(&transaction.body);
             let with_body = !transaction.body.is_empty() || transaction.body_bytes == 0;
@@ -46,6 +52,12 @@ pub(super) fn describe(event: Event) -> Option<(&'static str, Value)> {
                 data["more"] = more.into();
             }
             data["late"] = late.into();
+            if attempt > 0 {
+                data["attempt"] = attempt.into();
+            }
+            if !idempotency_hash.is_empty() {
+                data["idempotencyHash"] = hex::encode(idempotency_hash).into();
+            }
             ("transaction", data)
         }
         Event::BodyPart(v1::BodyPart { position, body, more }) => {

@@ -9,7 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sorcha_peer_core::delivery::{Arrival, Feed, FeedItem, FeedStep, StartWindow, TooManyUnacknowledged};
+use bytes::Bytes;
+use sorcha_peer_core::delivery::{
+    Arrival, Feed, FeedItem, FeedStep, Series, StartWindow, TooManyUnacknowledged,
+};
+use sorcha_peer_core::failover::{CursorReplica, Stream};
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_store::{FilteredLog, LogItem, Run, Store, StoredTransaction};
 use sorcha_peer_system::clock::{Clock, wall_now};
@@ -54,6 +59,10 @@ pub(super) struct Deliveries<'a> {
     pub(super) clock: Clock,
     /// Whether events carry a token, see [`OutgoingEvent`].
     pub(super) with_tokens: bool,
+    /// The stored name of the cursor, if it fails over.
+    pub(super) failover_cursor: Option<&'a str>,
+    /// Its replica before the current step. What other peers have acknowledged is skipped.
+    pub(super) replica: Option<Arc<CursorReplica>>,
 }
 
 impl Deliveries<'_> {
@@ -67,6 +76,7 @@ impl Deliveries<'_> {
         loop {
             // `head` is the store's last position. It is marked as seen before the read, so that a later commit ends the wait below.
             let seen = *head.borrow_and_update();
+            self.replica = self.failover_cursor.and_then(|name| self.context.node.store().replica(name));
             match self.feed.next_step(seen, self.clock.now().time) {
                 FeedStep::CaughtUp(position) => self.send(Event::CaughtUp(v1::CaughtUp { position })).await,
                 FeedStep::Read(after) => self.read_next_batch(after, seen).await?,
@@ -100,6 +110,7 @@ impl Deliveries<'_> {
                         LogItem::Transaction(stored) => Some(stored.envelope.header()),
                         LogItem::Removed { .. } | LogItem::Unassigned { .. } => None,
                     });
+                    self.continue_after_other_peers(&stored);
                     let items = self.feed.accept(to_arrival(&stored), following, self.clock.now());
                     self.deliver(items, Some(stored)).await?;
                 }
@@ -114,6 +125,34 @@ impl Deliveries<'_> {
             }
         }
         Ok(())
+    }
+
+    fn continue_after_other_peers(&mut self, stored: &StoredTransaction) {
+        if let Some(replica) = &self.replica {
+            let header = stored.envelope.header();
+            self.feed.continue_after(header, |series| replica.acknowledged.last_before(header, series));
+        }
+    }
+
+    fn is_acknowledged_elsewhere(&self, stored: &StoredTransaction) -> bool {
+        self.replica.as_ref().is_some_and(|replica| replica.acknowledged.covers(stored.envelope.header()))
+    }
+
+    /// Whether numbers that have not arrived here were processed at another peer.
+    fn is_gap_acknowledged(
+        &self,
+        origin: PeerId,
+        incarnation: u64,
+        register: Option<&str>,
+        numbers: Run,
+    ) -> bool {
+        let Some(replica) = &self.replica else { return false };
+        let of_register = |name| {
+            let private = self.context.node.store().private_id(name);
+            private.map_or_else(|| Series::Open(RegisterId::of_open(name)), Series::Private)
+        };
+        let series = register.map_or(Series::AllOpen, of_register);
+        replica.acknowledged.covers_range(&Stream { incarnation, origin, series }, numbers)
     }
 
     /// Far behind the end of the log, a subscription with a filter has the store's index find its transactions.
@@ -168,7 +207,10 @@ impl Deliveries<'_> {
             match item {
                 FeedItem::Gap { origin, incarnation, from, to, register } => {
                     let filter = &self.filter;
-                    if !filter.matches_origin(&origin) || !filter.registers.matches_gap(register.as_deref()) {
+                    if !filter.matches_origin(&origin)
+                        || !filter.registers.matches_gap(register.as_deref())
+                        || self.is_gap_acknowledged(origin, incarnation, register.as_deref(), (from, to))
+                    {
                         continue;
                     }
                     let removed = self.context.node.removed_while_away();
@@ -189,7 +231,9 @@ impl Deliveries<'_> {
                         read_ahead.extend(read_again(store, &self.filter, position, items.as_slice()).await?);
                     }
                     match stored.or_else(|| read_ahead.remove(&position)) {
-                        Some(stored) if self.filter.matches(&stored) => {
+                        Some(stored)
+                            if self.filter.matches(&stored) && !self.is_acknowledged_elsewhere(&stored) =>
+                        {
                             self.send_transaction(stored, late).await?;
                         }
                         Some(_) => self.skip_positions((position, position))?,
@@ -263,6 +307,7 @@ impl Deliveries<'_> {
     async fn send_transaction(&self, stored: StoredTransaction, late: bool) -> Result<(), ApiError> {
         let position = stored.position;
         let mut transaction = view::transaction(&stored);
+        let idempotency_hash = duplicate_mark(&stored, &transaction);
         let mut reader = BodyReader::new(self.context.node.store().clone(), &stored);
         let mut more = false;
         if let Some(body) = stored.body {
@@ -278,8 +323,14 @@ impl Deliveries<'_> {
             };
             more = !reader.is_complete();
         }
-        let mut event =
-            Event::Delivery(v1::Delivery { position, transaction: Some(transaction), more, late });
+        let mut event = Event::Delivery(v1::Delivery {
+            position,
+            transaction: Some(transaction),
+            more,
+            late,
+            attempt: 0,
+            idempotency_hash,
+        });
         while more {
             self.send(event).await;
             let chunk = reader.next_chunk().await.map_err(|error| body_interrupted(error, position))?;
@@ -292,6 +343,9 @@ impl Deliveries<'_> {
         progress.add_delivered(position)?;
         let token = if self.with_tokens { progress.resume_token() } else { String::new() };
         slot.send(OutgoingEvent { event, token });
+        if let Some(application) = self.context.access.application() {
+            self.context.metrics.count_deliveries(&application.name, 1);
+        }
         Ok(())
     }
 
@@ -343,7 +397,22 @@ pub(super) async fn repeat_delivery(
             Err(error) => return Err(error),
         };
     }
-    Ok(Event::Delivery(v1::Delivery { position, transaction: Some(transaction), more: false, late }))
+    let idempotency_hash = duplicate_mark(&stored, &transaction);
+    Ok(Event::Delivery(v1::Delivery {
+        position,
+        transaction: Some(transaction),
+        more: false,
+        late,
+        attempt: 0,
+        idempotency_hash,
+    }))
+}
+
+/// See `Delivery.idempotency_hash`.
+fn duplicate_mark(stored: &StoredTransaction, described: &v1::Transaction) -> Bytes {
+    let key = stored.envelope.header().shared_key.as_ref();
+    let mark = key.and_then(|key| key.duplicate_mark(&described.origin, &described.register));
+    mark.map(|mark| Bytes::copy_from_slice(&mark)).unwrap_or_default()
 }
 
 fn to_arrival(stored: &StoredTransaction) -> Arrival<'_> {

@@ -12,10 +12,13 @@ use sorcha_peer_store::{CursorState, Run};
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{ApiError, ErrorKind};
+use crate::failover::keeper::Tenure;
 use crate::subscribe::client_kind::ClientKind;
 
-/// Subscriptions at a time; more are refused as busy. Guess: far more than the applications of one machine need.
-const SUBSCRIPTIONS_MAX: usize = 256;
+/// Streams at a time, and as many shared cursors; more are refused as busy. Guess: far more than the applications of one peer need.
+pub(super) const SUBSCRIPTIONS_MAX: usize = 256;
+/// The share of one application on the port for applications.
+pub(super) const SUBSCRIPTIONS_PER_APPLICATION_MAX: usize = SUBSCRIPTIONS_MAX / 4;
 /// Ended subscriptions that are remembered, so that they can still be acknowledged.
 const ENDED_MAX: usize = 1_024;
 /// Generations reserved for each incarnation (the start time of the peer in ms), because the next incarnation may be only 1 higher.
@@ -32,7 +35,8 @@ pub(crate) struct SubscriptionRegistry {
 
 #[derive(Debug, Default)]
 struct Inner {
-    open: usize,
+    /// Open streams, by the application whose share they use.
+    open: BTreeMap<Option<String>, usize>,
     generation: u64,
     cursors: BTreeMap<String, Reader>,
 }
@@ -56,6 +60,8 @@ struct Reader {
     client: ClientKind,
     /// `None` until its start position is known.
     progress: Option<SharedProgress>,
+    /// Set with `progress`, if the cursor fails over.
+    tenure: Option<Tenure>,
 }
 
 /// A permit for a subscription; returned when dropped.
@@ -63,6 +69,16 @@ struct Reader {
 pub(super) struct SubscriptionSlot<'a> {
     registry: &'a SubscriptionRegistry,
     cursor: Option<(String, u64)>,
+    share: Share,
+}
+
+/// The limit against which a subscription counts.
+#[derive(Debug, Clone)]
+pub(super) enum Share {
+    /// That of all streams and, on the port for applications, that of this application.
+    Stream(Option<String>),
+    /// That of `SharedCursors`.
+    SharedCursor,
 }
 
 impl SubscriptionRegistry {
@@ -79,16 +95,27 @@ impl SubscriptionRegistry {
     }
 
     /// Refuses if too many subscriptions are open.
-    pub(super) fn open(&self) -> Result<SubscriptionSlot<'_>, ApiError> {
-        let mut inner = self.lock();
-        if inner.open >= SUBSCRIPTIONS_MAX {
+    pub(super) fn open(&self, share: Share) -> Result<SubscriptionSlot<'_>, ApiError> {
+        if let Share::Stream(application) = &share {
+            let open = &mut self.lock().open;
+            let (max, whose) = match application {
+                _ if open.values().sum::<usize>() >= SUBSCRIPTIONS_MAX => {
+                    (SUBSCRIPTIONS_MAX, "this peer serves")
+                }
+                Some(_) if open.get(application) >= Some(&SUBSCRIPTIONS_PER_APPLICATION_MAX) => {
+                    (SUBSCRIPTIONS_PER_APPLICATION_MAX, "an application may have")
+                }
+                _ => {
+                    *open.entry(application.clone()).or_default() += 1;
+                    return Ok(SubscriptionSlot { registry: self, cursor: None, share });
+                }
+            };
             let message = format!(
-                "{SUBSCRIPTIONS_MAX} subscriptions are open, as many as this peer serves: close one, or read pages with GET /v1/transactions"
+                "{max} subscriptions are open, as many as {whose}: close one, or read pages with GET /v1/transactions"
             );
             return Err(ApiError::new(ErrorKind::Busy, message));
         }
-        inner.open += 1;
-        Ok(SubscriptionSlot { registry: self, cursor: None })
+        Ok(SubscriptionSlot { registry: self, cursor: None, share })
     }
 
     /// Whether the cursor has a reader, and the generation of the current or last one.
@@ -105,18 +132,27 @@ impl SubscriptionRegistry {
         cursor: &str,
         generation: u64,
         position: u64,
-    ) -> Result<CursorState, ApiError> {
-        let progress = self.progress_of(cursor, generation)?;
+    ) -> Result<(CursorState, Option<Tenure>), ApiError> {
+        let (progress, tenure) = self.progress_of(cursor, generation)?;
         let mut progress = lock(&progress);
         let last = progress.last_delivered();
-        progress.acknowledge(position).cloned().ok_or_else(|| not_delivered(position, last))
+        progress
+            .acknowledge(position)
+            .map(|state| (state.clone(), tenure))
+            .ok_or_else(|| not_delivered(position, last))
     }
 
     /// The progress of the current or last reader of a cursor, which must be of this generation.
-    fn progress_of(&self, cursor: &str, generation: u64) -> Result<SharedProgress, ApiError> {
+    fn progress_of(
+        &self,
+        cursor: &str,
+        generation: u64,
+    ) -> Result<(SharedProgress, Option<Tenure>), ApiError> {
         let inner = self.lock();
         let reader = inner.cursors.get(cursor);
-        let progress = reader.filter(|it| it.generation == generation).and_then(|it| it.progress.clone());
+        let progress = reader
+            .filter(|it| it.generation == generation)
+            .and_then(|it| Some((it.progress.clone()?, it.tenure)));
         progress.ok_or_else(|| {
             let message = match reader {
                 Some(reader) if reader.generation != generation => format!(
@@ -138,7 +174,7 @@ impl SubscriptionRegistry {
         generation: u64,
         runs: &[Run],
     ) -> Result<CursorState, ApiError> {
-        Ok(lock(&self.progress_of(cursor, generation)?).acknowledge_each(runs).clone())
+        Ok(lock(&self.progress_of(cursor, generation)?.0).acknowledge_each(runs).clone())
     }
 
     /// Ends the reader of a deleted cursor.
@@ -178,7 +214,8 @@ impl SubscriptionSlot<'_> {
         }
         inner.generation += 1;
         let generation = inner.generation;
-        let reader = Reader { generation, fence: fence.clone(), ended: None, client, progress: None };
+        let reader =
+            Reader { generation, fence: fence.clone(), ended: None, client, progress: None, tenure: None };
         if let Some(former) = inner.cursors.insert(cursor.to_owned(), reader) {
             former.fence.cancel();
         }
@@ -190,9 +227,9 @@ impl SubscriptionSlot<'_> {
     }
 
     /// Enables acknowledgements, once the start position is known.
-    pub(super) fn set_progress(&self, progress: &SharedProgress) {
+    pub(super) fn set_progress(&self, progress: &SharedProgress, tenure: Option<Tenure>) {
         if let Some(reader) = self.reader(&mut self.registry.lock()) {
-            reader.progress = Some(Arc::clone(progress));
+            (reader.progress, reader.tenure) = (Some(Arc::clone(progress)), tenure);
         }
     }
 
@@ -206,7 +243,10 @@ impl SubscriptionSlot<'_> {
 impl Drop for SubscriptionSlot<'_> {
     fn drop(&mut self) {
         let mut inner = self.registry.lock();
-        inner.open -= 1;
+        if let Share::Stream(application) = &self.share {
+            inner.open.entry(application.clone()).and_modify(|open| *open -= 1);
+            inner.open.retain(|_, open| *open > 0);
+        }
         if let Some(reader) = self.reader(&mut inner) {
             reader.ended = Some(Instant::now());
         }
@@ -231,24 +271,39 @@ mod tests {
     #[test]
     fn a_cursor_has_one_reader_and_a_dropped_slot_is_free_again() {
         let subscriptions = SubscriptionRegistry::new(1);
-        let mut first = subscriptions.open().expect("free");
+        let mut first = subscriptions.open(Share::Stream(None)).expect("free");
         let (token, _) = take_over(&mut first, "a");
-        let mut second = subscriptions.open().expect("free");
+        let mut second = subscriptions.open(Share::Stream(None)).expect("free");
         let (newer, generation) = take_over(&mut second, "a");
         assert!(token.is_cancelled() && !newer.is_cancelled());
         drop(first);
         assert_eq!(subscriptions.reader("a"), (true, generation), "the newer reader keeps its cursor");
         drop(second);
         assert_eq!(subscriptions.reader("a"), (false, generation));
-        let slots: Vec<_> = (0..SUBSCRIPTIONS_MAX).map(|_| subscriptions.open().expect("free")).collect();
-        assert_eq!(subscriptions.open().expect_err("full").kind, ErrorKind::Busy);
+        let slots: Vec<_> =
+            (0..SUBSCRIPTIONS_MAX).map(|_| subscriptions.open(Share::Stream(None)).expect("free")).collect();
+        assert_eq!(subscriptions.open(Share::Stream(None)).expect_err("full").kind, ErrorKind::Busy);
         drop(slots);
     }
 
     #[test]
+    fn one_application_leaves_streams_for_the_others() {
+        let subscriptions = SubscriptionRegistry::new(1);
+        let open = |name: &str| subscriptions.open(Share::Stream(Some(name.to_owned())));
+        let slots: Vec<_> = std::iter::from_fn(|| open("greedy").ok()).collect();
+        assert_eq!(slots.len(), SUBSCRIPTIONS_PER_APPLICATION_MAX);
+        assert!(open("modest").is_ok());
+    }
+
+    #[test]
     fn generations_grow_with_each_start_and_fit_a_json_number() {
-        let of =
-            |incarnation| take_over(&mut SubscriptionRegistry::new(incarnation).open().expect("free"), "a").1;
+        let of = |incarnation| {
+            take_over(
+                &mut SubscriptionRegistry::new(incarnation).open(Share::Stream(None)).expect("free"),
+                "a",
+            )
+            .1
+        };
         let now = 1_800_000_000_000;
         assert!(of(now) < of(now + 1) && of(now + 1) < 1 << 53);
     }
@@ -256,24 +311,24 @@ mod tests {
     #[test]
     fn only_the_last_reader_acknowledges_also_after_its_end() {
         let subscriptions = SubscriptionRegistry::new(1);
-        let mut first = subscriptions.open().expect("free");
+        let mut first = subscriptions.open(Share::Stream(None)).expect("free");
         let (_, old) = take_over(&mut first, "a");
         let shared = progress(0);
-        first.set_progress(&shared);
+        first.set_progress(&shared, None);
         lock(&shared).add_delivered(1).expect("few");
         drop(first);
-        assert_eq!(subscriptions.acknowledge("a", old, 1).expect("the last reader").position, 1);
+        assert_eq!(subscriptions.acknowledge("a", old, 1).expect("the last reader").0.position, 1);
         assert_eq!(
             subscriptions.acknowledge("a", old, 2).expect_err("not delivered").kind,
             ErrorKind::InvalidInput
         );
-        let mut second = subscriptions.open().expect("free");
+        let mut second = subscriptions.open(Share::Stream(None)).expect("free");
         let (_, new) = take_over(&mut second, "a");
         assert!(new > old);
-        second.set_progress(&progress(1));
+        second.set_progress(&progress(1), None);
         let fenced = subscriptions.acknowledge("a", old, 1).expect_err("taken over");
         assert!(fenced.kind == ErrorKind::Fenced && fenced.message.contains("has taken over"), "{fenced}");
-        assert_eq!(subscriptions.acknowledge("a", new, 1).expect("it stands there").position, 1);
+        assert_eq!(subscriptions.acknowledge("a", new, 1).expect("it stands there").0.position, 1);
         assert_eq!(subscriptions.acknowledge("b", 1, 1).expect_err("unknown").kind, ErrorKind::Fenced);
     }
 
@@ -281,7 +336,7 @@ mod tests {
     fn the_oldest_ended_readers_are_evicted_at_the_limit() {
         let subscriptions = SubscriptionRegistry::new(1);
         for number in 0..2 * ENDED_MAX {
-            take_over(&mut subscriptions.open().expect("free"), &format!("{number}"));
+            take_over(&mut subscriptions.open(Share::Stream(None)).expect("free"), &format!("{number}"));
         }
         assert!(subscriptions.lock().cursors.len() <= ENDED_MAX);
         let is_known = |number: usize| subscriptions.reader(&number.to_string()).1 > 0;

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
 use sorcha_peer_core::delivery::{AckMode, Feed, Progress};
-use sorcha_peer_core::event::StoreFault;
-use sorcha_peer_store::{CursorFilter, CursorState, LogItem, Run, Store};
+use sorcha_peer_store::{CursorFilter, CursorState, Run, Store};
 use sorcha_peer_system::clock::Clock;
 use sorcha_proto::v1::subscribe_event::Event;
 use sorcha_proto::v1::subscribe_open::Start;
@@ -24,11 +23,13 @@ use tonic::{Status, Streaming};
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
+use crate::failover::keeper::{NewCursor, Tenure, fails_over};
 use crate::store_reads::read_store;
 use crate::subscribe::client_kind::ClientKind;
 use crate::subscribe::deliveries::{Deliveries, EVENTS_QUEUED_MAX, OutgoingEvent};
 use crate::subscribe::filter::SubscriptionFilter;
-use crate::subscribe::registry::{SharedProgress, SubscriptionRegistry, lock, not_delivered};
+use crate::subscribe::registry::{Share, SharedProgress, SubscriptionRegistry, lock, not_delivered};
+use crate::subscribe::stored_cursor::StoredCursor;
 use crate::transactions::pages::position_before_time;
 
 /// How long a client has to send its first request (guess).
@@ -47,6 +48,8 @@ pub(crate) struct SubscriptionStart {
     pub(crate) generation: u64,
     /// The first delivery comes after this position.
     pub(crate) position: u64,
+    /// Set if the cursor fails over.
+    pub(crate) tenure: Option<Tenure>,
 }
 
 /// Starts a subscription over gRPC. Its stream ends with the error, if there is one.
@@ -128,30 +131,37 @@ async fn run(
 ) -> Option<ApiError> {
     let serving = async {
         let SubscriptionRequest { mut open, resume, mut requests, client, is_shared } = opening.await?;
-        let mut slot = registry.open()?;
+        let application = context.access.application().filter(|_| context.access.is_on_application_port());
+        let stream = Share::Stream(application.map(|application| application.name.clone()));
+        let mut slot = registry.open(if is_shared { Share::SharedCursor } else { stream })?;
         check_open(&open)?;
         open.cursor = context.access.stored_cursor(&open.cursor);
         let filter = SubscriptionFilter::new(context, &open, is_shared)?;
         let has_cursor = !open.cursor.is_empty();
+        if fails_over(&open.cursor) {
+            context.keeper.check_may_serve(&open.cursor, &open).await?;
+        }
         let (taken_over, generation) =
             if has_cursor { slot.take_cursor(&open.cursor, client)? } else { (CancellationToken::new(), 0) };
-        let (state, unknown) = match resume {
-            Some(state) if !has_cursor => resume_at(context, state).await?,
-            _ => find_start(context, &open, &filter.cursor_filter).await?,
+        let ((state, unknown), tenure) = match resume {
+            Some(state) if !has_cursor => (resume_at(context, state).await?, None),
+            _ if fails_over(&open.cursor) => claim(context, &open, &filter.cursor_filter).await?,
+            _ => (find_start(context, &open, &filter.cursor_filter).await?, None),
         };
-        on_start(SubscriptionStart { generation, position: state.position });
+        let cursor = StoredCursor { name: open.cursor.clone(), tenure };
         let mode = match (is_shared, has_cursor) {
             (true, _) => AckMode::Individual,
             (false, true) => AckMode::Cumulative,
             (false, false) => AckMode::Automatic,
         };
         let progress: SharedProgress = Arc::new(Mutex::new(Progress::new(state.clone(), mode)));
-        slot.set_progress(&progress);
+        slot.set_progress(&progress, tenure);
+        on_start(SubscriptionStart { generation, position: state.position, tenure });
         // A client of server-sent events without a cursor resumes by a token, which it gets as the id of each event.
         let with_tokens = !has_cursor && requests.is_none();
         let acknowledging = async {
             match &mut requests {
-                Some(requests) => acknowledge(context, &open.cursor, requests, &progress, events).await,
+                Some(requests) => acknowledge(context, &cursor, requests, &progress, events).await,
                 None => std::future::pending().await,
             }
         };
@@ -166,6 +176,14 @@ async fn run(
             feed: if context.node.is_partial() { feed.by_register() } else { feed },
             clock: Clock::start(),
             with_tokens,
+            failover_cursor: tenure.map(|_| open.cursor.as_str()),
+            replica: None,
+        };
+        let moved = async {
+            match tenure {
+                Some(tenure) => context.keeper.ended(&open.cursor, tenure).await,
+                None => std::future::pending().await,
+            }
         };
         tokio::select! {
             biased;
@@ -173,6 +191,7 @@ async fn run(
                 let message = format!("another client took over cursor '{}', or it was deleted: use a cursor for each", open.cursor);
                 Err(ApiError::new(ErrorKind::Fenced, message))
             }
+            error = moved => Err(error),
             ended = acknowledging => ended,
             ended = deliveries.run() => ended,
         }
@@ -204,7 +223,7 @@ async fn read_open(requests: &mut Streaming<SubscribeRequest>) -> Result<Subscri
     }
 }
 
-fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
+pub(super) fn check_open(open: &SubscribeOpen) -> Result<(), ApiError> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "._-".contains(c);
     if open.cursor.len() > CURSOR_CHARS_MAX || !open.cursor.chars().all(is_allowed) {
         let shown = excerpt(&open.cursor);
@@ -246,9 +265,7 @@ async fn find_start(
     open: &SubscribeOpen,
     filter: &CursorFilter,
 ) -> Result<StartPosition, ApiError> {
-    let store = context.node.store();
-    let head = *store.head().borrow();
-    let has_cursor = !open.cursor.is_empty();
+    let (store, has_cursor) = (context.node.store(), !open.cursor.is_empty());
     if has_cursor {
         let cursor = open.cursor.clone();
         if read_store(store, move |store| store.cursor(&cursor)).await?.is_some() {
@@ -260,9 +277,47 @@ async fn find_start(
             }
         }
     }
-    let (state, unknown) = match open.start() {
+    let (state, unknown) = find_requested_start(context, open).await?;
+    if has_cursor {
+        store.start_cursor(&open.cursor, state.position, filter.clone()).await?;
+    }
+    Ok((state, unknown))
+}
+
+/// Claims a cursor that fails over, and creates it at the requested start where it does not exist.
+async fn claim(
+    context: &RequestContext,
+    open: &SubscribeOpen,
+    filter: &CursorFilter,
+) -> Result<(StartPosition, Option<Tenure>), ApiError> {
+    let new = match open.start() {
+        Start::Unspecified | Start::Earliest => NewCursor::Earliest,
+        Start::Latest | Start::Time => {
+            NewCursor::After(find_requested_start(context, open).await?.0.position)
+        }
+        Start::Position => {
+            let message = "a position is that of one peer, and this cursor is served by any: start at earliest, latest or a time";
+            return Err(ApiError::invalid("from", message));
+        }
+    };
+    let (tenure, state, is_takeover) = context.keeper.claim(&open.cursor, filter, new).await?;
+    if is_takeover {
+        tracing::info!(cursor = open.cursor, "serving a cursor that another peer has served");
+        context.metrics.count_takeover();
+    }
+    Ok(((state, None), Some(tenure)))
+}
+
+/// The start that a client names for a new cursor, or for a subscription without one.
+async fn find_requested_start(
+    context: &RequestContext,
+    open: &SubscribeOpen,
+) -> Result<StartPosition, ApiError> {
+    let store = context.node.store();
+    let head = *store.head().borrow();
+    Ok(match open.start() {
         Start::Unspecified | Start::Earliest => {
-            (after(read_store(store, position_before_first).await?), None)
+            (after(read_store(store, Store::position_before_first).await?), None)
         }
         Start::Latest => (after(head), None),
         Start::Position => resume_at(context, after(open.position)).await?,
@@ -270,18 +325,7 @@ async fn find_start(
             let from = open.from_unix_ms;
             (after(read_store(store, move |store| position_before_time(store, from, head)).await?), None)
         }
-    };
-    if has_cursor {
-        store.start_cursor(&open.cursor, state.position, filter.clone()).await?;
-    }
-    Ok((state, unknown))
-}
-
-/// The position before the earliest transaction. 0 if retention has removed none, so that each origin is expected to start with its first
-/// sequence number.
-fn position_before_first(store: &Store) -> Result<u64, StoreFault> {
-    let is_gone = |arrival: &LogItem| matches!(arrival, LogItem::Removed { .. });
-    if store.log_after(0, 1)?.iter().any(is_gone) { store.position_before_oldest() } else { Ok(0) }
+    })
 }
 
 fn after(position: u64) -> CursorState {
@@ -290,7 +334,7 @@ fn after(position: u64) -> CursorState {
 
 async fn acknowledge(
     context: &RequestContext,
-    cursor: &str,
+    cursor: &StoredCursor,
     requests: &mut Streaming<SubscribeRequest>,
     progress: &SharedProgress,
     events: &mpsc::Sender<OutgoingEvent>,
@@ -302,12 +346,12 @@ async fn acknowledge(
             Ok(None) => std::future::pending().await,
             Err(_) => return Ok(()),
         };
-        let (mut position, mut state) = apply_ack(&first, cursor, progress)?;
+        let (mut position, mut state) = apply_ack(&first, &cursor.name, progress)?;
         for _ in 1..ACKS_PER_BATCH_MAX {
             let Some(Ok(Some(next))) = requests.message().now_or_never() else { break };
-            (position, state) = apply_ack(&next, cursor, progress)?;
+            (position, state) = apply_ack(&next, &cursor.name, progress)?;
         }
-        context.node.store().advance_cursor(cursor, state).await?;
+        cursor.advance(context, state).await?;
         let event = Event::AckDurable(v1::AckDurable { position });
         if events.send(OutgoingEvent { event, token: String::new() }).await.is_err() {
             return Ok(());

@@ -43,7 +43,7 @@ impl IdPrefix {
         TxId::from_slice(&hex::decode(&self.0).ok()?)
     }
 
-    fn matches(&self, id: &TxId) -> bool {
+    pub(crate) fn matches(&self, id: &TxId) -> bool {
         hex::encode(id.as_bytes()).starts_with(&self.0)
     }
 
@@ -54,6 +54,12 @@ impl IdPrefix {
             return vec![whole(&self.0)];
         }
         (0..16).map(|digit| whole(&format!("{}{digit:x}", self.0))).collect()
+    }
+}
+
+impl std::fmt::Display for IdPrefix {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(&self.0)
     }
 }
 

@@ -1,4 +1,4 @@
-// Bans, the only thing that this page can change.
+// Lists, adds and lifts bans.
 
 import { $, Rows, moment, say } from "./page.js";
 import { ask, json } from "./source.js";

@@ -2,7 +2,7 @@
 
 import { banned } from "./bans.js";
 import { charts } from "./charts.js";
-import { cursors } from "./cursors.js";
+import { cursors, parked } from "./cursors.js";
 import { events } from "./events.js";
 import { grid } from "./grid.js";
 import { network } from "./network.js";
@@ -26,6 +26,7 @@ const bans = banned();
 const [showStatus, showPeers, showGrid, showSettings, drawn] = [status(), peers(bans.open), grid(), settings(), charts()];
 const [showNetwork, showCursors] = [network(), cursors()];
 let subscribers = [];
+const failed = parked(() => subscribers);
 let [view, latest, answered, named, error] = ["", undefined, Date.now(), 0, ""];
 
 function open() {
@@ -83,6 +84,7 @@ watch(() => json("/v1/cursors"), 1_500, {
     showCursors(answer);
   },
 });
+watch(failed.read, 1_500, { wanted: () => view === "transactions", got: failed.show });
 watch(() => json(`/v1/registers?limit=${REGISTERS_SHOWN}`), 3_000, {
   wanted: () => view === "overview" && latest?.registers.held + latest?.registers.removed > 0,
   got: registers(),

@@ -1,10 +1,12 @@
-//! Routes for cursors: list, delete, acknowledge, and take batches as one of several consumers.
+//! Routes for cursors: list, delete, acknowledge, take batches as one of several consumers, and handle parked transactions.
 
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use http::StatusCode;
+use sorcha_peer_core::delivery::RetryPolicy;
+use sorcha_peer_core::failover::PARKED_MAX;
 use sorcha_proto::v1;
 
 use crate::auth::access::Permission;
@@ -12,12 +14,16 @@ use crate::context::RequestContext;
 use crate::error::{ApiError, JsonResult};
 use crate::publish::ack_level::WAIT_MS_MAX;
 use crate::rest::event_json::{self, BatchJson};
-use crate::rest::parameters::{NUMBER, Parameter, TEXT, millis, number, text};
+use crate::rest::parameters::{NUMBER, Parameter, TEXT, ValueType, millis, number, text};
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
-use crate::rest::routes::subscribe::{BODIES, FROM, ORIGIN, REGISTER, parse_open};
-use crate::subscribe::cursors;
-use crate::subscribe::shared_cursor::{BATCH_MAX, LEASE_MS_DEFAULT, LEASE_MS_MAX, TakeRequest};
+use crate::rest::routes::subscribe::{BODIES, FROM, ORIGIN, REGISTER, TAKE_OVER, parse_open};
+use crate::subscribe::take_request::{
+    BACKOFF_MS_DEFAULT, BACKOFF_MS_MAX, BATCH_MAX, BatchResult, LEASE_MS_DEFAULT, LEASE_MS_MAX,
+    PARK_AFTER_MAX, TakeRequest,
+};
+use crate::subscribe::{cursors, parked};
+use crate::transactions::lookup::IdPrefix;
 
 /// Default number of events in a batch.
 const BATCH_DEFAULT: u64 = 500;
@@ -42,6 +48,25 @@ const PROCESSED: Parameter =
     Parameter::query("processed", number(0, BATCH_MAX as u64, Some(BATCH_MAX as u64))).description(
         "How many events of `done` are processed, in their order; the others go to the next consumer",
     );
+const FAILED: Parameter = Parameter::query("failed", number(0, BATCH_MAX as u64, Some(BATCH_MAX as u64)))
+    .description("How many events after the processed ones have failed; the rest was not begun, and its attempt does not count");
+const REASON: Parameter = Parameter::query("reason", text(usize::MAX, Some("")))
+    .description("Why they have failed, for people; cut after 200 characters");
+const PARK_AFTER: Parameter = Parameter::query("parkAfter", number(0, PARK_AFTER_MAX, Some(0))).description(
+    "Retry a failed transaction alone, and park it after so many attempts; 0: repeat it at once and for ever",
+);
+const BACKOFF: Parameter = Parameter::query("backoff", millis(BACKOFF_MS_MAX, BACKOFF_MS_DEFAULT))
+    .description("With `parkAfter`: the pause after the first failure, which doubles up to a minute");
+const BATCH: Parameter = Parameter::query("batch", text(BATCH_NAME_CHARS_MAX, None))
+    .description("`batch` of an answer to `take`")
+    .required();
+const PROCESSED_SO_FAR: Parameter = Parameter::query("processed", number(0, BATCH_MAX as u64, Some(0)))
+    .description("How many events are processed, counted from the beginning of the batch");
+const ID: Parameter = Parameter::query("id", TEXT)
+    .description("Id of a parked transaction, or at least its first 8 digits")
+    .repeated(PARKED_MAX);
+const ALL: Parameter = Parameter::query("all", ValueType::Boolean { default: false })
+    .description("All parked transactions, instead of `id`");
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -74,14 +99,50 @@ pub(super) fn routes() -> Vec<Route> {
             .summary("Take the next batch of transactions, as one of several consumers of a cursor")
             .description("Each transaction goes to one consumer. A batch that is not acknowledged within `lease` goes to another one. `events` are those of `/v1/subscribe`, without bodies of more than 64 KiB: read these from `/v1/transactions/{id}/body`.")
             .schema::<BatchJson>()
-            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FROM, REGISTER, ORIGIN, BODIES])
-            .errors(&[409, 429])
+            .parameters(&[NAME, MAX, WAIT, LEASE, DONE, PROCESSED, FAILED, REASON, PARK_AFTER, BACKOFF, FROM, REGISTER, ORIGIN, BODIES, TAKE_OVER])
+            .errors(&[409, 421, 429])
             .example("curl --request POST 'http://HOST/v1/cursors/app/take?max=100&wait=10s'"),
+        Route::post("/v1/cursors/{name}/extend", "extendLease", Permission::Application, extend_lease)
+            .summary("Extend the lease of a batch, and acknowledge its first events")
+            .description("`lease` counts from now. No batch is leased for more than 12 hours in all.")
+            .schema::<v1::LeaseExtension>()
+            .parameters(&[NAME, BATCH, LEASE, PROCESSED_SO_FAR])
+            .errors(&[409, 421])
+            .example("curl --request POST 'http://HOST/v1/cursors/app/extend?batch=1-1&lease=60s'"),
+        Route::post("/v1/cursors/{name}/release", "releaseLeases", Permission::Application, release_leases)
+            .summary("End all leases of a cursor, so that their transactions go to the next consumers")
+            .schema::<v1::Cursor>()
+            .parameters(&[NAME])
+            .errors(&[404, 421])
+            .example("curl --request POST http://HOST/v1/cursors/app/release"),
+        Route::get("/v1/cursors/{name}/parked", "listParked", Permission::Application, list_parked)
+            .on_dashboard()
+            .summary("List the transactions that a cursor has parked because they keep failing")
+            .schema::<v1::ParkedTransactions>()
+            .parameters(&[NAME])
+            .errors(&[404])
+            .example("curl http://HOST/v1/cursors/app/parked"),
+        Route::post("/v1/cursors/{name}/parked/retry", "retryParked", Permission::Application, retry_parked)
+            .on_dashboard()
+            .summary("Deliver parked transactions again")
+            .description("Without `id`: all. Each stays in the list until a consumer has processed it.")
+            .schema::<v1::ParkedTransactions>()
+            .parameters(&[NAME, ID])
+            .errors(&[404, 409])
+            .example("curl --request POST http://HOST/v1/cursors/app/parked/retry"),
+        Route::post("/v1/cursors/{name}/parked/drop", "dropParked", Permission::Application, drop_parked)
+            .on_dashboard()
+            .summary("Give parked transactions up for this cursor")
+            .description("They stay in the store.")
+            .schema::<v1::ParkedTransactions>()
+            .parameters(&[NAME, ID, ALL])
+            .errors(&[404, 409])
+            .example("curl --request POST 'http://HOST/v1/cursors/app/parked/drop?all=true'"),
     ]
 }
 
 async fn list_cursors(State(api): State<ApiState>, context: RequestContext) -> JsonResult<v1::Cursors> {
-    Ok(Json(cursors::list(&context, &api.subscriptions).await?))
+    Ok(Json(cursors::list(&context, &api.shared_cursors).await?))
 }
 
 async fn get_cursor(
@@ -89,7 +150,7 @@ async fn get_cursor(
     context: RequestContext,
     Path(name): Path<String>,
 ) -> JsonResult<v1::Cursor> {
-    Ok(Json(cursors::get(&context, &api.subscriptions, &name).await?))
+    Ok(Json(cursors::get(&context, &api.shared_cursors, &name).await?))
 }
 
 async fn delete_cursor(
@@ -97,7 +158,7 @@ async fn delete_cursor(
     context: RequestContext,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    cursors::delete(&context, &api.subscriptions, &name).await?;
+    cursors::delete(&context, &api.shared_cursors, &name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -108,7 +169,7 @@ async fn acknowledge(
     query: Query,
 ) -> JsonResult<v1::Cursor> {
     let (generation, position) = (query.number(&GENERATION), query.number(&POSITION));
-    Ok(Json(cursors::acknowledge(&context, &api.subscriptions, &name, generation, position).await?))
+    Ok(Json(cursors::acknowledge(&context, &api.shared_cursors, &name, generation, position).await?))
 }
 
 async fn take_batch(
@@ -122,9 +183,71 @@ async fn take_batch(
         max: query.number(&MAX) as usize,
         wait: Duration::from_millis(query.number(&WAIT)),
         lease: Duration::from_millis(query.number(&LEASE)),
-        done: query.text(&DONE).to_owned(),
-        processed: query.number(&PROCESSED) as usize,
+        policy: RetryPolicy {
+            park_after: query.number(&PARK_AFTER) as u32,
+            backoff: Duration::from_millis(query.number(&BACKOFF)),
+        },
+        done: BatchResult {
+            batch: query.text(&DONE).to_owned(),
+            processed: query.number(&PROCESSED) as usize,
+            failed: query.number(&FAILED) as usize,
+            reason: query.text(&REASON).to_owned(),
+        },
     };
     let batch = api.shared_cursors.take(&context, request).await?;
-    Ok(Json(event_json::batch(batch, context.access.stored_cursor(&name))))
+    // The same on both ports, because clients record it in their databases.
+    Ok(Json(event_json::batch(batch, context.access.stored_cursor(&name).replacen('/', ":", 1))))
+}
+
+async fn extend_lease(
+    State(api): State<ApiState>,
+    context: RequestContext,
+    Path(name): Path<String>,
+    query: Query,
+) -> JsonResult<v1::LeaseExtension> {
+    let (processed, lease) =
+        (query.number(&PROCESSED_SO_FAR) as usize, Duration::from_millis(query.number(&LEASE)));
+    Ok(Json(api.shared_cursors.extend(&context, &name, query.text(&BATCH), processed, lease).await?))
+}
+
+async fn release_leases(
+    State(api): State<ApiState>,
+    context: RequestContext,
+    Path(name): Path<String>,
+) -> JsonResult<v1::Cursor> {
+    Ok(Json(cursors::release(&context, &api.shared_cursors, &name).await?))
+}
+
+async fn list_parked(
+    context: RequestContext,
+    Path(name): Path<String>,
+) -> JsonResult<v1::ParkedTransactions> {
+    Ok(Json(parked::list(&context, &name).await?))
+}
+
+fn parse_ids(query: &Query) -> Result<Vec<IdPrefix>, ApiError> {
+    query.values(&ID).map(str::parse).collect()
+}
+
+async fn retry_parked(
+    context: RequestContext,
+    Path(name): Path<String>,
+    query: Query,
+) -> JsonResult<v1::ParkedTransactions> {
+    Ok(Json(parked::retry(&context, &name, &parse_ids(&query)?).await?))
+}
+
+async fn drop_parked(
+    context: RequestContext,
+    Path(name): Path<String>,
+    query: Query,
+) -> JsonResult<v1::ParkedTransactions> {
+    let ids = parse_ids(&query)?;
+    if ids.is_empty() != query.flag(&ALL) {
+        return Err(ApiError::invalid(
+            "id",
+            "name the transactions to drop: either with id, or with all=true",
+        ));
+    }
+    Ok(Json(parked::discard(&context, &name, &ids).await?))
 }

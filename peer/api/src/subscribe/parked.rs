@@ -1,0 +1,111 @@
+//! Lists, retries and drops the transactions that a cursor has parked, for the REST and gRPC handlers. For a cursor that fails over, any
+//! keeper can do that.
+
+use std::sync::Arc;
+
+use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState};
+use sorcha_peer_core::register::StoredAs;
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_system::clock::wall_now;
+use sorcha_proto::v1;
+
+use crate::context::RequestContext;
+use crate::error::{ApiError, ErrorKind};
+use crate::store_reads::read_store;
+use crate::subscribe::cursors::check_exists;
+use crate::subscribe::stored_cursor::StoredCursor;
+use crate::transactions::lookup::IdPrefix;
+
+async fn find(
+    context: &RequestContext,
+    cursor: &str,
+) -> Result<(StoredCursor, Arc<CursorReplica>), ApiError> {
+    let name = check_exists(context, cursor).await?;
+    let replica = context.node.store().replica(&name).unwrap_or_default();
+    Ok((StoredCursor { name, tenure: None }, replica))
+}
+
+/// The parked transactions of a cursor, the earliest first.
+pub(crate) async fn list(context: &RequestContext, cursor: &str) -> Result<v1::ParkedTransactions, ApiError> {
+    let (_, replica) = find(context, cursor).await?;
+    let ids: Vec<TxId> = replica.parked.present().map(|(id, _)| *id).collect();
+    let stored = read_store(context.node.store(), move |store| store.transactions(&ids, 0)).await?;
+    let describe =
+        |((id, entry), stored): ((&TxId, &ParkedEntry), Option<sorcha_peer_store::StoredTransaction>)| {
+            let register = stored.as_ref().map(|stored| &stored.envelope.header().register);
+            v1::ParkedTransaction {
+                id: id.as_bytes().to_vec().into(),
+                register: register
+                    .filter(|register| context.access.may_know(register))
+                    .cloned()
+                    .unwrap_or_default(),
+                attempts: entry.attempts,
+                since_unix_ms: entry.changed.as_unix_ms(),
+                reason: entry.reason.clone(),
+                retrying: entry.state == ParkedState::Retrying,
+                held: stored.is_some(),
+            }
+        };
+    let mut parked: Vec<_> = replica.parked.present().zip(stored).map(describe).collect();
+    parked.sort_by_key(|parked| parked.since_unix_ms);
+    Ok(v1::ParkedTransactions { parked })
+}
+
+/// The entries of these transactions; all if none is named.
+fn select(
+    replica: &CursorReplica,
+    cursor: &str,
+    ids: &[IdPrefix],
+) -> Result<Vec<(TxId, ParkedEntry)>, ApiError> {
+    for wanted in ids {
+        let (kind, problem) = match replica.parked.present().filter(|(id, _)| wanted.matches(id)).count() {
+            1 => continue,
+            0 => (ErrorKind::NotFound, "no parked transaction"),
+            _ => (ErrorKind::Conflict, "several parked transactions"),
+        };
+        let message = format!(
+            "{wanted} names {problem} of cursor '{cursor}': use an id from its list of parked transactions"
+        );
+        return Err(ApiError { field: Some("id"), ..ApiError::new(kind, message) });
+    }
+    let selected =
+        replica.parked.present().filter(|(id, _)| ids.is_empty() || ids.iter().any(|it| it.matches(id)));
+    Ok(selected.map(|(id, entry)| (*id, ParkedEntry { changed: wall_now(), ..entry.clone() })).collect())
+}
+
+/// Has transactions delivered again; without ids, all that this peer holds. Returns the list.
+pub(crate) async fn retry(
+    context: &RequestContext,
+    cursor: &str,
+    ids: &[IdPrefix],
+) -> Result<v1::ParkedTransactions, ApiError> {
+    let (stored, replica) = find(context, cursor).await?;
+    let selected = select(&replica, cursor, ids)?;
+    let selected_ids: Vec<TxId> = selected.iter().map(|(id, _)| *id).collect();
+    let presence = read_store(context.node.store(), move |store| store.presence(&selected_ids)).await?;
+    let mut entries = Vec::new();
+    for ((id, entry), stored_as) in selected.into_iter().zip(presence) {
+        if stored_as != StoredAs::Absent {
+            entries.push((id, ParkedEntry { state: ParkedState::Retrying, ..entry }));
+        } else if !ids.is_empty() {
+            let message = format!(
+                "transaction {id} is not held here, so it cannot be retried: drop it if retention has removed it"
+            );
+            return Err(ApiError::new(ErrorKind::Conflict, message));
+        }
+    }
+    stored.set_parked(context, entries).await?;
+    list(context, cursor).await
+}
+
+/// Takes transactions off the list; without ids, all. Returns the list.
+pub(crate) async fn discard(
+    context: &RequestContext,
+    cursor: &str,
+    ids: &[IdPrefix],
+) -> Result<v1::ParkedTransactions, ApiError> {
+    let (stored, replica) = find(context, cursor).await?;
+    let gone = |(id, entry)| (id, ParkedEntry { state: ParkedState::Gone, reason: String::new(), ..entry });
+    stored.set_parked(context, select(&replica, cursor, ids)?.into_iter().map(gone).collect()).await?;
+    list(context, cursor).await
+}

@@ -1,0 +1,86 @@
+//! What a consumer of a shared cursor asks for, and the limits of that.
+
+use std::time::Duration;
+
+use sorcha_peer_core::delivery::{LEASE_MAX, RetryPolicy};
+use sorcha_proto::v1;
+
+use crate::error::ApiError;
+use crate::publish::ack_level::WAIT_MS_MAX;
+
+/// Transactions in a batch.
+pub(crate) const BATCH_MAX: usize = 1_000;
+/// The longest time that a consumer may work on a batch.
+pub(crate) const LEASE_MS_MAX: u64 = LEASE_MAX.as_secs() * 1000;
+/// The default lease, as in similar queues.
+pub(crate) const LEASE_MS_DEFAULT: u64 = 60_000;
+/// Attempts before a transaction is parked: most of a day at the longest default backoff.
+pub(crate) const PARK_AFTER_MAX: u64 = 1_000;
+pub(crate) const BACKOFF_MS_DEFAULT: u64 = 1_000;
+pub(crate) const BACKOFF_MS_MAX: u64 = 3_600_000;
+
+/// What a consumer asks for.
+#[derive(Debug)]
+pub(crate) struct TakeRequest {
+    pub(crate) open: v1::SubscribeOpen,
+    /// 0: only acknowledges.
+    pub(crate) max: usize,
+    pub(crate) wait: Duration,
+    /// The batch goes to another consumer if it is not acknowledged by then.
+    pub(crate) lease: Duration,
+    pub(crate) policy: RetryPolicy,
+    pub(crate) done: BatchResult,
+}
+
+/// What a consumer says about its last batch.
+#[derive(Debug)]
+pub(crate) struct BatchResult {
+    /// Empty if there is none.
+    pub(crate) batch: String,
+    /// How many of its events are processed. The others go to the next consumer.
+    pub(crate) processed: usize,
+    /// How many events after those have failed.
+    pub(crate) failed: usize,
+    pub(crate) reason: String,
+}
+
+fn check_limit(field: &'static str, value: u32, max: u64) -> Result<u64, ApiError> {
+    if u64::from(value) > max {
+        return Err(ApiError::invalid(field, format!("{field} {value} is out of range: use 0 to {max}")));
+    }
+    Ok(value.into())
+}
+
+/// Over gRPC, 0 stands for the default.
+fn read_millis(field: &'static str, value: u32, max: u64, default: u64) -> Result<Duration, ApiError> {
+    check_limit(field, value, max).map(|ms| Duration::from_millis(if ms == 0 { default } else { ms }))
+}
+
+/// The lease that a gRPC request names.
+pub(crate) fn read_lease(lease_ms: u32) -> Result<Duration, ApiError> {
+    read_millis("lease_ms", lease_ms, LEASE_MS_MAX, LEASE_MS_DEFAULT)
+}
+
+impl TryFrom<v1::TakeRequest> for TakeRequest {
+    type Error = ApiError;
+
+    fn try_from(from: v1::TakeRequest) -> Result<Self, ApiError> {
+        let count = |events: Option<u32>| events.map_or(usize::MAX, |events| events as usize);
+        Ok(Self {
+            open: from.open.unwrap_or_default(),
+            max: check_limit("max", from.max, BATCH_MAX as u64)? as usize,
+            wait: read_millis("wait_ms", from.wait_ms, WAIT_MS_MAX, 0)?,
+            lease: read_lease(from.lease_ms)?,
+            policy: RetryPolicy {
+                park_after: check_limit("park_after", from.park_after, PARK_AFTER_MAX)? as u32,
+                backoff: read_millis("backoff_ms", from.backoff_ms, BACKOFF_MS_MAX, BACKOFF_MS_DEFAULT)?,
+            },
+            done: BatchResult {
+                batch: from.done,
+                processed: count(from.processed),
+                failed: count(from.failed),
+                reason: from.reason,
+            },
+        })
+    }
+}

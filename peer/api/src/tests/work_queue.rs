@@ -1,0 +1,123 @@
+//! Leases, attempts and parked transactions of a shared cursor.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use http::{Method, StatusCode};
+use serde_json::{Value, json};
+
+use crate::testing::{TestPeer, get, http};
+
+async fn post(peer: &TestPeer, rest: &str) -> Value {
+    http(Method::POST, &peer.api, &format!("/v1/cursors/{rest}"), &[], "").await.json()
+}
+
+async fn show(peer: &TestPeer, rest: &str) -> Value {
+    get(&peer.api, &format!("/v1/cursors/{rest}")).await.json()
+}
+
+fn name(batch: &Value) -> &str {
+    batch["batch"].as_str().expect("a batch")
+}
+
+fn events(batch: &Value) -> &[Value] {
+    batch["events"].as_array().expect("a list")
+}
+
+/// Position and attempt of each event.
+fn attempts(batch: &Value) -> Value {
+    events(batch).iter().map(|event| json!([event["position"], event["attempt"]])).collect()
+}
+
+async fn peer_with(count: usize) -> TestPeer {
+    let peer = TestPeer::start().await;
+    for numbers in (0..count).collect::<Vec<_>>().chunks(500) {
+        join_all(numbers.iter().map(|number| peer.submit("orders", number.to_string()))).await;
+    }
+    peer
+}
+
+/// A batch with all of the first `count` transactions, which the subscription may still be reading.
+async fn take_all(peer: &TestPeer, count: usize, query: &str) -> Value {
+    loop {
+        let batch = post(peer, &format!("app/take?max={count}&wait=20s&{query}")).await;
+        if events(&batch).len() == count {
+            return batch;
+        }
+        http(Method::DELETE, &peer.api, "/v1/cursors/app", &[], "").await;
+    }
+}
+
+#[tokio::test]
+async fn an_extended_lease_keeps_its_batch_and_saves_what_is_processed() {
+    let peer = peer_with(3).await;
+    let batch = take_all(&peer, 3, "lease=50ms").await;
+    let extend = async |query: &str| post(&peer, &format!("app/extend?batch={}&{query}", name(&batch))).await;
+    assert_eq!(extend("lease=1h&processed=1").await["extended"], true);
+    assert_eq!(name(&post(&peer, "app/take?wait=300ms").await), "");
+    let cursor = show(&peer, "app").await;
+    assert_eq!((&cursor["behind"], &cursor["leases"][0]["events"]), (&json!(2), &json!(2)), "{cursor}");
+    assert_eq!(extend("lease=1ms").await["extended"], true);
+    assert_eq!(attempts(&post(&peer, "app/take?wait=20s").await), json!([[2, 2], [3, 2]]));
+    assert_eq!(extend("lease=1h").await["extended"], false);
+}
+
+#[tokio::test]
+async fn one_bad_order_in_1200_is_parked_and_can_be_retried_and_dropped() {
+    let peer = peer_with(1_200).await;
+    let take =
+        async |done: &str| post(&peer, &format!("app/take?wait=1s&parkAfter=3&backoff=10ms&{done}")).await;
+    let (mut done, mut processed) = (String::new(), 0);
+    while processed < 1_199 || show(&peer, "app").await["parked"] == 0 {
+        let batch = take(&done).await;
+        // As with a database transaction, one failure undoes the whole batch.
+        let fails = events(&batch).iter().any(|event| event["position"] == 700);
+        processed += if fails { 0 } else { events(&batch).len() };
+        done = format!("done={}&{}", name(&batch), if fails { "processed=0&reason=%1B[2Jbad" } else { "" });
+    }
+    take(&done).await;
+    let (cursor, list) = (show(&peer, "app").await, show(&peer, "app/parked").await);
+    assert_eq!((processed, &cursor["behind"], &cursor["parked"]), (1_199, &json!(0), &json!(1)));
+    let (parked, id) = (&list["parked"][0], list["parked"][0]["id"].as_str().expect("an id"));
+    let reason = parked["reason"].as_str().expect("text");
+    assert!(parked["attempts"] == 3 && reason.ends_with("bad") && !reason.contains('\x1b'), "{parked}");
+
+    assert_eq!(
+        post(&peer, &format!("app/parked/retry?id={}", &id[..9])).await["parked"][0]["retrying"],
+        true
+    );
+    let batch = post(&peer, "app/take?wait=20s&parkAfter=1").await;
+    assert_eq!(attempts(&batch), json!([[700, 1]]));
+    post(&peer, &format!("app/take?max=0&processed=0&done={}", name(&batch))).await;
+    assert_eq!(show(&peer, "app/parked").await["parked"][0]["retrying"], false, "it has failed again");
+
+    assert_eq!(post(&peer, "app/parked/drop").await["status"], 400, "all are dropped only on request");
+    assert_eq!(post(&peer, "app/parked/drop?id=00000000").await["status"], 404);
+    assert_eq!(post(&peer, &format!("app/parked/drop?id={id}")).await, json!({"parked": []}));
+    assert_eq!(name(&post(&peer, "app/take").await), "");
+}
+
+#[tokio::test]
+async fn leases_of_dead_consumers_are_named_and_can_be_released() {
+    let peer = peer_with(4_100).await;
+    let mut leased = 0;
+    while leased < 4_000 {
+        leased += events(&post(&peer, "app/take?lease=1h&wait=20s").await).len();
+    }
+    let empty = post(&peer, "app/take").await;
+    assert!(empty["warning"].as_str().is_some_and(|text| text.contains("cursors release app")), "{empty}");
+    assert_eq!(post(&peer, "app/release").await["leases"], json!([]));
+    assert_eq!(attempts(&post(&peer, "app/take?max=1").await), json!([[1, 1]]));
+}
+
+#[tokio::test]
+async fn idle_cursors_give_up_their_place_and_continue_later() {
+    let peer = peer_with(2).await;
+    for number in 0..300 {
+        let batch = post(&peer, &format!("c{number}/take?max=1&wait=20s")).await;
+        post(&peer, &format!("c{number}/take?max=0&done={}", name(&batch))).await;
+    }
+    assert_eq!(attempts(&post(&peer, "c0/take?wait=20s").await), json!([[2, 1]]));
+    let stream = tokio::time::timeout(Duration::from_secs(1), get(&peer.api, "/v1/subscribe")).await;
+    assert!(!stream.is_ok_and(|answer| answer.code == StatusCode::TOO_MANY_REQUESTS));
+}
