@@ -278,7 +278,7 @@ pub(crate) fn socket(directory: &Path) -> PathBuf {
 
 /// Finds free ports below the ephemeral range (`ip_local_port_range`, from 32,768), so that none is taken as a source port while thousands
 /// of links are opened.
-fn free_ports(host: Ipv4Addr, count: usize) -> Result<Vec<u16>> {
+pub(crate) fn free_ports(host: Ipv4Addr, count: usize) -> Result<Vec<u16>> {
     let ports: Vec<u16> = (PORTS_FROM..PORTS_TO)
         .filter(|port| std::net::TcpListener::bind((host, *port)).is_ok())
         .take(count)

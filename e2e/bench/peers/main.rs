@@ -4,6 +4,7 @@
 //! Peers that are measured one by one run the real program (`--program`); crowds run in a few processes that hold
 //! many peers each, made of the very same parts (`sorcha_peer::embedded`).
 
+mod application_port;
 mod attacker;
 mod attacks;
 mod client;
@@ -53,6 +54,8 @@ struct Cli {
 enum Command {
     /// Durable acknowledgements a second of one peer
     Submit(submit::Args),
+    /// An application's rates through the TLS port and on loopback
+    ApplicationPort(application_port::Args),
     /// How fast what was accepted during an outage reaches the other side
     Outbox(outbox::Args),
     /// What a transaction costs as the store grows
@@ -123,6 +126,7 @@ fn main() -> Result<()> {
         let place = crowd::Place { program, directory, host: cli.host };
         let report = match &cli.command {
             Command::Submit(args) => submit::run(&place, args).await?,
+            Command::ApplicationPort(args) => application_port::run(&place, args).await?,
             Command::Outbox(args) => outbox::run(&place, args).await?,
             Command::Growth(args) => growth::run(&place, args).await?,
             Command::Rungs(args) => rungs::run(&place, args).await?,

@@ -54,7 +54,7 @@ fn a_mistake_in_the_applications_file_is_named_with_its_own_line() -> anyhow::Re
         ("  token: secret\n  write:\n  - prices\n  - 2024", "line 6: 'write' takes text"),
         ("  write: prices\n  tokenFile: missing.token", "line 4: "),
         ("  read: prices\n  token: ' '", "line 4: the token"),
-        ("  token: secret\nother: 1", "line 4: the file must have one key"),
+        ("  token: secret\nother: 1", "line 4: this key is not known; use applications, "),
     ] {
         let checked = write_and_check(&peer, &format!("applications:\n- name: shop\n{rest}\n"))?;
         ensure!(checked.code == Some(2) && checked.err.contains(expected), "{rest}: {checked:?}");

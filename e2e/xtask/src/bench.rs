@@ -95,7 +95,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 18] = [
+const BENCHES: [Bench; 19] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -131,6 +131,17 @@ const BENCHES: [Bench; 18] = [
                 ("/rows/2/perSecond", "256 clients, a second", 20_000.0..=ANY_MORE),
                 ("/streamPerSecond", "one stream, a second", 40_000.0..=ANY_MORE),
                 ("/idle/beyondTwoSyncsMs", "ack=1 when idle, ms beyond two syncs", f64::NEG_INFINITY..=3.0),
+            ],
+        ),
+    },
+    Bench {
+        name: "application-port",
+        about: "an application's submissions and `take` through the TLS port, with a service account and failover, beside loopback",
+        kind: Kind::Peers(
+            &["application-port"],
+            &[
+                ("/submit/share", "submissions, share of loopback", 0.8..=ANY_MORE),
+                ("/take/share", "take, share of loopback", 0.8..=ANY_MORE),
             ],
         ),
     },

@@ -89,7 +89,8 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
     // Other metrics report a failed store.
     let mut cursors = cursors.unwrap_or_default();
     // The names and lags of cursors would tell one application about the others.
-    if !Access::of(&extensions).is_full() {
+    let is_admin = Access::of(&extensions).is_full();
+    if !is_admin {
         cursors.clear();
     }
     let reach = admin.node.reach().view();
@@ -107,7 +108,11 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
         missed: admin.node.removed_while_away().count(),
         certificate: admin.readiness.certificate(),
     };
-    let text = admin.metrics.render(&snapshot);
+    let mut text = admin.metrics.render(&snapshot);
+    if !is_admin {
+        // So would the series of each application.
+        text = text.split_inclusive('\n').filter(|line| !line.contains("{application=")).collect();
+    }
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     ([(header::CONTENT_TYPE, kind)], text).into_response()
 }

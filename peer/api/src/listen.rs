@@ -24,7 +24,7 @@ pub const CONNECTIONS_MAX: usize = 1_024;
 /// Read and write for owner and group.
 const SOCKET_MODE: u32 = 0o660;
 /// Pause after a failed accept, for example because file descriptors ran out.
-const ACCEPT_RETRY: Duration = Duration::from_secs(1);
+pub(crate) const ACCEPT_RETRY: Duration = Duration::from_secs(1);
 
 /// The listener could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +43,15 @@ pub enum BindError {
         /// From the operating system.
         source: io::Error,
     },
+}
+
+impl BindError {
+    pub(crate) fn new(address: String, source: io::Error) -> Self {
+        match source.kind() {
+            io::ErrorKind::AddrInUse => Self::InUse { address },
+            _ => Self::Io { address, source },
+        }
+    }
 }
 
 /// An open listener.
@@ -70,11 +79,7 @@ pub enum BoundAddress {
 impl Listener {
     /// Opens a listener. Replaces the Unix socket of a dead process.
     pub async fn bind(address: &ApiAddress) -> Result<Self, BindError> {
-        let shown = address.to_string();
-        let failed = |source: io::Error| match source.kind() {
-            io::ErrorKind::AddrInUse => BindError::InUse { address: shown.clone() },
-            _ => BindError::Io { address: shown.clone(), source },
-        };
+        let failed = |source| BindError::new(address.to_string(), source);
         let socket = match address {
             ApiAddress::Tcp(address) => Socket::Tcp(sorcha_web::listen::listen(*address).map_err(failed)?),
             ApiAddress::Unix(path) => {

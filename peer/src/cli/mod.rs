@@ -4,6 +4,7 @@
 
 mod account;
 mod admin;
+mod application;
 mod bans;
 mod bundle;
 mod cert;
@@ -105,7 +106,7 @@ enum Command {
         #[arg(long)]
         retry: bool,
     },
-    /// Show and delete named cursors of subscriptions
+    /// Show and delete named cursors of subscriptions; list, retry and drop their parked transactions
     #[command(subcommand)]
     Cursors(CursorsVerb),
     /// Create, change and show private registers, whose transactions only their members get
@@ -156,6 +157,9 @@ enum Command {
     /// Create and check certificates for peers without an operator
     #[command(subcommand)]
     Cert(cert::CertCommand),
+    /// Set up the TLS port for applications on other machines, for peers without an operator
+    #[command(subcommand)]
+    Application(application::ApplicationCommand),
     /// Get this peer's first certificate from an operator, with a join token
     Enrol(enrol::EnrolArgs),
     /// Print the reference of all commands as Markdown
@@ -300,6 +304,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Store(StoreCommand::Repair(args)) => store::repair_store(&args.directory, format, console),
         Command::Store(StoreCommand::Import { store, via }) => store::import_store(&store.directory, via.as_deref(), format, console),
         Command::Cert(command) => block_on(cert::cert(&command, &options, console)),
+        Command::Application(command) => application::application(&command, console),
         Command::Enrol(args) => block_on(enrol::enrol(&args, console)),
         Command::Reference => console.print(&sorcha_cli::reference::markdown("sorcha-peer", &Cli::command())),
         Command::Manual { directory } => Ok(sorcha_cli::manual::write_pages(Cli::command(), &directory)?),

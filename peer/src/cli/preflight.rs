@@ -11,7 +11,7 @@ use rustls::ClientConfig;
 use sorcha_cli::checks::Checks;
 use sorcha_cli::{Console, Failure, Format, progress, text};
 use sorcha_config::{ApiAddress, Config, LoadedConfig, Mode};
-use sorcha_peer_api::listen;
+use sorcha_peer_api::{application_port, listen};
 use sorcha_peer_core::types::bounds::CLOCK_OFFSET_MS_MAX;
 use sorcha_peer_identity::tls::Credentials;
 use sorcha_peer_net::transport::probe;
@@ -119,7 +119,9 @@ async fn ports(config: &Config, checks: &mut Checks) {
         ("listen.api", config.listen_api.clone()),
         ("listen.admin", ApiAddress::Tcp(config.listen_admin)),
     ];
-    for (key, address) in wanted {
+    let applications =
+        config.listen_applications.map(|address| ("listen.applications", ApiAddress::Tcp(address)));
+    for (key, address) in wanted.into_iter().chain(applications) {
         match listen::Listener::bind(&address).await {
             Ok(_) => checks.ok("port", format!("{address} is free ({key})")),
             Err(error) => {
@@ -202,12 +204,13 @@ fn median_sync_time(path: &Path) -> std::io::Result<Duration> {
 fn descriptors(config: &Config, checks: &mut Checks) {
     // The peer raises its soft limit to the hard one at the start.
     let limit = getrlimit(Resource::Nofile).maximum;
-    let wanted = config.links_max as u64 + OTHER_DESCRIPTORS;
+    let of_applications = config.listen_applications.map_or(0, |_| application_port::CONNECTIONS_MAX);
+    let wanted = config.links_max as u64 + OTHER_DESCRIPTORS + of_applications;
     match limit {
         Some(limit) if limit < wanted => checks.warn(
             "descriptors",
             format!(
-                "the process may open {limit} files, but {} links and both APIs need up to {wanted}: raise the hard limit (`ulimit -Hn`, or LimitNOFILE in systemd), or lower limits.linksMax",
+                "the process may open {limit} files, but {} links and the APIs need up to {wanted}: raise the hard limit (`ulimit -Hn`, or LimitNOFILE in systemd), or lower limits.linksMax",
                 config.links_max
             ),
         ),

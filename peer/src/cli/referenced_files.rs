@@ -4,9 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use sorcha_config::{Config, DENIED_FILE};
+use sorcha_peer_api::application_port::directory::{
+    APPLICATIONS_FILE, check_applications, check_certificate,
+};
 use sorcha_peer_api::auth::applications::{self, TOKEN_BYTES_MAX};
 use sorcha_pki::enrolment::{EnrolmentSource, SOURCE_FILE};
-use sorcha_pki::files::{IdentityFiles, RETIRED_FILE, TRUST_FILE};
+use sorcha_pki::files::{CERTIFICATE_FILE, IdentityFiles, KEY_FILE, RETIRED_FILE, TRUST_FILE};
 use sorcha_pki::{Denied, SpiffeId, TrustBundle, files};
 use sorcha_text::{clean_token, decode_text};
 
@@ -44,10 +47,13 @@ pub(super) fn check(config: &Config, configuration: &Path) -> Findings {
         checker.check(file, Some("listen.tokenFile"), check_token);
     }
     if let Some(file) = &config.applications_file {
-        checker.check(file, Some("listen.applicationsFile"), |_| applications::read(file).map(drop));
-        for token_file in applications::token_files(file) {
-            checker.check_access(&token_file, Access::Read);
-        }
+        checker.check(file, Some("listen.applicationsFile"), |_| applications::check(file));
+        checker.check_files_named_in(file);
+    }
+    if let Some(directory) =
+        config.applications_directory.as_ref().filter(|_| config.listen_applications.is_some())
+    {
+        checker.check_application_port(directory, &config.uri());
     }
     let credentials = config.proxy.as_ref().map(|proxy| &proxy.credentials);
     if let Some(sorcha_config::proxy::Credentials::Directory(directory)) = credentials {
@@ -85,6 +91,26 @@ fn store_files(state: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 impl Checker {
+    fn check_application_port(&mut self, directory: &Path, own_uri: &str) {
+        let (setting, list) = (Some("listen.applicationsDirectory"), directory.join(APPLICATIONS_FILE));
+        self.check(&list, setting, |_| check_applications(directory, own_uri));
+        self.check_files_named_in(&list);
+        let pair = [CERTIFICATE_FILE, KEY_FILE].map(|name| directory.join(name));
+        for file in &pair {
+            self.check(file, setting, |_| Ok(()));
+        }
+        if pair.iter().all(|file| std::fs::File::open(file).is_ok()) {
+            let fault = check_certificate(directory).err();
+            self.findings.faults.extend(fault.map(|fault| format!("{}: {fault}", directory.display())));
+        }
+    }
+
+    fn check_files_named_in(&mut self, applications_file: &Path) {
+        for file in applications::referenced_files(applications_file) {
+            self.check_access(&file, Access::Read);
+        }
+    }
+
     /// Root can open every file, so a check under `sudo` tries an existing one as the peer's user too.
     fn check_access(&mut self, path: &Path, access: Access) {
         if let Some(account) = self.account.filter(|account| path.exists() && account.is_denied(access, path))

@@ -1,9 +1,10 @@
-//! Binds and serves the local API and the admin port.
+//! Binds and serves the local API, the admin port and the port for applications.
 
 use std::sync::Arc;
 
 use sorcha_config::{ApiAddress, Config, Setting};
 use sorcha_peer_api::admin::AdminState;
+use sorcha_peer_api::application_port::ApplicationPort;
 use sorcha_peer_api::auth::ApiAuth;
 use sorcha_peer_api::listen::{BindError, BoundAddress, Listener};
 use sorcha_peer_api::{LocalApi, dashboard, serve_admin, serve_local};
@@ -14,25 +15,38 @@ use tokio_util::sync::CancellationToken;
 use super::error::RunError;
 use super::parts::Parts;
 
-/// The sockets of both APIs, and their addresses with the actual ports.
+/// The sockets of the APIs, and their addresses with the actual ports.
 pub(super) struct ApiListeners {
     local: Listener,
     admin: Listener,
+    applications: Option<ApplicationPort>,
     pub(super) local_address: String,
     pub(super) admin_address: String,
 }
 
-/// The tasks that serve both APIs.
+/// The tasks that serve the APIs.
 pub(super) struct ApiServers {
     local: JoinHandle<Result<(), BindError>>,
     admin: JoinHandle<Result<(), BindError>>,
+    applications: Option<JoinHandle<()>>,
 }
 
 impl ApiListeners {
     pub(super) async fn bind(config: &Config) -> Result<Self, RunError> {
         let (local, local_address) = bind("listen.api", &config.listen_api).await?;
         let (admin, admin_address) = bind("listen.admin", &ApiAddress::Tcp(config.listen_admin)).await?;
-        Ok(Self { local, admin, local_address, admin_address })
+        let applications = config.listen_applications.zip(config.applications_directory.clone());
+        let applications = applications
+            .map(|(address, directory)| ApplicationPort::bind(address, directory, config.submissions_max));
+        let applications = applications
+            .transpose()
+            .map_err(|error| RunError::Machine(format!("listen.applications: {error}")))?;
+        Ok(Self { local, admin, applications, local_address, admin_address })
+    }
+
+    /// The address of the port for applications, if the peer has one.
+    pub(super) fn applications_address(&self) -> Option<String> {
+        self.applications.as_ref().map(|port| port.address().to_string())
     }
 
     /// Serves until `stopping` is cancelled. `started` is called before the admin port answers its first probe, and may still refuse.
@@ -48,20 +62,31 @@ impl ApiListeners {
         let Parts { node, readiness, metrics, .. } = parts;
         let auth =
             ApiAuth::new(config.token_file.clone()).with_applications(config.applications_file.clone());
-        let api = LocalApi::new(node.clone(), readiness.clone(), stopping.clone()).with_reports(reports);
+        let api = LocalApi::new(node.clone(), readiness.clone(), stopping.clone())
+            .with_reports(reports)
+            .with_metrics(metrics.clone());
         let local = tokio::spawn(serve_local(self.local, auth.clone(), api.clone()));
+        if self.applications.is_none() {
+            node.set_serving_peers(None);
+        } else {
+            tokio::spawn(api.clone().keep_cursors(parts.transport.clone()));
+        }
+        let applications = self.applications.map(|port| tokio::spawn(port.serve(api.clone())));
         started()?;
         let dashboard = dashboard::routes(api, settings);
         let state = AdminState { node: node.clone(), metrics: metrics.clone(), readiness: readiness.clone() };
         let admin = tokio::spawn(serve_admin(self.admin, auth, state, dashboard, stopping.clone()));
-        Ok(ApiServers { local, admin })
+        Ok(ApiServers { local, admin, applications })
     }
 }
 
 impl ApiServers {
-    /// Waits until both have closed their connections.
+    /// Waits until all have closed their connections.
     pub(super) async fn wait(self) {
         let _ended = tokio::join!(self.local, self.admin);
+        if let Some(applications) = self.applications {
+            let _ended = applications.await;
+        }
     }
 }
 

@@ -1,21 +1,24 @@
 //! What the caller of a request may do: which routes and methods, which registers, and whose cursors and idempotency keys it uses.
 //!
-//! `token` finds the `Access` of a request from its token, and the handlers of the local API check it. An application is an entry of
-//! `listen.applicationsFile`, with a token and the registers (named series of transactions) that it may read and write.
+//! Authentication finds the `Access` of a request from its token, and the handlers check it. An application is an entry of
+//! `listen.applicationsFile` or of the port for applications, with the registers (named series of transactions) that it may read and write.
 
 use std::sync::Arc;
 
 use http::Extensions;
 use sha2::{Digest as _, Sha256};
 use sorcha_peer_core::types::bounds::IDEMPOTENCY_KEY_BYTES_MAX;
+use sorcha_peer_node::handle::SubmissionKey;
 use sorcha_peer_store::CursorFilter;
 use sorcha_registers::wildcard::matches_any;
 use sorcha_text::excerpt;
 
-use crate::auth::applications::{Application, ApplicationsFile, REREAD_AFTER};
+use crate::auth::applications::Application;
+use crate::auth::grant::Grant;
+use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
 
-/// Which callers may use a REST route or a gRPC method. Without `listen.applicationsFile` every admitted caller has all permissions.
+/// Which callers may use a REST route or a gRPC method. Without `listen.applicationsFile` every caller of the local API has all permissions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
     /// Every caller, on this machine also without a token.
@@ -31,8 +34,8 @@ pub(crate) enum Permission {
 pub(crate) enum Access {
     /// The caller has the token of `listen.tokenFile`, or the peer has no `listen.applicationsFile`.
     Full,
-    /// The caller has the token of an application in this file.
-    Application(Arc<Application>, Arc<ApplicationsFile>),
+    /// The caller has the token of an application.
+    Application(Arc<Grant>),
     /// The caller has no valid token, and the peer has `listen.applicationsFile`. Only `Permission::Public` is granted.
     Anonymous,
 }
@@ -47,11 +50,27 @@ impl Access {
         matches!(self, Self::Full)
     }
 
-    pub(crate) fn application(&self) -> Option<&Application> {
+    fn grant(&self) -> Option<&Grant> {
         match self {
-            Self::Application(application, _) => Some(application.as_ref()),
+            Self::Application(grant) => Some(grant),
             Self::Full | Self::Anonymous => None,
         }
+    }
+
+    /// Equal for all tokens of one service account.
+    pub(crate) fn application(&self) -> Option<&Application> {
+        self.grant().map(|grant| grant.caller.application.as_ref())
+    }
+
+    /// Whether the request came through `listen.applications`.
+    pub(crate) fn is_on_application_port(&self) -> bool {
+        self.grant().is_some_and(Grant::is_on_application_port)
+    }
+
+    /// The same rights, which do not end when the caller's token expires. For a subscription that serves later requests too, each of which
+    /// brings its own token.
+    pub(crate) fn without_expiry(&self) -> Self {
+        self.grant().map_or_else(|| self.clone(), |grant| Self::Application(Arc::new(grant.without_token())))
     }
 
     /// Fails unless the caller has the permission that the route or method of this name needs.
@@ -66,7 +85,12 @@ impl Access {
 
     /// The error for something that needs the token of `listen.tokenFile`.
     pub(crate) fn refuse_administration(&self, operation: &str) -> ApiError {
-        self.refuse(&format!("use {operation}, which is administrative: send the token of listen.tokenFile"))
+        let advice = if self.is_on_application_port() {
+            "use the peer's local API, as `sorcha-peer` and `kubectl sorcha` do"
+        } else {
+            "send the token of listen.tokenFile"
+        };
+        self.refuse(&format!("use {operation}, which is administrative: {advice}"))
     }
 
     /// The error for a caller that may not do this.
@@ -86,9 +110,8 @@ impl Access {
     pub(crate) fn readable(&self) -> Option<&[String]> {
         match self {
             Self::Full => None,
-            Self::Application(application, _) => {
-                Some(application.read.as_slice()).filter(|read| !read.iter().any(|pattern| pattern == "*"))
-            }
+            Self::Application(grant) => Some(grant.caller.application.read.as_slice())
+                .filter(|read| !read.iter().any(|pattern| pattern == "*")),
             Self::Anonymous => Some(&[]),
         }
     }
@@ -131,17 +154,34 @@ impl Access {
     }
 
     fn refuse_register(&self, right: &str, register: &str) -> ApiError {
-        let register = excerpt(register);
+        let (register, list) = (excerpt(register), self.grant().map_or("", Grant::listed_in));
         self.refuse(&format!(
-            "{right} register '{register}': add it to `{right}` of the application in listen.applicationsFile"
+            "{right} register '{register}': add it to `{right}` of the application in {list}"
         ))
     }
 
-    /// The name under which the caller's cursor is stored: `application:cursor` for an application. No client can choose a name with a
-    /// colon, so applications cannot reach each other's cursors.
+    /// Takes a part of the application's share of a resource. Other callers have no share, and get `None`.
+    pub(crate) fn reserve(&self, resource: Resource, amount: u64) -> Result<Option<Reservation>, ApiError> {
+        self.grant().map(|grant| grant.caller.quota.reserve(resource, amount)).transpose()
+    }
+
+    /// Counts a submission against the application's `submissionsPerSecond`.
+    pub(crate) fn admit_submission(&self) -> Result<(), ApiError> {
+        self.grant().map_or(Ok(()), |grant| grant.caller.quota.admit_submission())
+    }
+
+    /// What stands between an application's name and its cursor. The two ports have different lists of applications.
+    fn cursor_separator(&self) -> char {
+        if self.is_on_application_port() { '/' } else { ':' }
+    }
+
+    /// The name under which the caller's cursor is stored: `application/cursor` on the port for applications, and `application:cursor` for
+    /// an application elsewhere. No client can choose a name with these characters, so applications cannot reach each other's cursors.
     pub(crate) fn stored_cursor(&self, cursor: &str) -> String {
         match self.application() {
-            Some(application) if !cursor.is_empty() => format!("{}:{cursor}", application.name),
+            Some(Application { name, .. }) if !cursor.is_empty() => {
+                format!("{name}{}{cursor}", self.cursor_separator())
+            }
             _ => cursor.to_owned(),
         }
     }
@@ -151,43 +191,35 @@ impl Access {
         if self.is_full() {
             return Some(stored);
         }
-        stored.strip_prefix(self.application()?.name.as_str())?.strip_prefix(':')
+        stored.strip_prefix(self.application()?.name.as_str())?.strip_prefix(self.cursor_separator())
     }
 
-    /// The idempotency key to store. An application's key is hashed with its name, so that keys of different applications do not collide. A
+    /// The idempotency key to submit. An application's key is hashed with its name, so that keys of different applications do not collide. A
     /// key that is too long stays unchanged, so that the core refuses it.
-    pub(crate) fn stored_key(&self, key: String) -> String {
-        match self.application() {
-            Some(application) if (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()) => {
-                hex::encode(Sha256::digest(format!("{}:{key}", application.name)))
-            }
-            _ => key,
+    pub(crate) fn submission_key(&self, key: String) -> SubmissionKey {
+        let Some(grant) = self.grant().filter(|_| (1..=IDEMPOTENCY_KEY_BYTES_MAX).contains(&key.len()))
+        else {
+            return SubmissionKey::Local(key);
+        };
+        if let Some(shared) = grant.shared_key(&key) {
+            return SubmissionKey::Shared(shared);
         }
+        SubmissionKey::Local(hex::encode(Sha256::digest(format!("{}:{key}", grant.caller.application.name))))
     }
 
-    /// Fails if the application's token or rights have changed since the request began. For streams.
+    /// Fails if the application's token has expired, or its token or rights have changed since the request began. For streams.
     pub(crate) async fn check_unchanged(&self) -> Result<(), ApiError> {
-        let Self::Application(application, file) = self else { return Ok(()) };
-        if file.lists(application).await {
-            return Ok(());
+        match self.grant() {
+            Some(grant) => grant.check_unchanged().await,
+            None => Ok(()),
         }
-        let message = format!(
-            "application '{}' has changed in listen.applicationsFile: open the stream again",
-            application.name
-        );
-        Err(ApiError::new(ErrorKind::Unavailable, message))
     }
 
     /// Waits until [`Self::check_unchanged`] fails.
     pub(crate) async fn changed(&self) -> ApiError {
-        if self.application().is_none() {
-            return std::future::pending().await;
-        }
-        loop {
-            tokio::time::sleep(REREAD_AFTER).await;
-            if let Err(error) = self.check_unchanged().await {
-                return error;
-            }
+        match self.grant() {
+            Some(grant) => grant.changed().await,
+            None => std::future::pending().await,
         }
     }
 }

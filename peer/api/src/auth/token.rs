@@ -13,9 +13,12 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sha2::{Digest as _, Sha256};
 use sorcha_text::clean_token;
 use sorcha_text::file::decode_text_leniently;
+use tokio::sync::Mutex;
 
 use crate::auth::access::Access;
-use crate::auth::applications::{ApplicationsFile, TOKEN_BYTES_MAX};
+use crate::auth::applications::TOKEN_BYTES_MAX;
+use crate::auth::applications_file::ApplicationsFile;
+use crate::auth::grant::ApplicationSource;
 use crate::error::{ApiError, ErrorKind};
 use crate::listen::Caller;
 
@@ -23,7 +26,7 @@ use crate::listen::Caller;
 #[derive(Debug, Clone, Default)]
 pub struct ApiAuth {
     token_file: Option<Arc<Path>>,
-    applications: Option<Arc<ApplicationsFile>>,
+    applications: Option<ApplicationSource>,
 }
 
 impl ApiAuth {
@@ -35,16 +38,17 @@ impl ApiAuth {
     /// With a file of applications, every caller needs a token, and applications have only the rights that the file gives them.
     #[must_use]
     pub fn with_applications(self, file: Option<PathBuf>) -> Self {
-        Self { applications: file.map(|file| Arc::new(ApplicationsFile::new(file))), ..self }
+        let applications = file.map(|file| ApplicationSource::File(Arc::new(ApplicationsFile::new(file))));
+        Self { applications, ..self }
     }
 
     /// The rights that the request's token gives. Applications are checked first, so that a token that is in both files does not get all
     /// rights.
-    async fn find_access(&self, file: &Arc<ApplicationsFile>, headers: &HeaderMap) -> Access {
+    async fn find_access(&self, file: &ApplicationSource, headers: &HeaderMap) -> Access {
         let Some(presented) = presented_token(headers) else { return Access::Anonymous };
         let presented = decode_text_leniently(&presented);
-        if let Some(application) = file.find_by_token(clean_token(&presented)).await {
-            return Access::Application(application, Arc::clone(file));
+        if let Ok(grant) = file.authenticate(clean_token(&presented), &Mutex::new(())).await {
+            return Access::Application(Arc::new(grant));
         }
         if self.has_token(headers).await { Access::Full } else { Access::Anonymous }
     }
@@ -71,13 +75,24 @@ impl ApiAuth {
     }
 }
 
-/// `Authorization: Bearer TOKEN` (RFC 6750), or the password of `Basic` (RFC 7617), which browsers ask for.
-fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
+/// The scheme of the header `Authorization`, and the rest.
+fn split_authorization(headers: &HeaderMap) -> Option<(&[u8], &[u8])> {
     let value = headers.get(header::AUTHORIZATION)?.as_bytes();
-    let (scheme, rest) = value.split_at(value.iter().position(|byte| *byte == b' ')?);
-    if scheme.eq_ignore_ascii_case(b"bearer") {
-        return Some(rest.to_vec());
+    Some(value.split_at(value.iter().position(|byte| *byte == b' ')?))
+}
+
+/// `Authorization: Bearer TOKEN` (RFC 6750).
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<&[u8]> {
+    split_authorization(headers)
+        .and_then(|(scheme, rest)| scheme.eq_ignore_ascii_case(b"bearer").then_some(rest))
+}
+
+/// A bearer token, or the password of `Basic` (RFC 7617), which browsers ask for.
+fn presented_token(headers: &HeaderMap) -> Option<Vec<u8>> {
+    if let Some(token) = bearer_token(headers) {
+        return Some(token.to_vec());
     }
+    let (scheme, rest) = split_authorization(headers)?;
     let pair = base64::engine::general_purpose::STANDARD.decode(rest.trim_ascii()).ok()?;
     let password = pair.iter().position(|byte| *byte == b':')? + 1;
     scheme.eq_ignore_ascii_case(b"basic").then(|| pair[password..].to_vec())

@@ -185,8 +185,12 @@ async fn read_transaction(
     };
     context.access.check_unchanged().await?;
     context.access.check_write(&start.register)?;
+    // Unlike a single request, a stream is slowed down to the application's rate.
+    while let Err(refused) = context.access.admit_submission() {
+        tokio::time::sleep(refused.retry_after.ok_or(refused)?).await;
+    }
     let declared = (start.body_bytes > 0).then_some(start.body_bytes);
-    let mut body = api.body_budget.start(declared)?;
+    let mut body = api.body_budget.start(&context.access, declared)?;
     loop {
         let part =
             tokio::time::timeout(PART_TIMEOUT, read_part(parts)).await.map_err(|_| part_timed_out())?;

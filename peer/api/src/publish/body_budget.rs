@@ -1,7 +1,7 @@
 //! Limits the memory of submitted bodies, of each and of all together, and the wait for their parts.
 //!
 //! A submit handler takes semaphore permits, one per KiB, as a body arrives. It never waits for them: without free permits the request is
-//! refused as busy.
+//! refused as busy. An application also needs room in its own share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,8 @@ use bytes::{Bytes, BytesMut};
 use sorcha_peer_core::event::SubmitRefused;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::auth::access::Access;
+use crate::auth::quota::{Reservation, Resource};
 use crate::error::{ApiError, ErrorKind};
 
 /// Bytes of one permit.
@@ -33,17 +35,19 @@ impl BodyBudget {
     }
 
     /// Starts a body. Refuses it at once if its `declared` length is too large.
-    pub(crate) fn start(&self, declared: Option<u64>) -> Result<IncomingBody, ApiError> {
+    pub(crate) fn start(&self, access: &Access, declared: Option<u64>) -> Result<IncomingBody, ApiError> {
         let declared = declared.unwrap_or(0);
         let held = self.hold(declared, 0)?;
+        let share = access.reserve(Resource::BodyBytes, declared)?;
         let bytes = BytesMut::with_capacity(declared as usize);
-        Ok(IncomingBody { body_budget: self.clone(), bytes, held })
+        Ok(IncomingBody { body_budget: self.clone(), bytes, held, share })
     }
 
     /// Adds a body that is already complete.
-    pub(crate) fn reserve(&self, bytes: Bytes) -> Result<BufferedBody, ApiError> {
+    pub(crate) fn reserve(&self, access: &Access, bytes: Bytes) -> Result<BufferedBody, ApiError> {
         let held = self.hold(bytes.len() as u64, 0)?;
-        Ok(BufferedBody { bytes, _held: held })
+        let share = access.reserve(Resource::BodyBytes, bytes.len() as u64)?;
+        Ok(BufferedBody { bytes, _held: held, _share: share })
     }
 
     /// Takes the permits for a body of `total` bytes that has `held` permits already.
@@ -69,6 +73,7 @@ pub(crate) struct IncomingBody {
     body_budget: BodyBudget,
     bytes: BytesMut,
     held: OwnedSemaphorePermit,
+    share: Option<Reservation>,
 }
 
 /// A complete body. Its share of the budget is free when this is dropped.
@@ -77,6 +82,7 @@ pub(crate) struct BufferedBody {
     /// The content.
     pub(crate) bytes: Bytes,
     _held: OwnedSemaphorePermit,
+    _share: Option<Reservation>,
 }
 
 impl IncomingBody {
@@ -84,6 +90,9 @@ impl IncomingBody {
     pub(crate) fn push(&mut self, part: &[u8]) -> Result<(), ApiError> {
         let total = self.received() + part.len() as u64;
         self.held.merge(self.body_budget.hold(total, self.held.num_permits())?);
+        if let Some(share) = &mut self.share {
+            share.grow_to(total)?;
+        }
         self.bytes.extend_from_slice(part);
         Ok(())
     }
@@ -95,7 +104,7 @@ impl IncomingBody {
 
     /// Ends the body.
     pub(crate) fn finish(self) -> BufferedBody {
-        BufferedBody { bytes: self.bytes.freeze(), _held: self.held }
+        BufferedBody { bytes: self.bytes.freeze(), _held: self.held, _share: self.share }
     }
 }
 
@@ -114,8 +123,11 @@ mod tests {
     #[test]
     fn a_body_is_refused_when_declared_or_grown_beyond_the_bound() {
         let body_budget = BodyBudget::new(10, BODIES_BYTES_MAX);
-        assert_eq!(body_budget.start(Some(11)).expect_err("too long").kind, ErrorKind::TooLarge);
-        let mut body = body_budget.start(None).expect("unknown length");
+        assert_eq!(
+            body_budget.start(&Access::Full, Some(11)).expect_err("too long").kind,
+            ErrorKind::TooLarge
+        );
+        let mut body = body_budget.start(&Access::Full, None).expect("unknown length");
         body.push(b"0123456789").expect("fits");
         assert_eq!(body.push(b"x").expect_err("too long").kind, ErrorKind::TooLarge);
         assert_eq!(&body.finish().bytes[..], b"0123456789");
@@ -124,11 +136,14 @@ mod tests {
     #[test]
     fn a_dropped_body_frees_its_share_of_the_budget() {
         let body_budget = BodyBudget::new(BODIES_BYTES_MAX, BODIES_BYTES_MAX);
-        let most = body_budget.start(Some(BODIES_BYTES_MAX - UNIT_BYTES)).expect("free");
-        let mut other = body_budget.start(Some(1)).expect("the last unit");
+        let most = body_budget.start(&Access::Full, Some(BODIES_BYTES_MAX - UNIT_BYTES)).expect("free");
+        let mut other = body_budget.start(&Access::Full, Some(1)).expect("the last unit");
         assert_eq!(other.push(&[0; 2048]).expect_err("nothing left").kind, ErrorKind::Busy);
         assert_eq!(
-            body_budget.reserve(Bytes::from_static(&[0; 2048])).expect_err("nothing left").kind,
+            body_budget
+                .reserve(&Access::Full, Bytes::from_static(&[0; 2048]))
+                .expect_err("nothing left")
+                .kind,
             ErrorKind::Busy
         );
         drop(most.finish());

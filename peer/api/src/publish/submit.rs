@@ -13,6 +13,7 @@ use sorcha_peer_node::handle::NodeHandle;
 use sorcha_proto::v1;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::auth::quota::{Reservation, Resource};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::publish::ack_level::{AckLevel, HolderWaits, WAITING_MAX};
@@ -25,9 +26,12 @@ use crate::store_reads::read_store;
 pub(crate) struct DurableSubmission {
     accepted: Accepted,
     warning: Option<String>,
+    /// Of a duplicate: the register of the earlier transaction, if that is another one.
+    other_register: Option<String>,
     level: AckLevel,
     /// One of the `WAITING_MAX` permits to wait for holders; `None` for the level `local`.
     _wait_slot: Option<OwnedSemaphorePermit>,
+    _wait_share: Option<Reservation>,
 }
 
 impl DurableSubmission {
@@ -44,7 +48,17 @@ impl DurableSubmission {
         let holders = if wanted == 0 { 0 } else { node.holders(id, wanted, wait).await.unwrap_or(0) };
         let (id, pending) = (id.as_bytes().to_vec().into(), holders < wanted);
         let (private, warning) = (Some(is_private), self.warning.unwrap_or_default());
-        v1::SubmitResponse { id, duplicate, published_unix_ms, holders, pending, private, warning }
+        let other_register = self.other_register;
+        v1::SubmitResponse {
+            id,
+            duplicate,
+            published_unix_ms,
+            holders,
+            pending,
+            private,
+            warning,
+            other_register,
+        }
     }
 }
 
@@ -69,13 +83,15 @@ pub(crate) async fn accept(
     let RequestContext { node, access, .. } = context;
     access.check_write(&register)?;
     let privacy = if access.may_write_only_privately(&register) { Privacy::Required } else { privacy };
+    let _in_progress = access.reserve(Resource::Submissions, 1)?;
+    let wait_share = access.reserve(Resource::HolderWaits, u64::from(level.holders > 0))?;
     let wait_slot = (level.holders > 0).then(|| holder_waits.try_acquire()).transpose();
     let wait_slot = wait_slot.map_err(|_| {
         let message = format!("{WAITING_MAX} requests wait for holders, as many as this peer allows: try again, or use ack=local");
         ApiError::new(ErrorKind::Busy, message)
     })?;
     // The keys of different applications must not collide.
-    let key = access.stored_key(idempotency_key);
+    let key = access.submission_key(idempotency_key);
     let submitted = node.submit_for(register.clone(), body.bytes.clone(), key, level.holders, privacy).await;
     let mut accepted = submitted.map_err(|refused| match refused {
         // This refusal names a private register, of which a caller without rights to it must not learn.
@@ -84,8 +100,9 @@ pub(crate) async fn accept(
         }
         refused => refused,
     })?;
-    let mut warning = None;
+    let (mut warning, mut other_register) = (None, None);
     if accepted.duplicate {
+        other_register = register_of(node, accepted.id).await.filter(|first| *first != register);
         accepted.is_private = is_duplicate_private(node, accepted, privacy).await?;
     } else if !accepted.is_private {
         warning = label_warnings::for_submission(context, &register);
@@ -95,7 +112,23 @@ pub(crate) async fn accept(
         // The transaction is accepted also if the peer stops meanwhile.
         warning = node.register(register).await.ok().flatten().as_ref().and_then(warnings::for_submission);
     }
-    Ok(DurableSubmission { accepted, warning, level, _wait_slot: wait_slot })
+    if let Some(application) = access.application() {
+        context.metrics.count_submission(&application.name, accepted.duplicate);
+    }
+    Ok(DurableSubmission {
+        accepted,
+        warning,
+        other_register,
+        level,
+        _wait_slot: wait_slot,
+        _wait_share: wait_share,
+    })
+}
+
+/// The register of a transaction; `None` if retention has removed it or it cannot be read.
+async fn register_of(node: &NodeHandle, id: TxId) -> Option<String> {
+    let stored = read_store(node.store(), move |store| store.transaction(&id)).await.ok()??;
+    Some(stored.envelope.header().register.clone())
 }
 
 /// Whether the earlier transaction of an idempotency key is private. Fails if it is open although the caller requires privacy.

@@ -17,7 +17,7 @@ use crate::state::LocalApi;
 use crate::{grpc, rest};
 
 /// Open connections are dropped this long after the shutdown signal.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Serves the local API (gRPC, REST, health, reflection) until the peer stops. Then ends open streams with a reason, and
 /// returns when the connections are closed or after `SHUTDOWN_TIMEOUT`.

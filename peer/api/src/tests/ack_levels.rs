@@ -43,7 +43,7 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
     extensions.insert(Access::Full);
     let context = api.context(&extensions);
     let level = AckLevel::new(&peer.node, Some(1), 20_000).expect("a level");
-    let body = body_budget.reserve(noise(BYTES as usize).into()).expect("room");
+    let body = body_budget.reserve(&Access::Full, noise(BYTES as usize).into()).expect("room");
     let submitting = async {
         let (register, idempotency_key, privacy) = ("r".to_owned(), String::new(), Privacy::Optional);
         submit::accept(
@@ -57,7 +57,7 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
         .await
     };
     let room = async {
-        while body_budget.start(Some(BYTES)).is_err() {
+        while body_budget.start(&Access::Full, Some(BYTES)).is_err() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };

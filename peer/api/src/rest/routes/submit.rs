@@ -43,7 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::post("/v1/transactions", "submit", Permission::Application, submit_any)
             .summary("Submit a transaction")
-            .description("The body of the request becomes the body of the transaction. The response comes when the transaction is durable at this peer, which then sends it to all others. With `ack=N` the response comes when N other peers hold it durably too, or after `wait` with status 202; the transaction is accepted in both cases. A retry with the same Idempotency-Key within `retention.idempotencyKeys`, by default 24 h, returns 200 and the id of the first transaction.")
+            .description("The body of the request becomes the body of the transaction. The response comes when the transaction is durable at this peer, which then sends it to all others. With `ack=N` the response comes when N other peers hold it durably too, or after `wait` with status 202; the transaction is accepted in both cases. A retry with the same Idempotency-Key within `retention.idempotencyKeys`, by default 24 h, returns 200 and the id of the first transaction, with `otherRegister` if that is in another register.")
             .responds(201, JSON)
             .also_responds(OTHER_SUCCESSES)
             .binary_body()
@@ -100,7 +100,8 @@ async fn read_and_submit(
         ApiError::invalid(IDEMPOTENCY_KEY.name, message)
     })?;
     let declared = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-    let mut incoming = api.body_budget.start(declared)?;
+    context.access.admit_submission()?;
+    let mut incoming = api.body_budget.start(&context.access, declared)?;
     let mut parts = body.into_data_stream();
     while let Some(part) =
         tokio::time::timeout(PART_TIMEOUT, parts.next()).await.map_err(|_| part_timed_out())?

@@ -136,6 +136,9 @@ const STORE_COUNTERS: &[(&str, &str, ReadTotal)] = &[
         |store| store.commits as f64),
     ("store_commit_seconds_total", "Total time of all commits with their syncs. Divided by `store_commits_total` it is the mean time.",
         |store| store.commits_us as f64 / 1e6),
+    ("overtaken_submissions_total", "Transactions with the idempotency key of another one, because a retry at another peer overtook the \
+        first attempt (docs/guides/failover.md).",
+        |store| store.overtaken_keys as f64),
 ];
 
 #[derive(Debug)]
@@ -149,6 +152,7 @@ pub(super) struct Gauges {
     reach: IntGaugeVec,
     cursor_behind: IntGaugeVec,
     cursor_gap: IntGaugeVec,
+    cursor_parked: IntGaugeVec,
     member_away: IntGaugeVec,
 }
 
@@ -192,12 +196,17 @@ impl Gauges {
             ),
             cursor_behind: registry.gauges(
                 "cursor_behind_transactions",
-                "Transactions that the subscriber of a cursor wants and has not acknowledged; only 100 cursors: those with a gap, and those that are furthest behind.",
+                "Transactions that the subscriber of a cursor wants and has not acknowledged; only 100 cursors: those with a gap or with parked transactions, and those that are furthest behind.",
                 &["cursor"],
             ),
             cursor_gap: registry.gauges(
                 "cursor_gap",
                 "1 while retention has removed transactions that the subscriber of a cursor wants and has not acknowledged; only for the cursors of `cursor_behind_transactions`.",
+                &["cursor"],
+            ),
+            cursor_parked: registry.gauges(
+                "cursor_parked_transactions",
+                "Transactions that a cursor has parked because they kept failing; only for the cursors of `cursor_behind_transactions`.",
                 &["cursor"],
             ),
             member_away: registry.gauges(
@@ -251,12 +260,14 @@ impl Gauges {
         // Removes the series of deleted cursors.
         self.cursor_behind.reset();
         self.cursor_gap.reset();
+        self.cursor_parked.reset();
         let mut cursors: Vec<&CursorLag> = snapshot.cursors.iter().collect();
-        cursors.sort_by_key(|cursor| std::cmp::Reverse((cursor.has_gap, cursor.behind)));
+        cursors.sort_by_key(|cursor| std::cmp::Reverse((cursor.has_gap, cursor.parked > 0, cursor.behind)));
         for cursor in cursors.into_iter().take(CURSORS_SHOWN_MAX) {
             let behind = i64::try_from(cursor.behind).unwrap_or(i64::MAX);
             self.cursor_behind.with_label_values(&[&cursor.name]).set(behind);
             self.cursor_gap.with_label_values(&[&cursor.name]).set(i64::from(cursor.has_gap));
+            self.cursor_parked.with_label_values(&[&cursor.name]).set(cursor.parked.into());
         }
         // Removes the series of former members.
         self.member_away.reset();

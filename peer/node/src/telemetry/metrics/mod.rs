@@ -1,10 +1,12 @@
 //! Metrics for Prometheus, from events of the core and copies of the state of driver and store.
 //!
-//! Names follow Prometheus' conventions: base units, and `_total` for counters. Labels have few values: fixed ones, or the cursors of local
-//! applications, but never another peer, a register or a transaction.
+//! Names follow Prometheus' conventions: base units, and `_total` for counters. Labels have few values: fixed ones, applications or their
+//! cursors, but never another peer, a register or a transaction.
 
+mod applications;
 mod gauges;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge};
@@ -15,6 +17,8 @@ use sorcha_peer_core::payload::Payload;
 use sorcha_peer_net::transport::Transport;
 use sorcha_peer_system::clock::wall_now;
 
+use self::applications::ApplicationMetrics;
+pub use self::applications::{OpenConnection, RefusalReason, RequestResult};
 use self::gauges::Gauges;
 pub use self::gauges::Snapshot;
 
@@ -113,6 +117,9 @@ struct Inner {
     bodies_received: [IntCounter; 2],
     relay_connections: IntGauge,
     relay_bytes: IntCounter,
+    cursor_takeovers: IntCounter,
+    cursor_redeliveries: IntCounter,
+    applications: ApplicationMetrics,
     gauges: Gauges,
     process: ProcessMetrics,
 }
@@ -187,6 +194,15 @@ impl Default for Metrics {
                 "Connections that this peer forwards between members of private registers that cannot dial each other.",
             ),
             relay_bytes: registry.counter("relay_bytes_total", "Bytes that this peer has forwarded for other peers."),
+            cursor_takeovers: registry.counter(
+                "cursor_takeovers_total",
+                "Times that this peer began to serve a cursor that another peer had served (docs/guides/failover.md).",
+            ),
+            cursor_redeliveries: registry.counter(
+                "cursor_redeliveries_total",
+                "Transactions that were given to a consumer again, because an attempt failed or its lease ended.",
+            ),
+            applications: ApplicationMetrics::new(&mut registry),
             gauges: Gauges::new(&mut registry),
             process: ProcessMetrics::new(&mut registry, wall_now().as_unix_ms() as f64 / 1e3),
             registry,
@@ -297,9 +313,55 @@ impl Metrics {
         count_body(&self.inner.bodies_received, body);
     }
 
+    /// Sets the applications of the port for applications. Each has its series from now on, and removed ones lose theirs.
+    pub fn set_applications(&self, names: BTreeSet<String>) {
+        self.inner.applications.set_listed(names);
+    }
+
+    /// Sets when the certificate of the port for applications expires.
+    pub fn set_applications_certificate(&self, not_after_unix_seconds: i64) {
+        self.inner.applications.set_certificate(not_after_unix_seconds);
+    }
+
+    /// Counts a connection of an application until the result is dropped.
+    pub fn count_connection(&self) -> OpenConnection {
+        self.inner.applications.count_connection()
+    }
+
+    /// Counts a request to the port for applications that has a valid token.
+    pub fn count_request(&self, application: &str, result: RequestResult) {
+        self.inner.applications.count_request(application, result);
+    }
+
+    /// Counts a request or connection that the port for applications refuses before it knows an application.
+    pub fn count_port_refusal(&self, reason: RefusalReason) {
+        self.inner.applications.count_refusal(reason);
+    }
+
+    /// Counts an accepted submission of an application; `is_duplicate`: its idempotency key was known.
+    pub fn count_submission(&self, application: &str, is_duplicate: bool) {
+        self.inner.applications.count_submission(application, is_duplicate);
+    }
+
+    /// Counts transactions that are delivered to an application.
+    pub fn count_deliveries(&self, application: &str, count: u64) {
+        self.inner.applications.count_deliveries(application, count);
+    }
+
+    /// Counts transactions that a cursor gives to a consumer again.
+    pub fn count_redeliveries(&self, count: u64) {
+        self.inner.cursor_redeliveries.inc_by(count);
+    }
+
+    /// Counts that this peer takes over a cursor.
+    pub fn count_takeover(&self) {
+        self.inner.cursor_takeovers.inc();
+    }
+
     /// All metrics in Prometheus' text format 0.0.4.
     pub fn render(&self, snapshot: &Snapshot<'_>) -> String {
         self.inner.gauges.update(snapshot);
+        self.inner.applications.update_lags(snapshot.cursors);
         if let Some(relayed) = self.transport.as_ref().map(Transport::relay_stats) {
             self.inner.relay_connections.set(relayed.connections as i64);
             self.inner.relay_bytes.inc_by(relayed.bytes.saturating_sub(self.inner.relay_bytes.get()));

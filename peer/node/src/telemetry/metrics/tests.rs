@@ -11,8 +11,9 @@ use sorcha_peer_store::{CursorState, DiskSpace, StoreStats};
 use super::*;
 use crate::telemetry::readiness::Certificate;
 
-fn cursor(name: &str, behind: u64) -> CursorLag {
-    CursorLag { name: name.to_owned(), state: CursorState::default(), behind, has_gap: false }
+fn cursor(name: &str, behind: u64, parked: u32) -> CursorLag {
+    let (name, state) = (name.to_owned(), CursorState::default());
+    CursorLag { name, state, behind, has_gap: false, ahead: 0, parked, server: None }
 }
 
 fn rendered() -> String {
@@ -33,13 +34,23 @@ fn rendered() -> String {
     metrics.count_sent_body(Some(&packed));
     metrics.count_sent_body(Some(&packed.for_reader_of(sorcha_peer_core::payload::Codings::NONE)));
     metrics.count_sent_body(None);
+    metrics.set_applications(["shop".to_owned(), "gone".to_owned()].into());
+    metrics.count_deliveries("gone", 1);
+    metrics.count_deliveries("shop", 6);
+    metrics.set_applications(["shop".to_owned()].into());
     let mut status = crate::testing::status_view();
     status.registers.single_holder = 2;
     let snapshot = Snapshot {
         has_configured_address: false,
         now: WallTime::from_unix_ms(4_500),
         outbox_age: std::time::Duration::from_millis(2_500),
-        cursors: &[cursor("billing", 3), cursor("quiet", 0)],
+        cursors: &[
+            cursor("billing", 3, 0),
+            cursor("quiet", 0, 0),
+            cursor("shop/a", 4, 2),
+            cursor("shop:b", 1, 0),
+            cursor("gone/a", 9, 0),
+        ],
         members: &sorcha_proto::v1::MembersResponse::default(),
         missed: 0,
         disk_space: Some(DiskSpace { size_bytes: 100, free_bytes: 30 }),
@@ -97,6 +108,20 @@ fn every_metric_has_help_a_type_and_a_conventional_name() {
             assert!(!name.contains(unit), "{name}: base units only");
         }
     }
+}
+
+#[test]
+fn a_listed_application_has_its_series_with_the_lag_of_all_its_cursors() {
+    let text = rendered();
+    for line in [
+        "sorcha_peer_application_behind_transactions{application=\"shop\"} 5",
+        "sorcha_peer_application_deliveries_total{application=\"shop\"} 6",
+        "sorcha_peer_application_requests_total{application=\"shop\",result=\"limited\"} 0",
+        "sorcha_peer_cursor_parked_transactions{cursor=\"shop/a\"} 2",
+    ] {
+        assert!(text.lines().any(|it| it == line), "{line}\n{text}");
+    }
+    assert!(!text.contains("application=\"gone\""), "{text}");
 }
 
 #[test]

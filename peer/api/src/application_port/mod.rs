@@ -1,0 +1,161 @@
+//! The port for applications (`listen.applications`): the routes of the local API behind TLS, for callers with an application's token.
+//!
+//! | module | job |
+//! |---|---|
+//! | `directory`, `reload` | read the certificate and the applications, and follow their changes |
+//! | `anonymous` | bounds the connections that have shown no token yet |
+//! | `connection` | the life of one connection: handshake, deadlines, shutdown |
+//! | `session` | what the requests of one connection share |
+//! | `request` | authenticates a request, and keeps it within its application's share |
+
+mod anonymous;
+mod connection;
+pub mod directory;
+mod reload;
+mod request;
+mod session;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tonic_health::server::HealthReporter;
+
+use self::anonymous::AnonymousConnections;
+use self::connection::ConnectionServer;
+use self::reload::Reloader;
+use self::request::RequestHandler;
+use crate::auth::quota::{Resource, ResourcePool};
+use crate::auth::throttle::Throttle;
+use crate::listen::{ACCEPT_RETRY, BindError};
+use crate::publish::ack_level::WAITING_MAX;
+use crate::server::SHUTDOWN_TIMEOUT;
+use crate::state::LocalApi;
+use crate::{grpc, rest};
+
+/// The bounds of the port that are not those of the whole peer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PortLimits {
+    /// Connections that have shown no token yet.
+    pub(crate) anonymous_connections: usize,
+    /// Time for the handshake and the first request with a valid token.
+    pub(crate) authentication_timeout: Duration,
+    /// Connections of all applications.
+    pub(crate) connections: u64,
+    /// Requests in progress of all applications.
+    pub(crate) requests: u64,
+}
+
+/// Guesses: hundreds of pods with several connections each, and a handshake over a line that loses packets.
+const LIMITS: PortLimits = PortLimits {
+    anonymous_connections: 512,
+    authentication_timeout: Duration::from_secs(10),
+    connections: 4_096,
+    requests: 8_192,
+};
+
+/// Connections to the port at a time.
+pub const CONNECTIONS_MAX: u64 = LIMITS.connections + LIMITS.anonymous_connections as u64;
+
+/// The open port.
+#[derive(Debug)]
+pub struct ApplicationPort {
+    listener: TcpListener,
+    address: SocketAddr,
+    directory: PathBuf,
+    submissions_max: usize,
+    pub(crate) limits: PortLimits,
+}
+
+impl ApplicationPort {
+    /// Opens the port. The files of `directory` need not exist yet. `submissions_max` is `limits.submissionsMax`.
+    pub fn bind(address: SocketAddr, directory: PathBuf, submissions_max: usize) -> Result<Self, BindError> {
+        let failed = |source| BindError::new(address.to_string(), source);
+        let listener = sorcha_web::listen::listen(address).map_err(failed)?;
+        Ok(Self {
+            address: listener.local_addr().map_err(failed)?,
+            listener,
+            directory,
+            submissions_max,
+            limits: LIMITS,
+        })
+    }
+
+    /// The address, with the real port if port 0 was requested.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Serves until the peer stops. Then returns when the connections are closed, or after `SHUTDOWN_TIMEOUT`.
+    pub async fn serve(self, api: LocalApi) {
+        let Self { listener, directory, submissions_max, limits, .. } = self;
+        let (shutdown, metrics) = (api.shutdown.clone(), api.metrics.clone());
+        let pool = Arc::new(resource_pool(&api, submissions_max, limits));
+        let mut reloader = Reloader::new(directory, api.node.clone(), metrics.clone(), pool);
+        reloader.reload().await;
+
+        let health = HealthReporter::default();
+        grpc::report_serving(&health).await;
+        let body_bytes_max = api.node.submit_settings().body_bytes_max;
+        // `with_state` makes the services of the routes now, and not for each request.
+        let routes = grpc::router(api.clone(), &health).merge(rest::router(api)).with_state(());
+        let requests = RequestHandler::new(routes, reloader.tables(), metrics.clone(), body_bytes_max);
+        let server = Arc::new(ConnectionServer {
+            requests,
+            certificate: reloader.certificate(),
+            tables: reloader.tables().subscribe(),
+            handshakes: Throttle::default(),
+            authentication_timeout: limits.authentication_timeout,
+            metrics,
+            shutdown: shutdown.clone(),
+        });
+
+        let mut connections = JoinSet::new();
+        tokio::select! {
+            () = shutdown.cancelled() => {}
+            () = reloader.run() => {}
+            () = accept(listener, &server, limits, &mut connections) => {}
+        }
+        grpc::report_stop(health).await;
+        let closed = async { while connections.join_next().await.is_some() {} };
+        // Dropping the set ends the rest.
+        let _late = tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await;
+    }
+}
+
+/// The applications never take all of a bound of the peer, so callers of the local API find room too.
+fn resource_pool(api: &LocalApi, submissions_max: usize, limits: PortLimits) -> ResourcePool {
+    let submit = api.node.submit_settings();
+    ResourcePool::new(|resource| match resource {
+        Resource::Connections => limits.connections,
+        Resource::Requests => limits.requests,
+        Resource::Submissions => submissions_max as u64,
+        Resource::BodyBytes => submit.total_bytes_max.max(submit.body_bytes_max),
+        Resource::HolderWaits => WAITING_MAX as u64,
+    })
+}
+
+/// Never returns. It accepts at any load, because a connection in the kernel's backlog would wait behind those without a token.
+async fn accept(
+    listener: TcpListener,
+    server: &Arc<ConnectionServer>,
+    limits: PortLimits,
+    connections: &mut JoinSet<()>,
+) {
+    let anonymous = Arc::new(AnonymousConnections::new(limits.anonymous_connections));
+    loop {
+        match listener.accept().await {
+            Ok((stream, from)) => {
+                connections.spawn(Arc::clone(server).serve(stream, anonymous.add(from.ip())));
+            }
+            Err(error) => {
+                tracing::warn!(%error, "a connection to the port for applications could not be accepted");
+                tokio::time::sleep(ACCEPT_RETRY).await;
+            }
+        }
+        while connections.try_join_next().is_some() {}
+    }
+}

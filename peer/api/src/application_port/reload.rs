@@ -1,0 +1,143 @@
+//! Follows the changes of `listen.applicationsDirectory`, so that no request has to read a file.
+//!
+//! It compares contents, because times and inotify miss how Kubernetes replaces files: by swapping the link `..data`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::telemetry::metrics::Metrics;
+use tokio::sync::watch;
+
+use super::directory::{APPLICATIONS_FILE, CertificateFiles, PortCertificate, serving_peers};
+use crate::auth::application_table::ApplicationTable;
+use crate::auth::applications::ApplicationList;
+use crate::auth::quota::ResourcePool;
+
+/// With [`SETTLE_TIME`], a change counts within a second.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A change counts when a second read after this time agrees: the first may have met a half-written file, or files of two versions.
+const SETTLE_TIME: Duration = Duration::from_millis(50);
+
+#[derive(Clone, PartialEq, Eq)]
+struct DirectoryContent {
+    certificate: Result<CertificateFiles, String>,
+    applications: Result<ApplicationList, String>,
+}
+
+/// Puts the content of the directory in force.
+pub(super) struct Reloader {
+    directory: PathBuf,
+    node: NodeHandle,
+    metrics: Metrics,
+    pool: Arc<ResourcePool>,
+    applied: Option<DirectoryContent>,
+    certificate: watch::Sender<Option<PortCertificate>>,
+    tables: watch::Sender<Arc<ApplicationTable>>,
+}
+
+impl Reloader {
+    pub(super) fn new(
+        directory: PathBuf,
+        node: NodeHandle,
+        metrics: Metrics,
+        pool: Arc<ResourcePool>,
+    ) -> Self {
+        let (certificate, tables) = (watch::Sender::new(None), watch::Sender::new(Arc::default()));
+        Self { directory, node, metrics, pool, applied: None, certificate, tables }
+    }
+
+    /// The last good certificate.
+    pub(super) fn certificate(&self) -> watch::Receiver<Option<PortCertificate>> {
+        self.certificate.subscribe()
+    }
+
+    pub(super) fn tables(&self) -> watch::Sender<Arc<ApplicationTable>> {
+        self.tables.clone()
+    }
+
+    /// Never returns.
+    pub(super) async fn run(&mut self) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.reload().await;
+        }
+    }
+
+    pub(super) async fn reload(&mut self) {
+        let Some(content) = self.read().await.filter(|it| self.applied.as_ref() != Some(it)) else { return };
+        if self.applied.is_some() {
+            tokio::time::sleep(SETTLE_TIME).await;
+            if self.read().await.as_ref() != Some(&content) {
+                return;
+            }
+        }
+        if self.applied.as_ref().is_none_or(|applied| applied.certificate != content.certificate) {
+            self.apply_certificate(content.certificate.clone());
+        }
+        if self.applied.as_ref().is_none_or(|applied| applied.applications != content.applications)
+            && let Err(error) = content.applications.clone().and_then(|list| self.apply_applications(&list))
+        {
+            let file = self.directory.join(APPLICATIONS_FILE);
+            tracing::warn!(file = %file.display(), %error, "the list of applications is not valid: the port for applications refuses all callers");
+            self.tables.send_replace(Arc::default());
+        }
+        self.applied = Some(content);
+    }
+
+    /// `None` while the process ends.
+    async fn read(&self) -> Option<DirectoryContent> {
+        let directory = self.directory.clone();
+        let read = move || DirectoryContent {
+            certificate: CertificateFiles::read(&directory),
+            applications: ApplicationList::read(&directory.join(APPLICATIONS_FILE)),
+        };
+        tokio::task::spawn_blocking(read).await.ok()
+    }
+
+    fn apply_certificate(&self, files: Result<CertificateFiles, String>) {
+        let (directory, has_last) = (self.directory.display(), self.certificate.borrow().is_some());
+        let parsed = files.and_then(|files| files.parse());
+        let expired = parsed.as_ref().ok().and_then(|certificate| certificate.check_time().err());
+        match (parsed, expired) {
+            (Err(error), _) | (_, Some(error)) if has_last => {
+                tracing::warn!(%directory, %error, "the port for applications keeps its last certificate");
+            }
+            (Err(error), _) => {
+                tracing::warn!(%directory, %error, "the port for applications has no certificate yet, and closes all connections");
+            }
+            // An expired certificate is better than none: callers then see what is wrong.
+            (Ok(certificate), expired) => {
+                let not_after = certificate.not_after;
+                match expired {
+                    Some(error) => {
+                        tracing::warn!(%directory, %error, "applications will refuse the certificate of their port")
+                    }
+                    None => tracing::info!(%not_after, "loaded the certificate of the port for applications"),
+                }
+                self.metrics.set_applications_certificate(not_after.as_second());
+                self.certificate.send_replace(Some(certificate));
+            }
+        }
+    }
+
+    fn apply_applications(&self, list: &ApplicationList) -> Result<(), String> {
+        let serving = serving_peers(list, &self.node.identity().uri)?.map(Arc::new);
+        if let Some(error) = list.keys_error() {
+            tracing::warn!(directory = %self.directory.display(), %error, "the keys of the cluster cannot be read: service accounts are refused");
+        }
+        tracing::info!(
+            applications = list.entries.len(),
+            failover = serving.is_some(),
+            "loaded the applications"
+        );
+        // Before the first request that relies on them.
+        self.node.set_serving_peers(serving.clone());
+        self.metrics
+            .set_applications(list.entries.iter().map(|entry| entry.application.name.clone()).collect());
+        let table = self.tables.borrow().successor(list, Some(&self.pool)).with_serving_peers(serving);
+        self.tables.send_replace(Arc::new(table));
+        Ok(())
+    }
+}

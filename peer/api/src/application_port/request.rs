@@ -1,0 +1,132 @@
+//! The checks of every request to the port for applications: its token, its application's share, and the permission of a gRPC method.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use http::{HeaderMap, HeaderValue, StatusCode, Version, header};
+use http_body_util::BodyExt as _;
+use sorcha_peer_net::unread_body::discard_after;
+use sorcha_peer_node::telemetry::metrics::{Metrics, RequestResult};
+use sorcha_text::clean_token;
+use tokio::sync::watch;
+use tonic::{Code, Status};
+use tower::Service as _;
+
+use super::session::Session;
+use crate::auth::access::Access;
+use crate::auth::application_table::ApplicationTable;
+use crate::auth::grant::{ApplicationSource, Grant};
+use crate::auth::quota::Resource;
+use crate::auth::refusal::TokenRefusal;
+use crate::auth::token::bearer_token;
+use crate::error::ApiError;
+use crate::grpc::permissions;
+
+/// Bytes of a body without a valid token that are discarded, so that a client that sends before it reads gets its refusal. Guess: most
+/// bodies are smaller.
+const ANONYMOUS_DISCARDED_BYTES_MAX: u64 = 1024 * 1024;
+
+/// Answers the requests of all connections.
+#[derive(Debug)]
+pub(super) struct RequestHandler {
+    routes: Router,
+    applications: ApplicationSource,
+    metrics: Metrics,
+    /// Bytes of an application's refused body that are discarded.
+    discarded_bytes_max: u64,
+}
+
+impl RequestHandler {
+    pub(super) fn new(
+        routes: Router,
+        tables: watch::Sender<Arc<ApplicationTable>>,
+        metrics: Metrics,
+        body_bytes_max: u64,
+    ) -> Self {
+        // A body that is somewhat too large gets its refusal too.
+        let discarded_bytes_max = (2 * body_bytes_max).max(ANONYMOUS_DISCARDED_BYTES_MAX);
+        Self { routes, applications: ApplicationSource::Port(tables), metrics, discarded_bytes_max }
+    }
+
+    pub(super) async fn respond(&self, session: &Session, request: Request) -> Response {
+        let is_http1 = request.version() <= Version::HTTP_11;
+        let mut response = match self.authenticate(session, request.headers()).await {
+            Ok(grant) => {
+                let answer = |request| self.respond_to_application(Arc::new(grant), request);
+                discard_after(self.discarded_bytes_max, request, answer).await
+            }
+            Err(error) => {
+                if is_http1 {
+                    session.allow_bytes(ANONYMOUS_DISCARDED_BYTES_MAX);
+                }
+                let answer = |request: Request| std::future::ready(refuse(error, request.headers()));
+                discard_after(ANONYMOUS_DISCARDED_BYTES_MAX, request, answer).await
+            }
+        };
+        // On a new connection, a Service gives the client another peer.
+        if is_http1
+            && (response.status() == StatusCode::SERVICE_UNAVAILABLE || session.closing.is_cancelled())
+        {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    /// Only bearer tokens count. Browsers send none by themselves, so a foreign web page can do nothing here.
+    async fn authenticate(&self, session: &Session, headers: &HeaderMap) -> Result<Grant, ApiError> {
+        let presented = String::from_utf8_lossy(bearer_token(headers).unwrap_or_default());
+        let grant = match clean_token(&presented) {
+            "" => Err(TokenRefusal::Missing),
+            token => self.applications.authenticate(token, &session.signature_turn).await,
+        };
+        let grant = grant.inspect_err(|refusal| {
+            self.metrics.count_port_refusal(refusal.reason());
+            session.count_refusal();
+        })?;
+        session.assign_to(&grant.caller, &self.metrics).inspect_err(|_| {
+            self.metrics.count_request(&grant.caller.application.name, RequestResult::Limited);
+        })?;
+        Ok(grant)
+    }
+
+    async fn respond_to_application(&self, grant: Arc<Grant>, mut request: Request) -> Response {
+        request.extensions_mut().insert(Access::Application(Arc::clone(&grant)));
+        let share =
+            permissions::check(&request).and_then(|()| grant.caller.quota.reserve(Resource::Requests, 1));
+        let response = match share {
+            Ok(share) => {
+                // A router is always ready.
+                let Ok(response) = self.routes.clone().call(request).await;
+                // The request is in progress until its response has been sent.
+                let holding_share = move |error| {
+                    let _held = &share;
+                    error
+                };
+                response.map(|body| Body::new(body.map_err(holding_share)))
+            }
+            Err(error) => refuse(error, request.headers()),
+        };
+        self.metrics.count_request(&grant.caller.application.name, result_of(&response));
+        response
+    }
+}
+
+/// The challenge is `Bearer` (RFC 6750 § 3), for which browsers ask for no password.
+fn refuse(error: ApiError, request: &HeaderMap) -> Response {
+    let mut response = error.into_response_for(request);
+    if response.status() == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    response
+}
+
+fn result_of(response: &Response) -> RequestResult {
+    match (response.status(), response.extensions().get::<Status>().map(Status::code)) {
+        (StatusCode::FORBIDDEN, _) | (_, Some(Code::PermissionDenied)) => RequestResult::Denied,
+        (StatusCode::TOO_MANY_REQUESTS, _) | (_, Some(Code::ResourceExhausted)) => RequestResult::Limited,
+        _ => RequestResult::Ok,
+    }
+}

@@ -1,0 +1,191 @@
+//! Reads a file of applications: `listen.applicationsFile`, or `applications.yaml` of the port for applications.
+//!
+//! An application is a client of the API with its own token or service account, and the registers that it may read and write.
+
+mod entry;
+mod fields;
+mod sections;
+
+use std::path::{Path, PathBuf};
+
+use sorcha_text::{YamlNode, YamlValue, read_text_file, read_yaml};
+
+pub(crate) use self::entry::{Application, ApplicationEntry, Credential, ServiceAccount};
+pub use self::entry::{TOKEN_BYTES_MAX, check_name};
+use self::fields::{Fields, resolve_path};
+pub(crate) use self::sections::{AccountSettings, FailoverSettings};
+
+/// Applications in the file. Guess: far more than one network has.
+const APPLICATIONS_MAX: usize = 1_024;
+/// The keys of the file.
+const SECTIONS: [&str; 3] = ["applications", "serviceAccounts", "failover"];
+/// The keys whose values are paths.
+const PATH_KEYS: [&str; 3] = ["tokenFile", "keysFile", "keyFile"];
+
+/// The content of the file and of the files that it names.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ApplicationList {
+    pub(crate) entries: Vec<ApplicationEntry>,
+    pub(crate) accounts: Option<AccountSettings>,
+    pub(crate) failover: Option<FailoverSettings>,
+}
+
+impl ApplicationList {
+    /// The error never shows a token. Blocks the thread.
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let text = read_text_file(path).map_err(|error| error.to_string())?;
+        Self::parse(&text, path.parent().unwrap_or(Path::new("")))
+    }
+
+    /// Why service accounts are refused although the rest of the file counts.
+    pub(crate) fn keys_error(&self) -> Option<&String> {
+        self.accounts.as_ref()?.keys.as_ref().err()
+    }
+
+    /// Relative paths begin at `directory`. A file with comments alone lists nothing.
+    fn parse(text: &str, directory: &Path) -> Result<Self, String> {
+        // The parser's message may quote a token.
+        let documents = read_yaml(text).map_err(|error| {
+            let place = error.line.map_or_else(|| "the file".to_owned(), |line| format!("line {line}"));
+            format!("{place} is not valid YAML: check the indentation, and put patterns with * in quotes")
+        })?;
+        let no_list =
+            |line: u64| format!("line {line}: the file must have the key 'applications', with a list");
+        let fields = match documents.as_slice() {
+            [] => return Ok(Self::default()),
+            [file @ YamlNode { value: YamlValue::Map(_), .. }] => Fields::of(file, "the file", &SECTIONS)?,
+            [other] | [_, other, ..] => return Err(no_list(other.line)),
+        };
+        let accounts = fields.get("serviceAccounts");
+        let failover = fields.get("failover");
+        let mut list = Self {
+            entries: Vec::new(),
+            accounts: accounts
+                .map(|(key, node)| sections::parse_accounts(key, node, directory))
+                .transpose()?,
+            failover: failover
+                .map(|(key, node)| sections::parse_failover(key, node, directory))
+                .transpose()?,
+        };
+        let entries = match fields.get("applications") {
+            None => return Ok(list),
+            Some((_, YamlNode { value: YamlValue::List(entries), .. })) => entries,
+            Some((key, _)) => return Err(no_list(key.line)),
+        };
+        if entries.len() > APPLICATIONS_MAX {
+            return Err(format!(
+                "{} applications are listed: list at most {APPLICATIONS_MAX}",
+                entries.len()
+            ));
+        }
+        for node in entries {
+            let new = entry::parse_entry(node, directory)?;
+            list.check_addition(&new.application).map_err(|error| format!("line {}: {error}", node.line))?;
+            list.entries.push(new);
+        }
+        Ok(list)
+    }
+
+    fn check_addition(&self, new: &Application) -> Result<(), String> {
+        let has_account = matches!(new.credential, Credential::ServiceAccount(_));
+        if has_account && self.accounts.is_none() {
+            return Err(format!(
+                "application '{}' has a serviceAccount: add the section serviceAccounts, with audience and keysFile",
+                new.name
+            ));
+        }
+        let mut listed = self.entries.iter().map(|entry| &entry.application);
+        let Some(other) = listed.find(|it| it.name == new.name || it.credential == new.credential) else {
+            return Ok(());
+        };
+        let credential = if has_account { "service account" } else { "token" };
+        let same = if other.name == new.name { "name" } else { credential };
+        Err(format!(
+            "application '{}' has the same {same} as '{}' before it: give each its own",
+            new.name, other.name
+        ))
+    }
+}
+
+/// Reads the file and the files that it names, and returns the first mistake. Blocks the thread.
+pub fn check(path: &Path) -> Result<(), String> {
+    ApplicationList::read(path)?.keys_error().cloned().map_or(Ok(()), Err)
+}
+
+/// The files that the file names, as far as it can be read. Blocks the thread.
+pub fn referenced_files(path: &Path) -> Vec<PathBuf> {
+    let mut nodes = read_text_file(path).ok().and_then(|text| read_yaml(&text).ok()).unwrap_or_default();
+    let directory = path.parent().unwrap_or(Path::new(""));
+    let mut files = Vec::new();
+    while let Some(node) = nodes.pop() {
+        match node.value {
+            YamlValue::List(items) => nodes.extend(items),
+            YamlValue::Map(fields) => {
+                for (key, node) in fields {
+                    match &node.value {
+                        YamlValue::Text(written) if PATH_KEYS.contains(&key.name.as_str()) => {
+                            files.push(resolve_path(directory, written));
+                        }
+                        _ => nodes.push(node),
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    files.sort();
+    files
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ACCOUNTS: &str = "serviceAccounts: {audience: a, keysFile: none.json}";
+
+    #[test]
+    fn mistakes_are_named_without_the_token() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        std::fs::write(directory.path().join("short.key"), "secret").expect("written");
+        std::fs::write(directory.path().join("good.key"), "secret".repeat(6)).expect("written");
+        let empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+        for (entries, expected) in [
+            ("[{name: a, token: secret}, {name: b, token: secret}]", "same token"),
+            ("[{name: a, token: secret}, {name: a, token: other}]", "same name"),
+            ("[{name: a}]", "either tokenFile or token"),
+            ("[{name: a, token: secret, serviceAccount: a/b}]", "either tokenFile or token"),
+            ("[{name: 'a:b', token: secret}]", "not the name"),
+            ("[{name: a, token: secret, reed: []}]", "not known"),
+            ("[{name: a, token: secret, read: {a: b}}]", "takes a list"),
+            ("[{name: a, token: secret", "not valid YAML"),
+            ("[{name: a, tokenSha256: secret}]", "64 hexadecimal digits"),
+            (&format!("[{{name: a, tokenSha256: {empty}}}]"), "an empty text"),
+            ("[{name: a, token: secret, submissionsPerSecond: 0}]", "whole number from 1"),
+            ("[{name: a, serviceAccount: web}]", "NAMESPACE/NAME"),
+            ("[{name: a, serviceAccount: {name: web}}]", "needs the field namespace"),
+            ("[{name: a, serviceAccount: shop/web}]", "add the section serviceAccounts"),
+            (
+                &format!(
+                    "[{{name: a, serviceAccount: s/w}}, {{name: b, serviceAccount: {{namespace: s, name: w}}}}]\n{ACCOUNTS}"
+                ),
+                "same service account",
+            ),
+            ("[]\nserviceAccounts: {keysFile: k}", "needs the field audience"),
+            ("[]\nfailOver: {}", "did you mean failover?"),
+            ("[]\nfailover: {keyFile: short.key}", "is too short"),
+            ("[]\nfailover: {keyFile: good.key, peers: [a]}", "NAME: HOST:PORT"),
+        ] {
+            let text = format!("applications: {entries}");
+            let error = ApplicationList::parse(&text, directory.path()).expect_err(entries);
+            assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn missing_keys_of_the_cluster_leave_the_rest_of_the_file_in_force() {
+        let text = format!("applications: [{{name: a, token: secret}}]\n{ACCOUNTS}");
+        let list = ApplicationList::parse(&text, Path::new("")).expect("valid");
+        assert_eq!(list.entries.len(), 1);
+        assert!(list.keys_error().is_some_and(|error| error.contains("none.json")), "{list:?}");
+    }
+}

@@ -1,0 +1,96 @@
+//! The cache of `listen.applicationsFile`, which is read again when it changes or the cache is a second old.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use tokio::sync::Mutex;
+
+use crate::auth::application_table::ApplicationTable;
+use crate::auth::applications::ApplicationList;
+
+/// The files are read again after this time at the latest, for changes of the token files.
+pub(super) const REREAD_AFTER: Duration = Duration::from_secs(1);
+
+/// The file, and its content at the last read.
+#[derive(Debug)]
+pub(crate) struct ApplicationsFile {
+    path: PathBuf,
+    cached: Mutex<CachedApplications>,
+}
+
+#[derive(Debug, Default)]
+struct CachedApplications {
+    read_at: Option<Instant>,
+    /// Time of the last change, and length.
+    version: Option<(SystemTime, u64)>,
+    content: Option<Result<ApplicationList, String>>,
+    table: Arc<ApplicationTable>,
+}
+
+impl ApplicationsFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, cached: Mutex::default() }
+    }
+
+    /// The applications that the file lists now.
+    pub(super) async fn table(&self) -> Arc<ApplicationTable> {
+        let metadata = tokio::fs::metadata(&self.path).await.ok();
+        let version = metadata.and_then(|metadata| Some((metadata.modified().ok()?, metadata.len())));
+        let mut cached = self.cached.lock().await;
+        if cached.version != version || cached.read_at.is_none_or(|at| at.elapsed() >= REREAD_AFTER) {
+            let path = self.path.clone();
+            let Ok(content) = tokio::task::spawn_blocking(move || ApplicationList::read(&path)).await else {
+                return Arc::default();
+            };
+            if cached.content.as_ref() != Some(&content) {
+                cached.table = Arc::new(self.next_table(&cached.table, &content));
+            }
+            (cached.read_at, cached.version, cached.content) = (Some(Instant::now()), version, Some(content));
+        }
+        Arc::clone(&cached.table)
+    }
+
+    fn next_table(
+        &self,
+        last: &ApplicationTable,
+        content: &Result<ApplicationList, String>,
+    ) -> ApplicationTable {
+        let file = self.path.display();
+        match content {
+            Ok(list) => {
+                if let Some(error) = list.keys_error() {
+                    tracing::warn!(%file, %error, "the keys of the cluster cannot be read: service accounts are refused");
+                }
+                last.successor(list, None)
+            }
+            Err(error) => {
+                tracing::warn!(%file, %error, "listen.applicationsFile is not valid: all applications are refused");
+                ApplicationTable::default()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_change_of_the_file_counts_at_once_and_a_broken_file_refuses_all() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("applications.yaml");
+        std::fs::write(directory.path().join("shop.token"), "secret\n").expect("written");
+        std::fs::write(&path, "applications: [{name: shop, tokenFile: shop.token}]").expect("written");
+        let file = ApplicationsFile::new(path.clone());
+        let find = async |token| file.table().await.authenticate(token, &Mutex::new(())).await.ok();
+        assert!(
+            find("secret").await.expect("listed").application.read.is_empty() && find("").await.is_none()
+        );
+        std::fs::write(&path, "applications: [{name: shop, token: secret, read: [orders]}]")
+            .expect("written");
+        assert_eq!(find("secret").await.expect("listed").application.read, ["orders"]);
+        std::fs::write(&path, "applications: [").expect("written");
+        assert!(find("secret").await.is_none());
+    }
+}

@@ -1,0 +1,337 @@
+//! `application init`: makes and renews the directory of the port for applications, for peers without an operator.
+//!
+//! All serving peers get the same directory. The root's key and the first token go to a second one, which stays off the peers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use jiff::Timestamp;
+use sha2::{Digest as _, Sha256};
+use sorcha_cli::{Console, Failure};
+use sorcha_peer_api::application_port::directory::APPLICATIONS_FILE;
+use sorcha_peer_api::auth::applications;
+use sorcha_peer_core::failover::ServingPeers;
+use sorcha_peer_system::random;
+use sorcha_pki::applications::ApplicationRoot;
+use sorcha_pki::files::{self, AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, TRUST_FILE};
+use sorcha_pki::{certificates_from_pem, describe};
+use sorcha_text::{YamlKey, YamlNode, YamlValue, excerpt, parse_host_port, read_text_file, read_yaml};
+
+/// The port of a serving peer that is named without one.
+const PORT_DEFAULT: u16 = 7453;
+const APPLICATION_DEFAULT: &str = "app";
+const FAILOVER_KEY_FILE: &str = "failover.key";
+const SECRET_MODE: u32 = 0o600;
+const PUBLIC_MODE: u32 = 0o644;
+
+/// The address of each serving peer, by its name.
+type Peers = BTreeMap<String, String>;
+
+/// What `application` does.
+#[derive(Debug, Subcommand)]
+pub(super) enum ApplicationCommand {
+    /// Create the directory for listen.applicationsDirectory, with a first application; run it again to renew the certificate or add a peer
+    #[command(
+        after_help = "Example: sorcha-peer application init applications --serving-peer office=office.example.org --serving-peer berlin=10.0.0.2"
+    )]
+    Init(InitArgs),
+}
+
+/// `application init`.
+#[derive(Debug, Args)]
+pub(super) struct InitArgs {
+    /// Directory to copy to each serving peer
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// A peer that serves the applications, and the address at which they reach it; the port is 7453 unless given
+    #[arg(long, value_name = "NAME=HOST[:PORT]", value_parser = parse_serving_peer)]
+    serving_peer: Vec<(String, String)>,
+    /// A further name or address for the certificate, such as that of a load balancer
+    #[arg(long, value_name = "HOST")]
+    host: Vec<String>,
+    /// Directory for the root's key and the first token, which the peers do not need [default: DIR-secrets]
+    #[arg(long, value_name = "DIR")]
+    secrets: Option<PathBuf>,
+    /// Name of the first application, which may read and write all registers until you edit applications.yaml [default: app]
+    #[arg(long, value_name = "NAME", value_parser = parse_application)]
+    application: Option<String>,
+}
+
+fn parse_serving_peer(text: &str) -> Result<(String, String), String> {
+    let (name, address) =
+        text.split_once('=').ok_or("write NAME=HOST:PORT, such as office=office.example.org:7453")?;
+    let address = parse_host_port(address, Some(PORT_DEFAULT)).map_err(|error| error.advice().to_owned())?;
+    let peer = (name.trim().to_owned(), address.to_string());
+    ServingPeers::new(&format!("/{}", peer.0), vec![peer.clone()]).map(|_| peer)
+}
+
+fn parse_application(name: &str) -> Result<String, String> {
+    applications::check_name(name).map(|()| name.to_owned())
+}
+
+pub(super) fn application(command: &ApplicationCommand, console: &mut Console<'_>) -> Result<(), Failure> {
+    match command {
+        ApplicationCommand::Init(args) => init(args, console),
+    }
+}
+
+/// Writes nothing until all input is known to be usable.
+fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
+    let directory = &args.directory;
+    let secrets = args.secrets.clone().map_or_else(|| default_secrets(directory), Ok)?;
+    let list_path = directory.join(APPLICATIONS_FILE);
+    let is_first_run = !list_path.exists();
+    let (name, token) = (args.application.as_deref().unwrap_or(APPLICATION_DEFAULT), random_text());
+    let list = match (is_first_run, &args.application) {
+        (true, _) => first_list(name, &token),
+        (false, None) => read_text_file(&list_path).map_err(Failure::usage)?,
+        (false, Some(name)) => {
+            let list = list_path.display();
+            return Err(Failure::Usage(format!(
+                "{list} exists: add application '{name}' to it with an editor"
+            )));
+        }
+    };
+    let (new_list, peers) = add_peers(&list, &args.serving_peer)
+        .map_err(|error| Failure::Usage(format!("{}: {error}", list_path.display())))?;
+    let hosts = certificate_hosts(args, &peers)?;
+    let root = load_root(directory, &secrets)?;
+    let certificate = root.issue(&hosts, Timestamp::now()).map_err(Failure::usage)?;
+
+    let write = |directory: &Path, name: &str, content: &str, mode| {
+        files::make_directory(directory).map_err(Failure::failed)?;
+        files::write(&directory.join(name), content.as_bytes(), mode).map_err(Failure::failed)
+    };
+    if !secrets.join(AUTHORITY_KEY_FILE).exists() {
+        write(&secrets, TRUST_FILE, root.certificate_pem(), PUBLIC_MODE)?;
+        write(&secrets, AUTHORITY_KEY_FILE, root.key_pem(), SECRET_MODE)?;
+    }
+    let token_file = format!("{name}.token");
+    if is_first_run {
+        write(&secrets, &token_file, &format!("{token}\n"), SECRET_MODE)?;
+    }
+    if new_list.contains(FAILOVER_KEY_FILE) && !directory.join(FAILOVER_KEY_FILE).exists() {
+        write(directory, FAILOVER_KEY_FILE, &format!("{}\n", random_text()), SECRET_MODE)?;
+    }
+    write(directory, KEY_FILE, &certificate.key_pem, SECRET_MODE)?;
+    write(directory, CERTIFICATE_FILE, &certificate.certificate_pem, PUBLIC_MODE)?;
+    if is_first_run || new_list != list {
+        write(directory, APPLICATIONS_FILE, &new_list, SECRET_MODE)?;
+    }
+
+    let (shown, until) = (directory.display(), certificate.not_after);
+    writeln!(
+        console.out,
+        "wrote {shown}: its certificate is for {}, and valid until {until:.0}",
+        hosts.join(", ")
+    )?;
+    if !is_first_run {
+        return Ok(writeln!(
+            console.out,
+            "copy its files to each serving peer, which loads them without a restart"
+        )?);
+    }
+    let mut addresses: Vec<String> = peers.values().map(|address| format!("https://{address}")).collect();
+    if addresses.is_empty() {
+        addresses.push(format!("https://HOST:{PORT_DEFAULT}"));
+    }
+    let [root_file, token_file] = [TRUST_FILE, &token_file].map(|name| secrets.join(name));
+    Ok(writeln!(
+        console.out,
+        "\nCopy it to each serving peer, for the user that runs the peer. Then add this to the peer's configuration, and restart it:\n\n    \
+         listen:\n      applications: \"[::]:{PORT_DEFAULT}\"\n      applicationsDirectory: /etc/sorcha/applications\n\n\
+         Application '{name}' needs:\n\n    SORCHA_API={}\n    SORCHA_CA_FILE={}\n    SORCHA_TOKEN_FILE={}\n\n\
+         Keep {} off the peers. With it, this command renews the certificate and adds peers.",
+        addresses.join(","),
+        root_file.display(),
+        token_file.display(),
+        secrets.display()
+    )?)
+}
+
+/// Beside the directory, so that a copy of that has no key of the root.
+fn default_secrets(directory: &Path) -> Result<PathBuf, Failure> {
+    let named =
+        if directory.file_name().is_some() { directory.to_owned() } else { directory.canonicalize()? };
+    let mut name = named.file_name().unwrap_or_default().to_owned();
+    name.push("-secrets");
+    Ok(named.with_file_name(name))
+}
+
+/// 256 bits as hexadecimal digits.
+fn random_text() -> String {
+    hex::encode(random::bytes::<32>())
+}
+
+fn first_list(application: &str, token: &str) -> String {
+    let digest = hex::encode(Sha256::digest(token));
+    format!(
+        "# The same at all serving peers; changes count within a second. For a further application, make a token and its hash:\n\
+         #   head -c 32 /dev/urandom | base64 | tr -d '\\n' | tee NAME.token | sha256sum\n\
+         applications:\n- name: \"{application}\"\n  tokenSha256: \"{digest}\"\n  write: [\"*\"]\n  read: [\"*\"]\n"
+    )
+}
+
+/// The list with these serving peers in its section `failover`, and all its serving peers. The rest of the text stays as it is.
+fn add_peers(list: &str, added: &[(String, String)]) -> Result<(String, Peers), String> {
+    let documents =
+        read_yaml(list).map_err(|_| "it is not valid YAML: `sorcha-peer config check` names the line")?;
+    let sections = documents.first().map_or(&[][..], fields_of);
+    let position = sections.iter().position(|(key, _)| key.name == "failover");
+    let failover = position.map_or(&[][..], |position| fields_of(&sections[position].1));
+    let field = |name: &str| failover.iter().find(|(key, _)| key.name == name).map(|(_, node)| node);
+    let listed = field("peers").map_or(&[][..], fields_of).iter();
+    let listed: Peers =
+        listed.filter_map(|(key, node)| Some((key.name.clone(), text_of(node)?.to_owned()))).collect();
+    let peers: Peers = listed.clone().into_iter().chain(added.iter().cloned()).collect();
+    if peers == listed {
+        return Ok((list.to_owned(), peers));
+    }
+    let key_file = field("keyFile").and_then(text_of).unwrap_or(FAILOVER_KEY_FILE);
+    let mut section = format!("failover:\n  keyFile: {}\n  peers:", serde_json::Value::from(key_file));
+    for (name, address) in &peers {
+        let _ = write!(section, "\n    \"{name}\": \"{address}\"");
+    }
+    let mut lines: Vec<&str> = list.lines().collect();
+    let line_index =
+        |position: usize| sections.get(position).map(|(key, _)| key.line.saturating_sub(1) as usize);
+    let start = position.and_then(line_index).unwrap_or(lines.len());
+    let end = position.and_then(|position| line_index(position + 1)).unwrap_or(lines.len());
+    lines.splice(start..end.max(start), [section.as_str()]);
+    let changed = lines.join("\n") + "\n";
+    // A file in JSON or on one line cannot be changed by lines.
+    let count = read_yaml(&changed).ok().and_then(|documents| Some(fields_of(documents.first()?).len()));
+    if count != Some(sections.len() + usize::from(position.is_none())) {
+        let name = added.first().map_or("", |(name, _)| name);
+        return Err(format!("add '{}' to failover.peers with an editor, and run this again", excerpt(name)));
+    }
+    Ok((changed, peers))
+}
+
+fn fields_of(node: &YamlNode) -> &[(YamlKey, YamlNode)] {
+    if let YamlValue::Map(fields) = &node.value { fields } else { &[] }
+}
+
+fn text_of(node: &YamlNode) -> Option<&str> {
+    if let YamlValue::Text(text) = &node.value { Some(text) } else { None }
+}
+
+/// The hosts of the serving peers and of `--host`, and those of the last certificate, so that a renewal needs no arguments.
+fn certificate_hosts(args: &InitArgs, peers: &Peers) -> Result<Vec<String>, Failure> {
+    let of_peers = peers.values().filter_map(|address| Some(parse_host_port(address, None).ok()?.host));
+    let mut hosts: BTreeSet<String> = of_peers.chain(args.host.iter().cloned()).collect();
+    let last = files::read(&args.directory.join(CERTIFICATE_FILE)).ok();
+    if let Some(last) = last.and_then(|pem| describe(certificates_from_pem(&pem).ok()?.first()?).ok()) {
+        hosts.extend(last.dns_names.into_iter().chain(last.ip_addresses.iter().map(ToString::to_string)));
+    }
+    if hosts.is_empty() {
+        let message = "the certificate needs a host: name each peer with --serving-peer NAME=HOST:PORT";
+        return Err(Failure::Usage(message.to_owned()));
+    }
+    Ok(hosts.into_iter().collect())
+}
+
+/// The root in `secrets`, or a new one for a directory without a certificate.
+fn load_root(directory: &Path, secrets: &Path) -> Result<ApplicationRoot, Failure> {
+    let (key, certificate) = (secrets.join(AUTHORITY_KEY_FILE), directory.join(CERTIFICATE_FILE));
+    if key.exists() {
+        let read = |path: &Path| files::read(path).map_err(Failure::usage);
+        return ApplicationRoot::from_pem(read(&secrets.join(TRUST_FILE))?, read(&key)?)
+            .map_err(|error| Failure::Usage(format!("{} holds no usable root: {error}", secrets.display())));
+    }
+    if certificate.exists() {
+        return Err(Failure::Usage(format!(
+            "there is no {} to renew the certificate with: name its directory with --secrets, or delete {} for a new root, which all \
+             applications then need",
+            key.display(),
+            certificate.display()
+        )));
+    }
+    ApplicationRoot::generate("applications", Timestamp::now()).map_err(Failure::failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use sorcha_peer_api::application_port::directory::{check_applications, check_certificate};
+    use sorcha_pki::applications::is_issued_by;
+
+    use super::*;
+
+    fn run(directory: &Path, peers: &[&str]) -> Result<String, String> {
+        let args = InitArgs {
+            directory: directory.to_owned(),
+            serving_peer: peers.iter().map(|peer| parse_serving_peer(peer)).collect::<Result<_, _>>()?,
+            host: Vec::new(),
+            secrets: None,
+            application: None,
+        };
+        let (mut out, mut err) = (Vec::new(), Vec::new());
+        init(&args, &mut Console::plain("sorcha-peer", &mut out, &mut err)).map_err(|it| it.to_string())?;
+        Ok(String::from_utf8_lossy(&out).into_owned())
+    }
+
+    #[test]
+    fn a_second_run_adds_a_peer_and_keeps_the_root_the_keys_and_the_edits() {
+        let parent = tempfile::tempdir().expect("a temporary directory");
+        let (directory, secrets) = (parent.path().join("apps"), parent.path().join("apps-secrets"));
+        let read = |path: PathBuf| std::fs::read_to_string(path).expect("written");
+        let output = run(&directory, &["a=a.example.org", "b=[::1]:9"]).expect("created");
+        assert!(output.contains("SORCHA_API=https://a.example.org:7453,https://[::1]:9\n"), "{output}");
+        let mut names: Vec<_> =
+            std::fs::read_dir(&directory).unwrap().map(|it| it.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["applications.yaml", "failover.key", "tls.crt", "tls.key"]);
+        let error = check_applications(&directory, "spiffe://x/y/c").expect_err("not listed");
+        assert!(error.contains("'c', is not listed"), "{error}");
+
+        let list = directory.join(APPLICATIONS_FILE);
+        let edited =
+            read(list.clone()).replace("applications:\n", "applications:\n- {name: b, token: t} # mine\n");
+        std::fs::write(&list, edited).expect("written");
+        let kept =
+            || [secrets.join("ca.crt"), secrets.join("app.token"), directory.join("failover.key")].map(read);
+        let before = kept();
+        let output = run(&directory, &["c=10.0.0.3"]).expect("renewed");
+        assert!(output.contains("for 10.0.0.3, ::1, a.example.org,"), "{output}");
+        assert!(kept() == before && read(list).contains("# mine"));
+        for name in ["a", "b", "c"] {
+            check_applications(&directory, &format!("spiffe://x/y/{name}")).expect(name);
+        }
+        check_certificate(&directory).expect("usable");
+        let der = |path| certificates_from_pem(read(path).as_bytes()).expect("PEM").remove(0);
+        assert!(is_issued_by(&der(directory.join("tls.crt")), &der(secrets.join("ca.crt"))));
+
+        std::fs::remove_dir_all(&secrets).expect("removed");
+        assert!(run(&directory, &[]).expect_err("no root").contains("--secrets"));
+    }
+
+    #[test]
+    fn wrong_arguments_write_nothing() {
+        let parent = tempfile::tempdir().expect("a temporary directory");
+        for (peers, expected) in [
+            (&[][..], "needs a host"),
+            (&["a.example.org"], "NAME=HOST:PORT"),
+            (&["A B=host"], "no name of a peer"),
+        ] {
+            let error = run(&parent.path().join("apps"), peers).expect_err(expected);
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(std::fs::read_dir(parent.path()).expect("readable").count(), 0);
+    }
+
+    #[test]
+    fn peers_are_added_wherever_the_section_stands_but_not_to_one_line() {
+        let added = [("b".to_owned(), "b:1".to_owned())];
+        let (list, _) =
+            add_peers("failover:\n  keyFile: k\n  peers: {a: 'a:1'}\napplications: []\n", &added).unwrap();
+        assert_eq!(
+            list,
+            "failover:\n  keyFile: \"k\"\n  peers:\n    \"a\": \"a:1\"\n    \"b\": \"b:1\"\napplications: []\n"
+        );
+        let error =
+            add_peers("{applications: [], failover: {peers: {a: 'a:1'}}}", &added).expect_err("one line");
+        assert!(error.contains("with an editor"), "{error}");
+    }
+}
