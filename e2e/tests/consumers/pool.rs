@@ -82,9 +82,8 @@ impl Pool {
 
     pub(crate) fn await_linked(&self) -> anyhow::Result<()> {
         let is_linked = |peer: &Solo| {
-            let links =
-                administer(peer, "GET", "/v1/links", "").map(|answer| answer.json()).unwrap_or_default();
-            links["links"].as_array().is_some_and(|links| links.len() + 1 >= self.peers.len())
+            let status = administer(peer, "GET", "/v1/status", "").map(|answer| answer.json());
+            status.is_ok_and(|status| status["peersLinked"] == self.peers.len() - 1)
         };
         wait::until("the peers are linked", STEP_MAX, || self.peers.iter().all(is_linked).then_some(()))
     }
