@@ -15,6 +15,7 @@ use crate::scenario::bulk::file::{BulkFile, Reports, read as read_bulk};
 use crate::scenario::cell_report::CellReport;
 use crate::scenario::cells::{self, Bars};
 use crate::scenario::discovery::{self, Discovery};
+use crate::scenario::failover::Failover;
 use crate::scenario::files::{self, BadInput, count};
 use crate::scenario::matrix;
 use crate::scenario::reach::Reach;
@@ -48,6 +49,8 @@ enum Command {
     Bulk(BulkArgs),
     /// Inject random faults into a small network and check that all properties hold
     Soak(Box<SoakArgs>),
+    /// Move cursors between serving peers under random faults and check that nothing is skipped
+    Failover(Failover),
     /// Inject each known bug in turn and verify that the checker of `soak` catches it
     #[command(name = "plants")]
     InjectedFaults(InjectedFaultsArgs),
@@ -218,6 +221,11 @@ impl Command {
                 let report = args.soak.run()?;
                 show(out, output, &report)?;
                 Ok(!report.failed())
+            }
+            Self::Failover(failover) => {
+                let report = failover.run();
+                show(out, output, &report)?;
+                Ok(report.violations.is_empty())
             }
             Self::InjectedFaults(args) => {
                 let mut faults = Vec::new();

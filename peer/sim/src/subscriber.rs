@@ -336,6 +336,7 @@ mod tests {
                 register: String::new(),
                 private: None,
                 register_sequence: 0,
+                shared_key: None,
                 published: at,
                 body_bytes: 0,
                 body_root: Hash::from_bytes([0; 32]),

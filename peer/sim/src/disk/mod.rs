@@ -231,6 +231,7 @@ mod tests {
             register: String::new(),
             private: None,
             register_sequence: 0,
+            shared_key: None,
             published: WallTime::from_unix_ms(n),
             body_bytes: bytes as u64,
             body_root: Hash::from_bytes([0; 32]),

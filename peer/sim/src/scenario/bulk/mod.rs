@@ -266,6 +266,7 @@ fn store_transactions(
         register: "sim".into(),
         private: None,
         register_sequence: number + 1,
+        shared_key: None,
         published: WallTime::from_unix_ms(published),
         body_bytes: body_bytes as u64,
         body_root: body.root(),

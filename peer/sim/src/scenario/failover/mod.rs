@@ -1,0 +1,115 @@
+//! Moves cursors between keepers under random faults, and checks that nothing is skipped (docs/internals/simulator.md).
+//!
+//! The state machines of `sorcha_peer_core::failover` and `delivery` and the encoding of their messages are the real ones. `keeper`,
+//! `task`, `shared_cursor` and `disk` model their driver in `peer/api` and `peer/store`: a change to its order of steps belongs here too.
+//! No cores run; `cluster` models the arrival of transactions.
+
+mod checker;
+mod clients;
+mod cluster;
+mod disk;
+mod environment;
+mod executor;
+mod history;
+mod keeper;
+mod mix;
+mod origins;
+mod shared_cursor;
+mod task;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+
+use clap::Args;
+use serde::Serialize;
+
+use self::environment::Environment;
+use self::mix::Faults;
+
+/// What to run.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct Failover {
+    /// How many seeds to run, one after another (1 to 1000000)
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub seeds: u64,
+    /// The first seed
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    pub seed: u64,
+}
+
+/// A property that does not hold in the history of one seed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct FailoverViolation {
+    /// The seed.
+    pub seed: u64,
+    /// The name of the property.
+    pub property: &'static str,
+    /// When and how it was first violated.
+    pub message: String,
+    /// What the seed has chosen.
+    pub mix: String,
+}
+
+/// The result of all seeds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct FailoverReport {
+    /// How many were run.
+    pub seeds: u64,
+    /// How often each thing has happened.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// Empty if all properties hold.
+    pub violations: Vec<FailoverViolation>,
+}
+
+impl Failover {
+    /// Plays the history of each seed.
+    pub fn run(&self) -> FailoverReport {
+        let mut report = FailoverReport { seeds: self.seeds, ..FailoverReport::default() };
+        for offset in 0..self.seeds {
+            report.add_history(self.seed.wrapping_add(offset));
+        }
+        report
+    }
+}
+
+impl FailoverReport {
+    fn add_history(&mut self, seed: u64) {
+        let environment = Rc::new(Environment::new(seed));
+        let play = || environment.executor.run(history::play(Rc::clone(&environment)));
+        if catch_unwind(AssertUnwindSafe(play)).is_err() {
+            environment.violate("noPanic", "see the message on standard error");
+        }
+        environment.executor.clear();
+        environment.count(match environment.mix.faults {
+            Faults::Orderly => "histories with orderly changes",
+            Faults::Crashes => "histories with single crashes",
+            Faults::All => "histories with all faults",
+        });
+        if environment.mix.backlog.exceeds_bounds() {
+            environment.count("histories beyond the bounds of a replica");
+        }
+        let checker = environment.checker();
+        for (what, count) in &checker.counts {
+            *self.counts.entry(what).or_default() += count;
+        }
+        for (property, message) in &checker.violations {
+            let (message, mix) = (message.clone(), format!("{:?}", environment.mix));
+            self.violations.push(FailoverViolation { seed, property, message, mix });
+        }
+    }
+}
+
+impl fmt::Display for FailoverReport {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (what, count) in &self.counts {
+            writeln!(out, "{count:>12}  {what}")?;
+        }
+        for FailoverViolation { seed, property, message, mix } in &self.violations {
+            writeln!(out, "VIOLATED {property} {message}\n    {mix}")?;
+            writeln!(out, "    sorcha-peer-sim failover --seed {seed} --seeds 1")?;
+        }
+        writeln!(out, "{} seeds, {} violations", self.seeds, self.violations.len())
+    }
+}
