@@ -30,6 +30,7 @@ pub mod prometheus;
 pub mod proxy;
 pub mod released;
 pub mod rest;
+pub mod small_disk;
 pub mod store_files;
 pub mod transcript;
 pub mod wait;

@@ -1,7 +1,5 @@
 //! Injects faults into real processes under load. No acknowledged transaction may be lost, and all stores must end up equal.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -9,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use rustix::process::Signal;
 use sorcha_e2e::network::{Endpoint, Network, kill};
+use sorcha_e2e::small_disk::SmallDisk;
 use sorcha_e2e::{figure, load, plain, skip, wait};
 
 /// Timeout for all transactions to reach all peers, with a debug build on a busy machine.
@@ -136,36 +135,6 @@ fn a_peer_that_was_away_catches_up_with_thousands() -> anyhow::Result<()> {
     all_is_everywhere(test, network, &ids)
 }
 
-/// A small tmpfs, unmounted on drop.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    fn mount(at: &Path, megabytes: u32) -> Option<Self> {
-        let options = format!("size={megabytes}m");
-        let mut mount = Command::new("mount");
-        mount
-            .args(["-t", "tmpfs", "-o", &options, "sorcha-small-disk"])
-            .arg(at)
-            .stderr(std::process::Stdio::null());
-        mount.status().is_ok_and(|status| status.success()).then(|| Self(at.to_owned()))
-    }
-
-    /// Fills the file system until about `but` bytes are free.
-    fn fill(&self, but: u64) -> anyhow::Result<PathBuf> {
-        let file = self.0.join("filler");
-        let free = rustix::fs::statvfs(&self.0)?;
-        let length = (free.f_bavail * free.f_frsize).saturating_sub(but);
-        std::fs::write(&file, vec![1; length as usize])?;
-        Ok(file)
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        drop(Command::new("umount").arg("-l").arg(&self.0).status());
-    }
-}
-
 #[test]
 fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
     let test = "a_full_disk_refuses_and_recovers_by_itself";
@@ -179,7 +148,7 @@ fn a_full_disk_refuses_and_recovers_by_itself() -> anyhow::Result<()> {
     kill(victim.pid, Signal::KILL);
     let mut ids = vec![network.submit("peers-0", "before")?];
     wait::until("the peer runs on the small disk", HEALED, || {
-        disk.0.join("store/tail").is_file().then_some(())?;
+        victim.directory.join("state/store/tail").is_file().then_some(())?;
         (network.status("peers-1").ok()?["transactions"].as_u64()? >= 1).then_some(())
     })?;
     network.await_linked(3)?;

@@ -1,6 +1,12 @@
 //! Seed inputs made from real data: the test vectors and the documentation's examples. They save the fuzzer from discovering the format of
 //! a frame or a certificate.
 
+use prost::Message as _;
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState, Stream};
+use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_proto::v1;
+
 use crate::attackers::step;
 use crate::script::Writer;
 use crate::vectors::{FRAMES, GROUP, ODD, PACKED, RECORD, REGISTERS, SIGNATURES, TRANSACTION, bytes, list};
@@ -41,8 +47,22 @@ fn frames() -> Vec<Vec<u8>> {
         .into_iter()
         .flat_map(|file| list(&file["frames"]))
         .map(|of| bytes(&of["frame"]))
-        .chain([bytes(&GROUP["group"])])
+        .chain([bytes(&GROUP["group"]), cursor_exchange()])
         .collect()
+}
+
+/// A frame with the progress of a cursor and a parked transaction.
+fn cursor_exchange() -> Vec<u8> {
+    let peer = PeerId::from_bytes([1; 32]);
+    let mut replica = CursorReplica::default().claimed_by(peer, None);
+    replica.acknowledged.add(Stream { incarnation: 2, origin: peer, series: Series::AllOpen }, &[(1, 9)]);
+    let (changed, state, reason) = (WallTime::from_unix_ms(3), ParkedState::Parked, "failed".to_owned());
+    let entry = ParkedEntry { changed, state, attempts: 4, reason, private: None };
+    replica.parked.extend([(TxId::from_bytes([5; 32]), entry)]);
+    let update = sorcha_peer_wire::encode_replica("shop/orders", &replica);
+    let updates = vec![v1::CursorUpdate::decode(&update[..]).expect("it was just encoded")];
+    let body = v1::frame::Body::CursorExchange(v1::CursorExchange { updates, ..Default::default() });
+    v1::Frame { body: Some(body), ..Default::default() }.encode_to_vec()
 }
 
 fn signed() -> Vec<Vec<u8>> {
@@ -226,7 +246,7 @@ fn requests() -> Vec<Vec<u8>> {
 /// Calls that carry parts of a stream: in order, overlapping, with a gap, and the end.
 fn calls() -> Vec<Vec<u8>> {
     let call = |offset: u64, data: &'static [u8], ends: bool| {
-        let request = sorcha_proto::v1::ExchangeRequest {
+        let request = v1::ExchangeRequest {
             session: vec![7; 16].into(),
             offset,
             data: data.into(),

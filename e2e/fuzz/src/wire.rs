@@ -12,13 +12,21 @@ use sorcha_proto::v1;
 
 use crate::script::Script;
 
-/// An encoded frame. A decoded frame must round-trip, and so must each push of a group.
+/// An encoded frame. A decoded frame must round-trip, and so must each push of a group and an exchange of cursors.
 pub(crate) fn frames(input: &[u8]) {
     let Ok(frame) = wire::decode_frame(Bytes::copy_from_slice(input)) else { return };
     again(&frame);
-    if let Ok(v1::Frame { body: Some(v1::frame::Body::PushGroup(group)), .. }) = v1::Frame::decode(input) {
-        let pushes = wire::split_group(group, frame.ack, frame.ack_bits).unwrap_or_default();
-        pushes.into_iter().filter_map(|push| wire::frame_from_proto(push).ok()).for_each(|push| again(&push));
+    match v1::Frame::decode(input).ok().and_then(|frame| frame.body) {
+        Some(v1::frame::Body::PushGroup(group)) => {
+            let pushes = wire::split_group(group, frame.ack, frame.ack_bits).unwrap_or_default();
+            let pushes = pushes.into_iter().filter_map(|push| wire::frame_from_proto(push).ok());
+            pushes.for_each(|push| again(&push));
+        }
+        Some(v1::frame::Body::CursorExchange(message)) => {
+            let Ok(message) = wire::exchange_from_proto(message) else { return };
+            assert_eq!(wire::exchange_from_proto(wire::exchange_to_proto(&message)), Ok(message));
+        }
+        _ => {}
     }
 }
 

@@ -3,7 +3,8 @@
 use anyhow::{Context as _, ensure};
 use http::Method;
 use sorcha_e2e::load::submit_many;
-use sorcha_e2e::{plain, wait};
+use sorcha_e2e::small_disk::SmallDisk;
+use sorcha_e2e::{plain, skip, wait};
 
 use crate::group::{Consumer, Group, STEP_MAX, ids};
 
@@ -81,6 +82,33 @@ fn a_cursor_and_its_parked_transaction_survive_the_loss_of_every_disk_one_after_
     other.cli(&["cursors", "retry", "app/c"])?.ok()?;
     ensure!(consumer.process(1, query)?.contains(&ids(&failing)[0]));
     group.await_cursor("parked", 0)
+}
+
+#[test]
+fn a_peer_with_a_full_disk_leaves_its_cursor_to_another_and_serves_again_later() -> anyhow::Result<()> {
+    let group = Group::prepare()?;
+    std::fs::create_dir_all(group.peers[0].state())?;
+    let Some(disk) = SmallDisk::mount(&group.peers[0].state(), 24) else {
+        skip!("a_peer_with_a_full_disk_leaves_its_cursor_to_another", "mounting a tmpfs needs root");
+    };
+    let _running = group.start()?;
+    let mut consumer = Consumer { group: &group, peer: 0 };
+    let take_over = "/v1/cursors/c/take?takeOver=true&wait=50ms";
+    let serves = || group.post(0, take_over).ok().filter(|answer| answer.code == 200);
+    wait::until("the first peer serves the cursor", STEP_MAX, serves)?;
+    group.await_cursor("behind", 0)?;
+
+    let filler = disk.fill(0)?;
+    submit_many(&group.peers[1].api(), "orders", 100, 40_000)?;
+    let is_sent_away =
+        || group.post(0, "/v1/cursors/c/take?max=1&lease=1s").ok().filter(|answer| answer.code == 421);
+    wait::until("it names another peer", STEP_MAX, is_sent_away)?;
+    consumer.process(100, "")?;
+    ensure!(consumer.peer != 0);
+
+    std::fs::remove_file(filler)?;
+    group.await_cursor("behind", 0)?;
+    wait::until("it can serve again", STEP_MAX, serves).map(drop)
 }
 
 #[test]

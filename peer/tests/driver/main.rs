@@ -157,7 +157,7 @@ impl World {
 
         let (stop_in, stop) = oneshot::channel();
         let effects = Effects {
-            failover: tokio::sync::watch::channel(sorcha_peer_node::handle::Failover::Unknown).1,
+            failover: watch::channel(sorcha_peer_node::handle::Failover::Unknown).1,
             bans: watch::Sender::new(Vec::new()),
             store,
             transport: transport.clone(),

@@ -3,10 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{Claim, CursorExchange, CursorIdentity, CursorReplica, Route, SharedFilter};
 use sorcha_peer_core::register::Role;
 use sorcha_peer_core::types::{PeerId, Time};
@@ -23,6 +24,9 @@ use crate::store_reads::read_store;
 const CURSORS_PER_APPLICATION_MAX: usize = 256;
 /// When a client should ask again during a hand-over.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// How long a new cursor that leaves transactions out waits for another keeper to store it, and how often it looks.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(1);
+const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Whether a cursor of this stored name belongs to the port for applications, and so fails over.
 pub(crate) fn fails_over(stored_name: &str) -> bool {
@@ -75,8 +79,10 @@ pub(crate) struct Keeper {
     pub(super) changes: watch::Sender<()>,
     /// Wakes the task, so that the other keepers learn of a claim at once.
     pub(super) wake: Notify,
+    /// The last change that the disk has refused. Repeating it shows when the disk works again.
+    failed_write: Mutex<Option<(String, CursorChange)>>,
     /// Rotates the keepers to which a peer that is none sends its clients.
-    next_keeper: AtomicUsize,
+    redirects: AtomicUsize,
 }
 
 impl Keeper {
@@ -91,7 +97,8 @@ impl Keeper {
             acknowledging: RwLock::default(),
             changes: watch::Sender::default(),
             wake: Notify::new(),
-            next_keeper: AtomicUsize::new(0),
+            failed_write: Mutex::default(),
+            redirects: AtomicUsize::new(0),
         }
     }
 
@@ -111,6 +118,25 @@ impl Keeper {
             }
         }
         configured.exchange.as_mut().map(work)
+    }
+
+    /// Changes a cursor in the store. `false`: another cursor has taken its name.
+    pub(super) async fn write(&self, name: &str, change: CursorChange) -> Result<bool, ApiError> {
+        match self.node.store().change_cursor(name, change.clone()).await {
+            Err(fault @ (StoreFault::Full(_) | StoreFault::Failed(_))) => {
+                *self.failed_write.lock() = Some((name.to_owned(), change));
+                let has_others = self.node.serving().failover.borrow().peers().is_some();
+                let error = ApiError::from(fault);
+                Err(if has_others { ApiError { kind: ErrorKind::Unavailable, ..error } } else { error })
+            }
+            result => Ok(result?),
+        }
+    }
+
+    /// Returns whether the disk accepts progress.
+    pub(super) async fn repeat_failed_write(&self) -> bool {
+        let Some((name, change)) = self.failed_write.lock().take() else { return true };
+        self.write(&name, change).await.is_ok()
     }
 
     fn duty(&self) -> Duty {
@@ -150,7 +176,7 @@ impl Keeper {
         self.with_exchange(|_| ()).ok_or_else(|| {
             let failover = self.node.serving().failover.borrow().clone();
             let keepers: Vec<PeerId> = failover.peers().iter().flat_map(|peers| peers.keepers()).collect();
-            let next = self.next_keeper.fetch_add(1, Ordering::Relaxed);
+            let next = self.redirects.fetch_add(1, Ordering::Relaxed);
             self.redirect(keepers.get(next % keepers.len().max(1)).copied())
         })
     }
@@ -199,7 +225,7 @@ impl Keeper {
         let serving: Vec<PeerId> =
             exchange.remotes().filter(|keeper| route_to(*keeper) != Route::Nowhere).collect();
         let next =
-            || serving.get(self.next_keeper.fetch_add(1, Ordering::Relaxed) % serving.len().max(1)).copied();
+            || serving.get(self.redirects.fetch_add(1, Ordering::Relaxed) % serving.len().max(1)).copied();
         let server = claim.map(|claim| claim.server).filter(|server| serving.contains(server));
         route_to(server.or_else(next).unwrap_or(self.me))
     }
@@ -233,7 +259,10 @@ impl Keeper {
     /// Waits until a tenure has ended, or this peer has begun to hand over. The error says where the client continues.
     pub(crate) async fn ended(&self, name: &str, tenure: Tenure) -> ApiError {
         let (mut changes, mut duty) = (self.changes.subscribe(), self.node.serving().duty.subscribe());
-        while self.is_current(name, tenure) && matches!(self.duty(), Duty::Serving | Duty::Closing) {
+        while self.is_current(name, tenure)
+            && matches!(self.duty(), Duty::Serving | Duty::Closing)
+            && self.with_exchange(|exchange| exchange.is_leaving()) != Some(true)
+        {
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = duty.changed() => {}
@@ -271,18 +300,42 @@ impl Keeper {
                 started_unix_ms,
             )))
         };
-        let private = filter.registers.iter().filter_map(|register| store.private_id(register)).collect();
-        let update = replica
-            .claimed_by(self.me, Some(SharedFilter { encoded: filter.encode_to_vec().into(), private }));
+        let update = replica.claimed_by(self.me, self.share_filter(filter));
         let tenure = Tenure::of(&update);
-        store.change_cursor(name, CursorChange { update, start, ..CursorChange::default() }).await?;
+        self.write(name, CursorChange { update, start, ..CursorChange::default() }).await?;
         self.claimed.lock().insert(name.to_owned(), tenure);
         self.announce();
+        if replica.claim.is_none() && matches!(new, NewCursor::After(_)) {
+            self.await_confirmation(name, tenure.identity).await;
+        }
         match store.replicated_cursor(name).filter(|cursor| Tenure::of(&cursor.replica) == tenure) {
             Some(cursor) => {
                 Ok((tenure, cursor.state, replica.claim.is_some_and(|claim| claim.server != self.me)))
             }
             None => Err(self.ended(name, tenure).await),
+        }
+    }
+
+    /// `None` if it names a private register that this peer does not know, and so cannot keep among its members.
+    fn share_filter(&self, filter: &CursorFilter) -> Option<SharedFilter> {
+        let private = filter.registers.iter().filter_map(|register| {
+            let id = self.node.store().private_id(register);
+            (id.is_some() || self.node.is_private_name(register)).then_some(id)
+        });
+        Some(SharedFilter {
+            private: private.collect::<Option<_>>()?,
+            encoded: filter.encode_to_vec().into(),
+        })
+    }
+
+    /// A keeper that knew nothing of the cursor would create it again, with a later start.
+    async fn await_confirmation(&self, name: &str, identity: CursorIdentity) {
+        let until = Instant::now() + CONFIRMATION_WAIT;
+        let is_known = || {
+            self.with_exchange(|exchange| exchange.is_known_elsewhere(name, identity, self.clock.now().time))
+        };
+        while is_known() == Some(false) && Instant::now() < until {
+            tokio::time::sleep(CONFIRMATION_INTERVAL).await;
         }
     }
 
@@ -312,7 +365,7 @@ impl Keeper {
         if !matches!(self.duty(), Duty::Serving | Duty::Closing) {
             return Err(self.check_serves(name).err().unwrap_or_else(|| self.redirect(None)));
         }
-        if self.node.store().change_cursor(name, change).await? {
+        if self.write(name, change).await? {
             return Ok(());
         }
         Err(ApiError::new(

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sorcha_peer_core::event::StoreFault;
 use sorcha_peer_core::failover::{CursorReplica, ExchangeMessage, Replicas};
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_net::transport::{KeeperMessage, Transport};
@@ -17,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::keeper::{Keeper, fails_over};
-use super::translation::Translation;
+use super::translation::{Remaining, Translation};
 use crate::error::ApiError;
 use crate::store_reads::read_store;
 
@@ -29,8 +28,17 @@ const BUSY_TICK: Duration = Duration::from_millis(10);
 const TICK_WORK_MAX: Duration = Duration::from_millis(300);
 /// How long a hand-over waits for consumers to finish their batches. Guess: longer pauses are worse than repeated batches.
 const CLOSING_MAX: Duration = Duration::from_millis(400);
+/// How often the task asks whether the store accepts transactions.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 /// Messages that wait for the task. Each keeper has one with updates under way, and sends two heartbeats a second.
 const MESSAGES_MAX: usize = 256;
+
+/// The result of one step for each cursor.
+#[derive(Debug, Default)]
+struct Pass {
+    remaining: Remaining,
+    has_failed: bool,
+}
 
 /// See the module.
 pub(crate) struct KeeperTask<F> {
@@ -45,6 +53,8 @@ pub(crate) struct KeeperTask<F> {
     remotes: Vec<PeerId>,
     is_caught_up: bool,
     closing_since: Option<Instant>,
+    /// Whether the store refuses transactions or progress, and when that was checked.
+    has_store_fault: (bool, Instant),
     /// The last error, which is logged once.
     fault: Option<String>,
 }
@@ -60,6 +70,7 @@ impl<F: Fn() -> bool> KeeperTask<F> {
             remotes: Vec::new(),
             is_caught_up: false,
             closing_since: None,
+            has_store_fault: (false, Instant::now()),
             fault: None,
         }
     }
@@ -83,6 +94,7 @@ impl<F: Fn() -> bool> KeeperTask<F> {
                     self.transport.set_cursor_keepers(Vec::clone(&remotes), inbox.clone()).await;
                     self.remotes = remotes;
                 }
+                self.check_store().await?;
                 next_tick =
                     if self.tick().await { Instant::now() + BUSY_TICK } else { Instant::now() + TICK };
             }
@@ -105,6 +117,17 @@ impl<F: Fn() -> bool> KeeperTask<F> {
         }
     }
 
+    async fn check_store(&mut self) -> Result<(), Stopped> {
+        if self.remotes.is_empty() {
+            self.has_store_fault.0 = false;
+        } else if self.has_store_fault.1.elapsed() >= HEALTH_INTERVAL {
+            let refuses_transactions = self.keeper.node.status().await?.store_fault.is_some();
+            let refuses_progress = !self.keeper.repeat_failed_write().await;
+            self.has_store_fault = (refuses_transactions || refuses_progress, Instant::now());
+        }
+        Ok(())
+    }
+
     /// Converts progress, and moves a hand-over on. Returns whether the next tick should come soon.
     async fn tick(&mut self) -> bool {
         let keeper = Arc::clone(&self.keeper);
@@ -120,45 +143,57 @@ impl<F: Fn() -> bool> KeeperTask<F> {
             advance(Duty::Closing, Duty::HandingOver);
             duty = *serving.duty.borrow();
         }
-        let (is_exported, is_imported) = self.translate().await;
+        let pass = self.translate(duty != Duty::HandingOver).await;
+        let (is_exported, now) = (!pass.has_failed && !pass.remaining.export, keeper.clock.now().time);
         let is_handed_over = keeper.with_exchange(|exchange| match duty {
             Duty::Serving | Duty::Closing => {
-                exchange.set_leaving(false);
+                // If all disks are full, one keeper stays, so that consumers can work off what is there.
+                let steps_back = self.has_store_fault.0 && exchange.is_another_serving(now);
+                if steps_back && !exchange.is_leaving() {
+                    tracing::warn!(
+                        "the store fails: other peers serve the cursors of applications meanwhile"
+                    );
+                    keeper.changes.send_replace(());
+                }
+                exchange.set_leaving(steps_back);
                 false
             }
             Duty::HandingOver | Duty::HandedOver => {
                 if is_exported {
                     exchange.set_leaving(true);
                 }
-                is_exported && exchange.has_handed_over(keeper.clock.now().time)
+                is_exported && exchange.has_handed_over(now)
             }
         });
         if is_handed_over != Some(false) && advance(Duty::HandingOver, Duty::HandedOver) {
             tracing::info!("the cursors of applications are handed over");
         }
-        !is_exported || !is_imported || matches!(duty, Duty::Closing | Duty::HandingOver)
+        let is_handing_over = matches!(duty, Duty::Closing | Duty::HandingOver);
+        !pass.has_failed && (pass.remaining.export || pass.remaining.import || is_handing_over)
     }
 
-    /// Returns whether everything is exported, and whether everything is imported.
-    async fn translate(&mut self) -> (bool, bool) {
-        let (replicas, began) = (self.replicas(), Instant::now());
+    /// Takes a step for each cursor. A hand-over has no time for imports.
+    async fn translate(&mut self, imports: bool) -> Pass {
+        let (replicas, began, mut pass) = (self.replicas(), Instant::now(), Pass::default());
         self.translation.retain(&replicas);
-        let (mut is_exported, mut is_imported) = (true, true);
         let first = self.next_cursor % replicas.len().max(1);
         for (done, name) in replicas.keys().skip(first).chain(replicas.keys().take(first)).enumerate() {
             if began.elapsed() > TICK_WORK_MAX {
                 self.next_cursor = first + done;
-                return (false, false);
+                return Pass { remaining: Remaining { export: true, import: true }, ..pass };
             }
-            match self.translation.step(&self.keeper, name).await {
+            match self.translation.step(&self.keeper, name, imports).await {
                 Ok(remaining) => {
-                    (is_exported, is_imported) =
-                        (is_exported && !remaining.export, is_imported && !remaining.import)
+                    pass.remaining.export |= remaining.export;
+                    pass.remaining.import |= remaining.import;
                 }
-                Err(error) => self.report(&error),
+                Err(error) => {
+                    pass.has_failed = true;
+                    self.report(&error);
+                }
             }
         }
-        (is_exported, is_imported)
+        pass
     }
 
     async fn receive(&mut self, (from, message): KeeperMessage) {
@@ -171,8 +206,8 @@ impl<F: Fn() -> bool> KeeperTask<F> {
         };
         let is_accepted =
             self.keeper.with_exchange(|exchange| exchange.accepts(&from, &message)) == Some(true);
-        let is_stored =
-            is_accepted && self.store(&message).await.inspect_err(|error| self.report(error)).is_ok();
+        let is_stored = is_accepted
+            && Self::store(&self.keeper, &message).await.inspect_err(|error| self.report(error)).is_ok();
         let now = self.keeper.clock.now().time;
         self.keeper.with_exchange(|exchange| exchange.receive(&from, &message, is_stored, now));
         if !message.updates.is_empty() {
@@ -180,25 +215,18 @@ impl<F: Fn() -> bool> KeeperTask<F> {
         }
     }
 
-    async fn store(&mut self, message: &ExchangeMessage) -> Result<(), ApiError> {
-        let store = self.keeper.node.store().clone();
+    /// Stores every update that it can. A message with a refused one must not be confirmed: it may have parked transactions.
+    async fn store(keeper: &Keeper, message: &ExchangeMessage) -> Result<(), ApiError> {
+        let store = keeper.node.store();
         let updates = || message.updates.iter().filter(|(name, _)| fails_over(name));
         let creates = |(name, update): &(String, CursorReplica)| {
             store.replicated_cursor(name).is_none_or(|cursor| cursor.replica.identity != update.identity)
         };
         let start =
-            if updates().any(creates) { read_store(&store, Store::position_before_first).await? } else { 0 };
+            if updates().any(creates) { read_store(store, Store::position_before_first).await? } else { 0 };
         let changes = updates()
-            .map(|(name, update)| store.change_cursor(name, CursorChange { start, ..update.clone().into() }));
-        for result in futures::future::join_all(changes).await {
-            match result {
-                Ok(_) => {}
-                // The store has too many cursors. The other cursors must not wait for this one.
-                Err(fault @ StoreFault::Refused(_)) => self.report(&fault.into()),
-                Err(fault) => return Err(fault.into()),
-            }
-        }
-        Ok(())
+            .map(|(name, update)| keeper.write(name, CursorChange { start, ..update.clone().into() }));
+        futures::future::join_all(changes).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
     async fn advance_phase(&mut self) -> Result<(), Stopped> {
@@ -213,7 +241,7 @@ impl<F: Fn() -> bool> KeeperTask<F> {
             || is_new
             || node.peers().await?.iter().any(|known| self.remotes.contains(&known.peer.id));
         keeper.with_exchange(|exchange| {
-            exchange.advance(self.is_caught_up, expects_others, keeper.clock.now().time)
+            exchange.advance(self.is_caught_up, expects_others, keeper.clock.now().time);
         });
         Ok(())
     }

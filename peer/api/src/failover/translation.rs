@@ -23,7 +23,7 @@ const IMPORT_STEP: usize = 2_048;
 struct Converted {
     identity: CursorIdentity,
     exported: CursorState,
-    /// The replica and the last position of the store when an import last ended.
+    /// The replica when an import last ended, and the last position that could change its result.
     imported: Option<(Arc<CursorReplica>, u64)>,
     /// Where the import in progress continues.
     import_after: u64,
@@ -42,7 +42,12 @@ pub(super) struct Remaining {
 
 impl Translation {
     /// Takes one step for a cursor.
-    pub(super) async fn step(&mut self, keeper: &Keeper, name: &str) -> Result<Remaining, ApiError> {
+    pub(super) async fn step(
+        &mut self,
+        keeper: &Keeper,
+        name: &str,
+        imports: bool,
+    ) -> Result<Remaining, ApiError> {
         let Some(cursor) = keeper.node.store().replicated_cursor(name) else {
             return Ok(Remaining::default());
         };
@@ -56,8 +61,9 @@ impl Translation {
             *converted = new();
         }
         let export = converted.export(keeper, name, &cursor).await?;
-        let import =
-            !keeper.has_claimed(name, &cursor.replica) && converted.import(keeper, name, cursor).await?;
+        let import = imports
+            && !keeper.has_claimed(name, &cursor.replica)
+            && converted.import(keeper, name, cursor).await?;
         Ok(Remaining { export, import })
     }
 
@@ -96,7 +102,7 @@ impl Converted {
             ..CursorReplica::empty(self.identity)
         };
         let change = CursorChange { exported_to: exported.position, ..update.into() };
-        keeper.node.store().change_cursor(name, change).await?;
+        keeper.write(name, change).await?;
         self.exported = exported;
         Ok(stopped_at.is_some())
     }
@@ -113,7 +119,7 @@ impl Converted {
         if self
             .imported
             .as_ref()
-            .is_some_and(|(last, last_head)| Arc::ptr_eq(last, &replica) && *last_head == head)
+            .is_some_and(|(last, last_head)| Arc::ptr_eq(last, &replica) && head <= *last_head)
         {
             return Ok(false);
         }
@@ -125,8 +131,9 @@ impl Converted {
         if !runs.is_empty() {
             let positions = CursorState { position: 0, ahead: runs };
             let change = CursorChange { positions, ..CursorReplica::empty(self.identity).into() };
-            keeper.node.store().change_cursor(name, change).await?;
+            keeper.write(name, change).await?;
         }
+        let head = if numbers.len() == IMPORT_STEP { u64::MAX } else { head };
         // After several steps, the replica may have changed for the earlier ones.
         self.imported = (is_first_step && stopped_at.is_none()).then_some((replica, head));
         self.import_after = stopped_at.unwrap_or(0);

@@ -48,23 +48,27 @@ impl Parking {
         self.has_failed.load(Ordering::Relaxed)
     }
 
+    /// Returns the transactions that are not parked, because the store does not have them at the moment.
     pub(super) async fn park(
         &self,
         context: &RequestContext,
         cursor: &StoredCursor,
         failed: Vec<Failed>,
         reason: &str,
-    ) -> Result<(), ApiError> {
+    ) -> Result<Vec<TxId>, ApiError> {
         let reason: String = printable(reason).chars().take(REASON_CHARS_MAX).collect();
         let ids: Vec<TxId> = failed.iter().map(|failed| failed.id).collect();
+        let mut absent = Vec::new();
         let parked = async {
             let stored_as = read_store(context.node.store(), move |store| store.presence(&ids)).await?;
             let entries = failed.iter().zip(stored_as).filter_map(|(Failed { id, attempts }, stored_as)| {
                 let private = match stored_as {
                     StoredAs::Private(register) => Some(register),
                     StoredAs::Open => None,
-                    // Retention has removed it, and its consumer was sent a gap instead.
-                    StoredAs::Absent => return None,
+                    StoredAs::Absent => {
+                        absent.push(*id);
+                        return None;
+                    }
                 };
                 tracing::warn!(cursor = cursor.name, %id, attempts, "a transaction keeps failing and is parked: {reason}");
                 let (changed, state) = (wall_now(), ParkedState::Parked);
@@ -73,8 +77,8 @@ impl Parking {
             cursor.set_parked(context, entries.collect()).await
         };
         parked.await.inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))?;
-        self.queued.lock().retain(|id| failed.iter().all(|failed| failed.id != *id));
-        Ok(())
+        self.queued.lock().retain(|id| absent.contains(id) || failed.iter().all(|failed| failed.id != *id));
+        Ok(absent)
     }
 
     /// Takes retried transactions off the list once a consumer has processed them.

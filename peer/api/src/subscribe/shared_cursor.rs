@@ -234,10 +234,10 @@ impl SharedCursor {
     }
 
     async fn acknowledge(&self, done: &[LeasedEvent]) -> Result<(), ApiError> {
-        self.acknowledge_positions(done.iter()).await?;
-        self.parking
-            .note_processed(&self.context, &self.stored, done.iter().filter_map(LeasedEvent::id))
-            .await
+        // First, because the request may be cancelled, and nothing else would take them off the list.
+        let ids = done.iter().filter_map(LeasedEvent::id);
+        self.parking.note_processed(&self.context, &self.stored, ids).await?;
+        self.acknowledge_positions(done.iter()).await
     }
 
     async fn acknowledge_positions(
@@ -257,9 +257,18 @@ impl SharedCursor {
             tokio::spawn(async move {
                 let failed =
                     jobs.iter().filter_map(|job| Some(Failed { id: job.item.id()?, attempts: job.failures }));
-                this.parking.park(&this.context, &this.stored, failed.collect(), &reason).await?;
-                let events: Vec<LeasedEvent> = jobs.into_iter().map(|job| job.item).collect();
-                this.acknowledge_positions(events.iter()).await
+                let absent =
+                    this.parking.park(&this.context, &this.stored, failed.collect(), &reason).await?;
+                let (mut parked, due) = (Vec::new(), this.clock.now().time + RETRIES_INTERVAL);
+                for job in jobs {
+                    if job.item.id().is_some_and(|id| absent.contains(&id)) {
+                        // Its next delivery is a gap, or the transaction once it is repaired.
+                        this.queue.lock().retry(job, due);
+                    } else {
+                        parked.push(job.item);
+                    }
+                }
+                this.acknowledge_positions(parked.iter()).await
             })
         });
         async move {
@@ -341,9 +350,24 @@ impl SharedCursor {
             format!(
                 "no further transaction can be parked: retry or drop those that `sorcha-peer cursors parked {name}` lists"
             )
+        } else if let Some(register) = self.find_unknown_private_register() {
+            format!(
+                "this peer is no member of register '{register}': name it in the request, so that a member serves the cursor"
+            )
         } else {
             String::new()
         }
+    }
+
+    /// A private register that the application may read, and that a cursor which fails over cannot get here.
+    fn find_unknown_private_register(&self) -> Option<&String> {
+        let (node, is_unnamed) =
+            (&self.context.node, self.stored.tenure.is_some() && self.open.registers.is_empty());
+        self.context.access.readable().filter(|_| is_unnamed)?.iter().find(|register| {
+            !register.contains('*')
+                && node.is_private_name(register)
+                && node.store().private_id(register).is_none()
+        })
     }
 
     /// Delivers again what other consumers have not processed, as far as its bodies fit into a batch.

@@ -174,10 +174,9 @@ impl SharedCursors {
     fn make_room(&self, context: &RequestContext, name: &str) -> Result<(), ApiError> {
         let mut cursors = self.cursors.lock();
         let is_own = |other: &str| fails_over(name) && context.access.visible_cursor(other).is_some();
-        let limits: [(usize, &dyn Fn(&str) -> bool); 2] =
-            [(SUBSCRIPTIONS_PER_APPLICATION_MAX, &is_own), (SUBSCRIPTIONS_MAX, &|_| true)];
-        for (max, counts) in limits {
-            let others = || cursors.iter().filter(|(other, _)| *other != name && counts(other));
+        for (max, only_own) in [(SUBSCRIPTIONS_PER_APPLICATION_MAX, true), (SUBSCRIPTIONS_MAX, false)] {
+            let others =
+                || cursors.iter().filter(|(other, _)| *other != name && (!only_own || is_own(other)));
             if others().count() < max {
                 continue;
             }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::replica::{Claim, CursorReplica};
+use super::replica::{Claim, CursorIdentity, CursorReplica};
 use crate::register::RegisterId;
 use crate::sha256::sha256;
 use crate::types::{PeerId, Time};
@@ -18,6 +18,8 @@ const HEARTBEAT: Duration = Duration::from_millis(500);
 pub const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// Updates that are not confirmed in this time are sent again.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
+/// Confirmations count for so many of the last messages with updates, because a slow keeper confirms after the next was sent.
+const IN_FLIGHT_MAX: usize = 4;
 /// How long a keeper that expects others waits for the first of them, before it serves what it knows. Guess: DNS and a few dials.
 const FIRST_CONTACT_WAIT: Duration = Duration::from_secs(15);
 /// Bytes of the updates in a message, which has to fit into a frame of 64 KiB.
@@ -96,7 +98,8 @@ struct Remote {
     shared: BTreeSet<RegisterId>,
     /// What it has confirmed.
     known: Replicas,
-    in_flight: Option<InFlight>,
+    /// In the order of sending.
+    in_flight: Vec<InFlight>,
     /// The time and the phase of the last message to it.
     sent: Option<(Time, Phase)>,
 }
@@ -189,7 +192,7 @@ impl CursorExchange {
     pub fn set_shared(&mut self, keeper: &PeerId, shared: BTreeSet<RegisterId>) {
         let Some(remote) = self.remotes.get_mut(keeper) else { return };
         if !shared.is_subset(&remote.shared) {
-            (remote.known, remote.in_flight) = (Replicas::new(), None);
+            (remote.known, remote.in_flight) = (Replicas::new(), Vec::new());
         }
         remote.shared = shared;
     }
@@ -238,6 +241,22 @@ impl CursorExchange {
         self.remotes.values().filter(|remote| remote.is_alive(now)).all(was_told)
     }
 
+    /// Whether this keeper has begun to hand over.
+    pub fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
+    /// Whether another keeper could take all cursors over.
+    pub fn is_another_serving(&self, now: Time) -> bool {
+        self.remotes.values().any(|remote| remote.is_alive(now) && remote.phase == Phase::Serving)
+    }
+
+    /// Whether another keeper has confirmed that it knows this cursor, or none is there.
+    pub fn is_known_elsewhere(&self, name: &str, identity: CursorIdentity, now: Time) -> bool {
+        let knows = |remote: &Remote| remote.known.get(name).is_some_and(|known| known.identity >= identity);
+        self.remotes.values().any(knows) || !self.remotes.values().any(|remote| remote.is_alive(now))
+    }
+
     /// Whether the updates of a message are to be stored, before it is passed to [`Self::receive`].
     pub fn accepts(&self, from: &PeerId, message: &ExchangeMessage) -> bool {
         self.remotes.contains_key(from) && message.receiver_incarnation == self.incarnation
@@ -262,8 +281,8 @@ impl CursorExchange {
         if message.receiver_incarnation != self.incarnation {
             return;
         }
-        if let Some(confirmed) = remote.in_flight.take_if(|sent| sent.number == message.stored) {
-            remote.known.extend(confirmed.known);
+        if let Some(index) = remote.in_flight.iter().position(|sent| sent.number == message.stored) {
+            remote.known.extend(remote.in_flight.drain(..=index).skip(index).flat_map(|sent| sent.known));
         }
         remote.has_sent_all |= is_stored && message.is_complete;
         if is_stored && !message.updates.is_empty() {
@@ -275,7 +294,6 @@ impl CursorExchange {
     /// times a second.
     pub fn poll_message(&mut self, to: &PeerId, replicas: &Replicas, now: Time) -> Option<ExchangeMessage> {
         let remote = self.remotes.get_mut(to)?;
-        remote.in_flight.take_if(|sent| now.since(sent.sent) >= RESEND_AFTER);
         remote.known.retain(|name, _| replicas.contains_key(name));
         let mut message = ExchangeMessage {
             incarnation: self.incarnation,
@@ -285,12 +303,14 @@ impl CursorExchange {
             phase: self.phase,
             ..ExchangeMessage::default()
         };
-        if remote.is_alive(now) && remote.in_flight.is_none() {
+        let is_waiting = remote.in_flight.last().is_some_and(|sent| now.since(sent.sent) < RESEND_AFTER);
+        if remote.is_alive(now) && !is_waiting {
             let known = remote.add_updates(replicas, &mut message);
             if message.updates.is_empty() {
                 remote.known.extend(known);
             } else {
-                remote.in_flight = Some(InFlight { number: message.number, sent: now, known });
+                remote.in_flight.drain(..remote.in_flight.len().saturating_sub(IN_FLIGHT_MAX - 1));
+                remote.in_flight.push(InFlight { number: message.number, sent: now, known });
             }
         }
         // The remote keeper takes over when it reads `Leaving`, so it must have confirmed all progress by then.

@@ -100,7 +100,16 @@ impl AcknowledgedNumbers {
             self.0.insert(stream, ranges);
         }
         if self.0.len() > STREAMS_MAX {
-            self.0.pop_first();
+            self.forget_a_stream();
+        }
+    }
+
+    /// The earliest of an origin that has started again, because one that still runs may publish more.
+    fn forget_a_stream(&mut self) {
+        let latest: BTreeMap<PeerId, u64> = self.0.keys().map(|it| (it.origin, it.incarnation)).collect();
+        let ended = self.0.keys().find(|stream| stream.incarnation < latest[&stream.origin]);
+        if let Some(stream) = ended.or_else(|| self.0.keys().next()).copied() {
+            self.0.remove(&stream);
         }
     }
 
@@ -204,9 +213,12 @@ mod tests {
         assert_eq!((ranges.len(), ranges[0]), (RANGES_MAX, (1, 1)));
         assert!(ranges.iter().all(|(from, to)| from == to && from % 2 == 1));
         assert!(numbers.contains(&numbered(0, 4 * RANGES_MAX as u64 - 1)), "new progress is kept");
+        let never_restarted = Stream { origin: PeerId::from_bytes([77; 32]), ..stream(0) };
+        numbers.add(never_restarted, &[(1, 5)]);
         for incarnation in 2..=STREAMS_MAX as u64 + 1 {
             numbers.add(stream(incarnation), &[(1, 1)]);
         }
+        assert_eq!(numbers.ranges(&never_restarted), [(1, 5)]);
         assert_eq!((numbers.iter().count(), numbers.ranges(&stream(1))), (STREAMS_MAX, &[][..]));
     }
 

@@ -403,8 +403,7 @@ impl NodeHandle {
         wait: Duration,
     ) -> Result<DrainView, Stopped> {
         let until = Instant::now() + wait;
-        self.serving.hand_over(HAND_OVER_MAX).await;
-        let mut view = self.ask(|reply| Command::Drain { leaving, leave, reply }).await?;
+        let mut view = self.hand_over_and_ask(move |reply| Command::Drain { leaving, leave, reply }).await?;
         while !view.drained && Instant::now() < until {
             tokio::time::sleep_until(until.min(Instant::now() + STATUS_INTERVAL)).await;
             view = match self.status().await?.drain {
@@ -417,13 +416,27 @@ impl NodeHandle {
 
     /// Ends a drain.
     pub async fn resume(&self) -> Result<(), Stopped> {
+        let _in_order = self.serving.changing.lock().await;
         self.serving.duty.send_replace(Duty::Serving);
         self.handle(Input::Resume).await
     }
 
     /// Begins to leave the network for good.
     pub async fn leave(&self) -> Result<(), Stopped> {
-        self.serving.hand_over(HAND_OVER_MAX).await;
-        self.ask(Command::Leave).await
+        self.hand_over_and_ask(Command::Leave).await
+    }
+
+    /// Goes on if the caller gives up, so that no peer stays without cursors and without a drain.
+    async fn hand_over_and_ask<T: Send + 'static>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<T>) -> Command + Send + 'static,
+    ) -> Result<T, Stopped> {
+        let this = self.clone();
+        let task = tokio::spawn(async move {
+            let _in_order = this.serving.changing.lock().await;
+            this.serving.hand_over(HAND_OVER_MAX).await;
+            this.ask(command).await
+        });
+        task.await.map_err(|_| Stopped)?
     }
 }

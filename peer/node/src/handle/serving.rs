@@ -62,6 +62,8 @@ pub struct Serving {
     pub failover: watch::Sender<Failover>,
     /// The task that keeps cursors moves it on from `Closing`.
     pub duty: watch::Sender<Duty>,
+    /// Held while a drain begins or ends.
+    pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Serving {

@@ -17,6 +17,7 @@ mod ranges;
 mod read;
 mod recent_log;
 mod registers;
+mod replicas;
 mod retention;
 mod selections;
 

@@ -16,6 +16,8 @@ use crate::types::CursorChange;
 
 /// Runs acknowledged beyond a cursor's position, 64 KiB: twice what a subscription holds back.
 const CURSOR_RUNS_MAX: usize = 4096;
+/// An export that adds nothing to a replica is recorded after so many positions, which a restart would otherwise read again.
+const UNRECORDED_EXPORT_MAX: u64 = 4096;
 
 pub(super) struct CursorPlanner<'a> {
     pub(super) shared: &'a Shared,
@@ -110,15 +112,18 @@ impl CursorPlanner<'_> {
         exported_to: u64,
     ) -> Arc<CursorReplica> {
         let is_empty = *update == CursorReplica::empty(update.identity);
-        if let Some(present) =
-            present.as_ref().filter(|present| is_empty && present.identity == update.identity)
+        let recorded = self.shared.contents.lock().state.cursors.exported_to(name);
+        let is_export_due = exported_to.saturating_sub(recorded) >= UNRECORDED_EXPORT_MAX;
+        if let Some(present) = present
+            .as_ref()
+            .filter(|present| is_empty && !is_export_due && present.identity == update.identity)
         {
             return Arc::clone(present);
         }
         let mut merged = present.as_deref().cloned().unwrap_or_else(|| CursorReplica::empty(update.identity));
         merged.merge(update);
         let merged = Arc::new(merged);
-        if present.as_ref() != Some(&merged) {
+        if is_export_due || present.as_ref() != Some(&merged) {
             let record =
                 ReplicaRecord { update: sorcha_peer_wire::encode_replica(name, update), exported_to };
             // Twice where its loss would skip a transaction, so that one changed bit cannot cause that.

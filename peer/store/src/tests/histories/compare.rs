@@ -100,7 +100,17 @@ fn compare_cursors(store: &Store, model: &Model) {
         let has_lost =
             model.removed.range(..=model.position_before_oldest()).any(|(position, _)| !state.has(*position));
         let has_gap = has_lost && model.has_removed((state.position + 1, u64::MAX), filter);
-        CursorLag { name: name.clone(), state: state.clone(), behind: unread.count() as u64, has_gap }
+        let ahead = model.held().filter(|(position, _)| *position > state.position && state.has(*position));
+        let (behind, ahead) = (unread.count() as u64, ahead.count() as u64);
+        CursorLag {
+            name: name.clone(),
+            state: state.clone(),
+            behind,
+            has_gap,
+            ahead,
+            parked: 0,
+            server: None,
+        }
     };
     assert_eq!(store.cursor_lags(None), Ok(model.cursors.iter().map(lag).collect()));
     let filters = model.cursors.iter().map(|(name, (_, filter))| (name.clone(), filter.clone()));

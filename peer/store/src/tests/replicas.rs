@@ -1,0 +1,83 @@
+//! Cursors that other peers keep too: their replicas survive restarts and compaction, and only a greater identity replaces one.
+
+use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::failover::{CursorIdentity, CursorReplica, ParkedEntry, ParkedState, Stream};
+
+use super::*;
+use crate::CursorChange;
+
+const NAME: &str = "shop/orders";
+
+/// Acknowledges the transaction `number`, and parks it if it is the third.
+fn progress(identity: CursorIdentity, number: u64) -> CursorChange {
+    let own = PeerId::of_uri(OWN);
+    let mut update = CursorReplica::empty(identity).claimed_by(own, None);
+    let stream = Stream { incarnation: 1, origin: own, series: Series::AllOpen };
+    update.acknowledged.add(stream, &[(number, number)]);
+    let (state, reason) = (ParkedState::Parked, "no such article".to_owned());
+    let entry = ParkedEntry { changed: clock(), state, attempts: 5, reason, private: None };
+    update.parked.extend((number == 3).then(|| (small(number).0.id(), entry)));
+    let positions = CursorState { position: number, ahead: Vec::new() };
+    CursorChange { update, start: 0, positions, exported_to: number }
+}
+
+fn store_with_progress(directory: &Path, open: Opener, count: u64) -> (Store, CursorReplica) {
+    let (store, _) = open(directory);
+    let mut expected = CursorReplica::default();
+    for number in 1..=count {
+        submit(&store, small(number), "").recv_timeout(TIMEOUT).expect("an answer comes").expect("durable");
+        let change = progress(CursorIdentity::default(), number);
+        expected.merge(&change.update);
+        assert_eq!(block_on(store.change_cursor(NAME, change)), Ok(true));
+    }
+    (store, expected)
+}
+
+#[test]
+fn a_replica_is_whole_after_a_restart_also_once_its_segments_are_gone() {
+    for open in BOTH_SIZES {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (mut store, expected) = store_with_progress(directory.path(), open, 100);
+        for is_compacted in [false, true] {
+            if is_compacted {
+                store.remove_from_outbox((1..=100).map(|number| small(number).0.key()).collect());
+                assert_eq!(retention::expire(&store, 3_000_000, u64::MAX, u64::MAX).0, 100);
+                store.compact().expect("compacted");
+            }
+            close_and_check(&store, directory.path());
+            store = open(directory.path()).0;
+            let cursor = store.replicated_cursor(NAME).expect("it is there");
+            assert_eq!((&*cursor.replica, cursor.state.position, cursor.exported_to), (&expected, 100, 100));
+        }
+        store.close();
+    }
+}
+
+#[test]
+fn a_late_change_does_not_bring_a_deleted_cursor_back_and_a_new_one_inherits_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, old) = store_with_progress(directory.path(), open, 5);
+    let deleted = old.identity.deleted();
+    assert_eq!(block_on(store.change_cursor(NAME, CursorReplica::empty(deleted).into())), Ok(true));
+    close_and_check(&store, directory.path());
+
+    let (store, _) = open(directory.path());
+    assert_eq!(block_on(store.change_cursor(NAME, progress(old.identity, 5))), Ok(false));
+    assert!(store.replicated_cursor(NAME).is_none());
+
+    let change = progress(CursorIdentity::created(Some(deleted), 0), 1);
+    assert_eq!(block_on(store.change_cursor(NAME, change.clone())), Ok(true));
+    let cursor = store.replicated_cursor(NAME).expect("it is there");
+    assert_eq!((&*cursor.replica, cursor.state.position, cursor.exported_to), (&change.update, 1, 1));
+    close_and_check(&store, directory.path());
+}
+
+#[test]
+fn a_long_export_is_recorded_although_it_adds_nothing() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (store, replica) = store_with_progress(directory.path(), open, 5);
+    let change = CursorChange { exported_to: 5_000, ..replica.into() };
+    assert_eq!(block_on(store.change_cursor(NAME, change)), Ok(true));
+    assert_eq!(store.replicated_cursor(NAME).map(|cursor| cursor.exported_to), Some(5_000));
+    store.close();
+}
