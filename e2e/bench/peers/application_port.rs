@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use http::{HeaderValue, header};
+use http::{HeaderValue, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -29,8 +29,8 @@ use crate::crowd::{Crowd, Place, free_ports};
 use crate::figures::quantile;
 
 const AUDIENCE: &str = "sorcha.org/bench/bench";
-/// Transactions that a cursor reads before it is replaced by a new one.
-const BACKLOG: u64 = 10_000;
+/// Transactions that a cursor reads before it is replaced by a new one. Enough to stay below the 256 cursors of an application.
+const BACKLOG: u64 = 50_000;
 /// How long the peers may take to start and link.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -185,7 +185,9 @@ async fn take_for(endpoint: &Endpoint, length: Duration, batch: usize) -> Result
         let (end, mut done) = (taken + BACKLOG, String::new());
         while taken < end && began.elapsed() < length {
             let path = format!("{cursor}/take?register=backlog&from=earliest&max={batch}&wait=10s{done}");
-            let answer: Value = serde_json::from_slice(&connection.post(&path, None, Bytes::new()).await?)?;
+            // The name of a new cursor decides which peer serves it.
+            let Some(answer) = connection.post(&path, None, Bytes::new()).await? else { break };
+            let answer: Value = serde_json::from_slice(&answer)?;
             taken += answer["events"].as_array().context("a batch has events")?.len() as u64;
             done = format!("&done={}", answer["batch"].as_str().context("a batch has a name")?);
         }
@@ -214,8 +216,8 @@ async fn start_http(
 }
 
 impl Connection {
-    /// The body of a successful response.
-    async fn post(&mut self, path: &str, key: Option<u64>, body: Bytes) -> Result<Bytes> {
+    /// The body of a successful response; `None`: the other peer serves this.
+    async fn post(&mut self, path: &str, key: Option<u64>, body: Bytes) -> Result<Option<Bytes>> {
         let mut request = http::Request::post(path).header(header::HOST, "localhost");
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
@@ -226,7 +228,10 @@ impl Connection {
         self.sender.ready().await?;
         let (head, body) = self.sender.send_request(request.body(Full::new(body))?).await?.into_parts();
         let body = body.collect().await?.to_bytes();
+        if head.status == StatusCode::MISDIRECTED_REQUEST {
+            return Ok(None);
+        }
         ensure!(head.status.is_success(), "{path}: {}", String::from_utf8_lossy(&body));
-        Ok(body)
+        Ok(Some(body))
     }
 }

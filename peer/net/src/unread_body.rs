@@ -53,7 +53,19 @@ pub async fn discard_after<F: Future<Output = Response>>(
     request: Request,
     answer: impl FnOnce(Request) -> F,
 ) -> Response {
-    if request.version() > Version::HTTP_11 || request.body().is_end_stream() {
+    if request.version() > Version::HTTP_11 {
+        return answer(request).await;
+    }
+    discard_after_in_any_version(bytes_max, request, answer).await
+}
+
+/// As [`discard_after`], also for HTTP/2. curl 7.88 loses an answer if its stream is reset afterwards, although RFC 9113 § 8.1 allows that.
+pub async fn discard_after_in_any_version<F: Future<Output = Response>>(
+    bytes_max: u64,
+    request: Request,
+    answer: impl FnOnce(Request) -> F,
+) -> Response {
+    if request.body().is_end_stream() {
         return answer(request).await;
     }
     let (rest, unread) = oneshot::channel();

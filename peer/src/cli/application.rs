@@ -137,11 +137,17 @@ fn init(args: &InitArgs, console: &mut Console<'_>) -> Result<(), Failure> {
     if addresses.is_empty() {
         addresses.push(format!("https://HOST:{PORT_DEFAULT}"));
     }
+    let ports: BTreeSet<&str> = peers.values().filter_map(|address| address.rsplit(':').next()).collect();
+    let port = match Vec::from_iter(ports)[..] {
+        [] => PORT_DEFAULT.to_string(),
+        [port] => port.to_owned(),
+        _ => "PORT".to_owned(),
+    };
     let [root_file, token_file] = [TRUST_FILE, &token_file].map(|name| secrets.join(name));
     Ok(writeln!(
         console.out,
         "\nCopy it to each serving peer, for the user that runs the peer. Then add this to the peer's configuration, and restart it:\n\n    \
-         listen:\n      applications: \"[::]:{PORT_DEFAULT}\"\n      applicationsDirectory: /etc/sorcha/applications\n\n\
+         listen:\n      applications: \"[::]:{port}\"\n      applicationsDirectory: /etc/sorcha/applications\n\n\
          Application '{name}' needs:\n\n    SORCHA_API={}\n    SORCHA_CA_FILE={}\n    SORCHA_TOKEN_FILE={}\n\n\
          Keep {} off the peers. With it, this command renews the certificate and adds peers.",
         addresses.join(","),

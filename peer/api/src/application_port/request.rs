@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::{HeaderMap, HeaderValue, StatusCode, Version, header};
 use http_body_util::BodyExt as _;
-use sorcha_peer_net::unread_body::discard_after;
+use sorcha_peer_net::unread_body::{discard_after, discard_after_in_any_version};
 use sorcha_peer_node::telemetry::metrics::{Metrics, RequestResult};
 use sorcha_text::clean_token;
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ use crate::auth::grant::{ApplicationSource, Grant};
 use crate::auth::quota::Resource;
 use crate::auth::refusal::TokenRefusal;
 use crate::auth::token::bearer_token;
-use crate::error::ApiError;
+use crate::error::{ApiError, is_grpc};
 use crate::grpc::permissions;
 
 /// Bytes of a body without a valid token that are discarded, so that a client that sends before it reads gets its refusal. Guess: most
@@ -56,14 +56,17 @@ impl RequestHandler {
         let mut response = match self.authenticate(session, request.headers()).await {
             Ok(grant) => {
                 let answer = |request| self.respond_to_application(Arc::new(grant), request);
-                discard_after(self.discarded_bytes_max, request, answer).await
+                discard_unread(self.discarded_bytes_max, request, answer).await
             }
             Err(error) => {
                 if is_http1 {
                     session.allow_bytes(ANONYMOUS_DISCARDED_BYTES_MAX);
+                } else if session.owner().is_none() {
+                    // The client's next request might stand behind a body that is not read.
+                    session.closing.cancel();
                 }
                 let answer = |request: Request| std::future::ready(refuse(error, request.headers()));
-                discard_after(ANONYMOUS_DISCARDED_BYTES_MAX, request, answer).await
+                discard_unread(ANONYMOUS_DISCARDED_BYTES_MAX, request, answer).await
             }
         };
         // On a new connection, a Service gives the client another peer.
@@ -111,6 +114,19 @@ impl RequestHandler {
         };
         self.metrics.count_request(&grant.caller.application.name, result_of(&response));
         response
+    }
+}
+
+/// Over TLS, REST clients choose HTTP/2 by themselves. A gRPC stream has no end to wait for.
+async fn discard_unread<F: Future<Output = Response>>(
+    bytes_max: u64,
+    request: Request,
+    answer: impl FnOnce(Request) -> F,
+) -> Response {
+    if is_grpc(request.headers()) {
+        discard_after(bytes_max, request, answer).await
+    } else {
+        discard_after_in_any_version(bytes_max, request, answer).await
     }
 }
 

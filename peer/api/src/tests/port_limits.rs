@@ -2,13 +2,17 @@
 
 use std::time::Duration;
 
+use axum::body::{Body, Bytes};
 use futures::StreamExt as _;
 use http::{Method, header};
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use sorcha_proto::v1;
 use sorcha_proto::v1::submit_part::Part;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, timeout};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
 use super::port_fixture::{PeerWithPort, RestConnection, read_response, until, with_token};
@@ -106,6 +110,25 @@ async fn without_a_token_a_small_body_gets_its_refusal_and_a_huge_one_is_not_rea
         sent += part.len();
         // The kernel's buffers take some.
         assert!(sent < 32 << 20);
+    }
+}
+
+#[tokio::test]
+async fn an_early_refusal_over_http2_does_not_reset_its_stream() {
+    let port = PeerWithPort::start().await;
+    let stream = port.try_connect(&rustls::version::TLS13, "h2").await.expect("a handshake");
+    let (mut sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.expect("HTTP/2");
+    tokio::spawn(connection);
+    let (parts, body) = tokio::sync::mpsc::channel::<Result<Bytes, std::io::Error>>(1);
+    let request = http::Request::post("https://localhost/v1/transactions?register=salaries")
+        .header(header::AUTHORIZATION, format!("Bearer {}", port.shop_token()))
+        .body(Body::from_stream(ReceiverStream::new(body)));
+    let response = sender.send_request(request.expect("a request")).await.expect("a response");
+    assert_eq!(read_response(response).await.code, 403);
+    // More than the window of the stream.
+    for _ in 0..64 {
+        parts.send(Ok(vec![0; 64 * 1024].into())).await.expect("the stream is still read");
     }
 }
 
