@@ -14,7 +14,7 @@ use super::shop::Shop;
 use crate::{cluster_or_skip, node_or_skip};
 
 const ORDERS: usize = 50_000;
-/// The rate at which the orders last for ten minutes. Replacing the CA waits three times for the kubelet, a minute or more each time.
+/// The rate at which the orders last for ten minutes. The phases take half of that, most of it waiting for the kubelet while the CA is replaced.
 const ORDERS_PER_SECOND: usize = 80;
 /// The longest pause that an orderly change may cause.
 const ORDERLY_PAUSE_MAX_MS: i64 = 2_000;
@@ -42,14 +42,7 @@ fn orders_are_handled_once_while_peers_are_replaced_removed_and_lost() -> anyhow
     network.await_ready()?;
     shop.deploy(2, &["run", &ORDERS.to_string(), "2", &ORDERS_PER_SECOND.to_string()])?;
 
-    let phases = disturb(&network, &shop).and_then(|phases| {
-        shop.exec(&["hurry"])?;
-        wait::until("all orders are handled", DONE_MAX, || {
-            std::thread::sleep(Duration::from_secs(2));
-            shop.exec(&["count"]).ok().filter(|count| count.ends_with(&format!(" {ORDERS}")))
-        })?;
-        Ok(phases)
-    });
+    let phases = disturb(&network, &shop).and_then(|phases| finish_orders(&shop).map(|()| phases));
     // A second handling of the last orders would come now.
     std::thread::sleep(AFTERMATH);
     let log = OrderLog::parse(&shop.log()?)?;
@@ -126,6 +119,19 @@ fn disturb(network: &ClusterNetwork, shop: &Shop<'_>) -> anyhow::Result<Vec<Phas
         Ok(())
     })?;
     Ok(vec![undisturbed, rolled, scaled, rotated, lost])
+}
+
+/// Publishes the remaining orders at full speed, and waits as long as more of them are handled.
+fn finish_orders(shop: &Shop<'_>) -> anyhow::Result<()> {
+    shop.exec(&["hurry"])?;
+    let mut count = String::new();
+    while !count.ends_with(&format!(" {ORDERS}")) {
+        count = wait::until("more orders are handled", DONE_MAX, || {
+            std::thread::sleep(AFTERMATH);
+            shop.exec(&["count"]).ok().filter(|now| *now != count)
+        })?;
+    }
+    Ok(())
 }
 
 fn measure(
