@@ -3,19 +3,23 @@
 //! | module | job |
 //! |---|---|
 //! | `server`, `listen` | accept connections, and check every request before it is routed |
+//! | `application_port` | serves the same routes with TLS to applications on other machines |
 //! | `rest`, `grpc` | the routes and methods with their permissions; they unpack a request and call the modules below |
 //! | `admin`, `dashboard` | the admin port: metrics, probes and pages |
 //! | `publish`, `subscribe`, `transactions`, `registers`, `manage` | what a request does, the same for REST and gRPC |
+//! | `failover` | keeps the cursors of applications together with other peers |
 //! | `auth` | tokens, and what each caller may do |
 //! | `view` | converts the peer's state into the messages of the API |
 //!
 //! A slow client slows only itself: each stream waits for its reader with a bounded queue.
 
 pub mod admin;
+pub mod application_port;
 pub mod auth;
 mod context;
 pub mod dashboard;
 mod error;
+mod failover;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod grpc;

@@ -260,7 +260,7 @@ impl TestPeer {
 }
 
 /// A listener on a free port, and its address.
-async fn listener() -> (Listener, String) {
+pub(crate) async fn listener() -> (Listener, String) {
     let listener = Listener::bind(&ApiAddress::Tcp(([127, 0, 0, 1], 0).into())).await.expect("a free port");
     let BoundAddress::Tcp(address) = listener.bound_address().expect("bound") else {
         panic!("TCP was asked for")
@@ -338,6 +338,7 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
             Command::Declare(_, reply) => {
                 drop(reply.send(Err("the test peer admits no declaration".to_owned())));
             }
+            Command::Disclosable { peers, reply, .. } => drop(reply.send(vec![[].into(); peers.len()])),
             Command::Peers(reply) => drop(reply.send(peers())),
             Command::Bans(reply) => drop(reply.send(bans.clone())),
             Command::Drain { reply, .. } => {

@@ -10,11 +10,15 @@ mod grpc;
 mod lag;
 mod operate;
 mod order;
+mod port_fixture;
+mod port_limits;
+mod port_tokens;
 mod rest;
 mod server_sent_events;
 mod shared_cursor;
 mod subscribing;
 mod unread_bodies;
+mod work_queue;
 
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
