@@ -50,7 +50,7 @@ pub(super) struct Checker {
     cursors: BTreeMap<&'static str, BTreeMap<CursorIdentity, CursorHistory>>,
     /// When each keeper has crashed.
     crashes: Vec<Micros>,
-    /// When the last message with updates was sent.
+    /// When a replica last changed, or a message with updates was sent.
     pub(super) last_update: Micros,
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// The first violation of each property.
@@ -174,6 +174,7 @@ impl Checker {
         now: Micros,
     ) {
         self.history(name, replica.identity).is_stored = true;
+        self.last_update = now;
         let settled = &self.cursors[name][&replica.identity].settled;
         let is_safe = |index: &usize| {
             settled.contains(index)
