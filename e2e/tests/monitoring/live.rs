@@ -83,13 +83,13 @@ fn an_application_fills_its_dashboard_and_a_parked_transaction_is_reported() -> 
     };
 
     // The first order fails, and the others do not: a peer parks nothing while everything fails.
-    post("transactions?register=orders", "bad")?;
+    let bad = post("transactions?register=orders", "bad")?["id"].take();
     let mut done = String::new();
     wait::until("the order is parked", FIRES, || {
         post("transactions?register=orders", "good").ok()?;
         let take = format!("cursors/billing/take?from=earliest&max=1&parkAfter=1&backoff=10ms{done}");
         let taken = post(&take, "").ok()?;
-        let has_failed = usize::from(taken["events"][0]["position"] == 1);
+        let has_failed = usize::from(taken["events"][0]["id"] == bad);
         let batch = taken["batch"].as_str().filter(|batch| !batch.is_empty());
         let report = |batch| format!("&done={batch}&processed={}&failed={has_failed}", 1 - has_failed);
         done = batch.map(report).unwrap_or_default();
