@@ -168,7 +168,10 @@ impl Sources {
         let (tool, fetch, compile, program) = match language {
             Language::Python => (
                 "python3",
-                r"cd ..; python3 -m venv venv; venv/bin/pip install --quiet --target packages psycopg==3.2.12",
+                // Debian's Python has pip only in a virtual environment, which takes seconds to make.
+                r#"cd ..; python=python3
+                   python3 -c 'import pip' || { python3 -m venv venv; python=venv/bin/python; }
+                   "$python" -m pip install --quiet --no-compile --target packages psycopg==3.2.12"#,
                 // The interpreter itself, because a version manager's wrapper takes longer to start than the worker.
                 r#"cp -R "$LIBRARY/python/src" "$WORKER/worker.py" .
                    ln -s "$(python3 -c 'import sys; print(sys.executable)')" python3"#,
