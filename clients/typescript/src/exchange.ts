@@ -11,6 +11,8 @@ const CONNECT_TIMEOUT_MS_MIN = 500;
 const CONNECT_TIMEOUT_MS_MAX = 10_000;
 /** A body is written in parts of this size, so that its progress shows. */
 const PART_BYTES = 64 * 1024;
+/** As in the Fetch standard. */
+const REDIRECTS_MAX = 20;
 
 export type Content = Uint8Array | string | ReadableStream<Uint8Array>;
 
@@ -22,6 +24,8 @@ export interface Request {
   /** How long the peer may take on purpose. */
   waitMs?: number;
   signal?: AbortSignal | undefined;
+  /** How many have led to it. */
+  redirects?: number;
 }
 
 /** The peer was silent for too long. */
@@ -84,8 +88,47 @@ export class Answer {
   }
 }
 
-/** Sends a request, and resolves with the head of its answer. */
-export function exchange(
+/**
+ * Sends a request, and resolves with the head of its answer. Without TLS it follows the redirects of a proxy as `fetch`
+ * does, if they keep the method; the token goes to no other origin.
+ */
+export async function exchange(
+  endpoint: Endpoint,
+  agent: http.Agent,
+  address: string,
+  request: Request,
+  silenceMs: number,
+): Promise<Answer> {
+  const answer = await exchangeOnce(endpoint, agent, address, request, silenceMs);
+  const {
+    statusCode = 0,
+    headers: { location },
+  } = answer.message;
+  const keepsMethod = (request.method === "GET" ? [301, 302, 303, 307, 308] : [307, 308]).includes(
+    statusCode,
+  );
+  const { redirects = 0, headers = {} } = request;
+  if (
+    endpoint.tls ||
+    !keepsMethod ||
+    !location ||
+    request.body instanceof ReadableStream ||
+    redirects >= REDIRECTS_MAX
+  ) {
+    return answer;
+  }
+  answer.message.destroy();
+  const { origin, pathname, search } = new URL(location, address + request.path);
+  const { Authorization: _token, ...withoutToken } = headers;
+  const next = {
+    path: pathname + search,
+    headers: origin === new URL(address).origin ? headers : withoutToken,
+    redirects: redirects + 1,
+  };
+  return exchange(endpoint, agent, origin, { ...request, ...next }, silenceMs);
+}
+
+function exchangeOnce(
   endpoint: Endpoint,
   agent: http.Agent,
   address: string,
@@ -94,8 +137,14 @@ export function exchange(
 ): Promise<Answer> {
   return new Promise((resolve, reject) => {
     const length = body instanceof Uint8Array ? { "Content-Length": body.length } : {};
-    const options = { method, agent, headers: { ...headers, ...length }, signal };
-    const outgoing = (endpoint.tls ? https : http).request(address + path, options);
+    const isSecure = address.startsWith("https:");
+    const options = {
+      method,
+      agent: isSecure && !endpoint.tls ? undefined : agent,
+      headers: { ...headers, ...length },
+      signal,
+    };
+    const outgoing = (isSecure ? https : http).request(address + path, options);
     const ended = new AbortController();
     const watchdog = new Watchdog(() => outgoing.destroy(new Silent("it is silent for too long")));
     const end = () => {

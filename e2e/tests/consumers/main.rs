@@ -113,6 +113,10 @@ suite! { [released_python: Python, released_typescript: TypeScript, released_go:
     released::a_table_of_the_released_library_keeps_working,
 }}
 
+suite! { [proxied: TypeScript] {
+    submitting::a_redirect_that_keeps_the_method_is_followed,
+}}
+
 suite! { [readme: Go] {
     installing::the_go_library_installs_without_a_module_proxy,
 }}

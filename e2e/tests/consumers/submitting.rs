@@ -82,6 +82,17 @@ pub(crate) fn an_answer_without_an_id_is_no_success(client: &Client) -> anyhow::
     Ok(())
 }
 
+/// As the released library did, which used `fetch`.
+pub(crate) fn a_redirect_that_keeps_the_method_is_followed(client: &Client) -> anyhow::Result<()> {
+    let peer = Solo::prepare("behind-a-proxy")?;
+    let _running = peer.start()?;
+    let redirect = format!("307 Temporary Redirect\r\nLocation: http://{}/v1/transactions", peer.api());
+    let proxy = Mock::start(move |_| answer(&redirect, ""))?;
+    let result = submit(client, &proxy.address, &json!({"patience": 5}))?;
+    ensure!(result["error"].is_null() && peer.status()?["transactions"] == 1, "{result}");
+    Ok(())
+}
+
 pub(crate) fn a_private_submission_is_private_or_refused(client: &Client) -> anyhow::Result<()> {
     let peer = Solo::prepare("member")?;
     let (_running, api) = (peer.start()?, peer.api());
