@@ -12,6 +12,8 @@ use crate::types::PeerId;
 
 /// Streams of one cursor, about 1 MB. Beyond it those of the earliest incarnations are forgotten.
 const STREAMS_MAX: usize = 8_192;
+/// So many are forgotten at once, because choosing them reads all.
+const STREAMS_FORGOTTEN: usize = 128;
 /// Ranges of one stream, a third of a message. Beyond it the earliest are forgotten, except the first, which is usually long.
 const RANGES_MAX: usize = 1_024;
 
@@ -100,16 +102,17 @@ impl AcknowledgedNumbers {
             self.0.insert(stream, ranges);
         }
         if self.0.len() > STREAMS_MAX {
-            self.forget_a_stream();
+            self.forget_streams();
         }
     }
 
-    /// The earliest of an origin that has started again, because one that still runs may publish more.
-    fn forget_a_stream(&mut self) {
+    /// First the earliest of origins that have started again, because one that still runs may publish more.
+    fn forget_streams(&mut self) {
         let latest: BTreeMap<PeerId, u64> = self.0.keys().map(|it| (it.origin, it.incarnation)).collect();
-        let ended = self.0.keys().find(|stream| stream.incarnation < latest[&stream.origin]);
-        if let Some(stream) = ended.or_else(|| self.0.keys().next()).copied() {
-            self.0.remove(&stream);
+        let (ended, running): (Vec<Stream>, Vec<Stream>) =
+            self.0.keys().partition(|stream| stream.incarnation < latest[&stream.origin]);
+        for stream in ended.iter().chain(&running).take(STREAMS_FORGOTTEN) {
+            self.0.remove(stream);
         }
     }
 
@@ -219,7 +222,8 @@ mod tests {
             numbers.add(stream(incarnation), &[(1, 1)]);
         }
         assert_eq!(numbers.ranges(&never_restarted), [(1, 5)]);
-        assert_eq!((numbers.iter().count(), numbers.ranges(&stream(1))), (STREAMS_MAX, &[][..]));
+        assert_eq!(numbers.iter().count(), STREAMS_MAX + 2 - STREAMS_FORGOTTEN);
+        assert_eq!(numbers.ranges(&stream(1)), []);
     }
 
     #[test]

@@ -188,7 +188,14 @@ impl World {
         };
         let token = self.state.ledger.on_submit(submission, body.root());
         self.state.trace.add(self.state.now, Mark::Submit, peer, token);
-        let submit = Submit { token, register: register.into(), body, idempotency_key, holders_wanted: 0, shared_key: None };
+        let submit = Submit {
+            token,
+            register: register.into(),
+            body,
+            idempotency_key,
+            holders_wanted: 0,
+            shared_key: None,
+        };
         driver::handle(&mut self.state, peer, Input::Submit(submit));
         Some(token)
     }

@@ -23,6 +23,9 @@ use super::executor::{MS, SECOND};
 use super::origins::{PRIVATE_ID, PRIVATE_NAME};
 use crate::queue::Micros;
 
+/// How long a cursor from `latest` waits for another keeper to store it.
+const CONFIRMATION_WAIT: Micros = SECOND;
+
 /// The steps of a hand-over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Duty {
@@ -53,6 +56,8 @@ pub(super) struct Keeper {
     /// The task is to send at once.
     pub(super) is_woken: Cell<bool>,
     pub(super) started: Micros,
+    /// Until then its store counts as failing.
+    pub(super) faulty_until: Cell<Micros>,
     /// The last claim of each cursor in this run.
     claimed: RefCell<BTreeMap<String, Tenure>>,
     is_claiming: Cell<bool>,
@@ -85,6 +90,7 @@ impl Keeper {
             duty: Cell::new(Duty::Serving),
             is_running: Cell::new(true),
             is_woken: Cell::new(false),
+            faulty_until: Cell::new(0),
             claimed: RefCell::default(),
             is_claiming: Cell::new(false),
             written_at: Cell::new(0),
@@ -151,6 +157,7 @@ impl Keeper {
         environment.executor.wait(durable_at, || false).await;
         if environment.fault(0.003) {
             environment.count("failed writes");
+            self.faulty_until.set(environment.now() + environment.draw(0..3 * SECOND));
             return Err(Refusal::Unavailable);
         }
         let before = self.replica(name);
@@ -229,18 +236,23 @@ impl Keeper {
             environment.count("creations");
             Arc::new(CursorReplica::empty(identity))
         });
-        let filter = if environment.mix.is_member(self.index) {
-            SharedFilter { encoded: Bytes::from_static(PRIVATE_NAME.as_bytes()), private: vec![PRIVATE_ID] }
-        } else {
-            SharedFilter { encoded: Bytes::new(), private: Vec::new() }
-        };
+        let filter = environment.mix.is_member(self.index).then(|| SharedFilter {
+            encoded: Bytes::from_static(PRIVATE_NAME.as_bytes()),
+            private: vec![PRIVATE_ID],
+        });
         let me = environment.ids[self.index];
-        let update = replica.claimed_by(me, Some(filter));
+        let update = replica.claimed_by(me, filter);
         let tenure = (update.identity, update.claim);
         environment.checker().note_claim(name, tenure, environment.now());
         self.write(name, Change { start, ..Change::of_update(update) }).await?;
         self.claimed.borrow_mut().insert(name.to_owned(), tenure);
         self.wake();
+        let until =
+            environment.now() + if from_latest && replica.claim.is_none() { CONFIRMATION_WAIT } else { 0 };
+        let is_known = || self.exchange.borrow().is_known_elsewhere(name, tenure.0, self.now().time);
+        while environment.now() < until && !is_known() {
+            environment.executor.sleep(5 * MS).await;
+        }
         if !self.is_current(name, tenure) {
             return self.check_serves(name, false).and(Err(Refusal::Unavailable));
         }

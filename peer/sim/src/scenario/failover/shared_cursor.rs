@@ -142,7 +142,7 @@ impl SharedCursor {
             disk.replicas[self.name].parked.iter().filter(|(_, entry)| entry.state == ParkedState::Retrying);
         for stored in retrying.filter_map(|(id, _)| disk.find(id)) {
             if self.queued.borrow_mut().insert(stored.transaction.id) {
-                self.queue.borrow_mut().retry(Job::new(stored.clone(), true), self.keeper.now().time);
+                self.queue.borrow_mut().retry(Job::unparked(stored.clone()), self.keeper.now().time);
             }
         }
     }
@@ -168,8 +168,8 @@ impl SharedCursor {
         if done.is_empty() {
             return Ok(());
         }
-        self.store_positions(done).await?;
         self.unpark(done).await?;
+        self.store_positions(done).await?;
         let environment = &self.keeper.environment;
         for stored in done {
             environment.checker().note_acknowledged(

@@ -120,19 +120,25 @@ impl<F: Fn() -> bool> KeeperTask<F> {
             keeper.flush().await;
         }
         let duty = keeper.duty.get();
+        let mut is_exported = true;
         for name in keeper.environment.mix.cursors() {
-            // A failed write is repeated at the next tick.
-            self.translate(name).await.unwrap_or_default();
+            is_exported &= self.translate(name, duty != Duty::HandingOver).await.is_ok();
         }
-        let mut exchange = keeper.exchange.borrow_mut();
-        exchange.set_leaving(duty >= Duty::HandingOver);
-        if duty == Duty::HandingOver && exchange.has_handed_over(keeper.now().time) {
-            keeper.duty.set(Duty::HandedOver);
+        let (mut exchange, now) = (keeper.exchange.borrow_mut(), keeper.now().time);
+        if duty < Duty::HandingOver {
+            let is_faulty = keeper.environment.now() < keeper.faulty_until.get();
+            let steps_back = is_faulty && exchange.is_another_serving(now);
+            exchange.set_leaving(steps_back);
+        } else if is_exported {
+            exchange.set_leaving(true);
+            if exchange.has_handed_over(now) {
+                keeper.duty.set(Duty::HandedOver);
+            }
         }
         matches!(duty, Duty::Closing | Duty::HandingOver)
     }
 
-    async fn translate(&mut self, name: &'static str) -> Result<(), Refusal> {
+    async fn translate(&mut self, name: &'static str, imports: bool) -> Result<(), Refusal> {
         let keeper = &self.keeper;
         let cursor = keeper.disk.borrow().cursors.get(name).cloned();
         let Some((replica, cursor)) = keeper.replica(name).zip(cursor) else { return Ok(()) };
@@ -142,7 +148,7 @@ impl<F: Fn() -> bool> KeeperTask<F> {
         let converted =
             self.converted.entry(name).or_insert(Converted { identity, exported, imported: None });
         converted.export(keeper, name, &cursor.state).await?;
-        if keeper.has_claimed(name) {
+        if !imports || keeper.has_claimed(name) {
             return Ok(());
         }
         converted.import(keeper, name, replica, &cursor.state).await
