@@ -97,7 +97,11 @@ pub async fn cursors(ask: &impl Ask, verb: &CursorsVerb, console: &mut Console<'
         }
         CursorsVerb::Drop { name, ids, .. } => {
             let request = parked_ids(&client, name, ids).await?;
-            print_parked(console, format, &client.answer(client.node().drop_parked(request)).await?)
+            let left = client.answer(client.node().drop_parked(request)).await?;
+            if format == Format::Table {
+                writeln!(console.out, "dropped; what is left:")?;
+            }
+            print_parked(console, format, &left)
         }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) async fn get(
     name: &str,
 ) -> Result<v1::Cursor, ApiError> {
     let found = read(context, shared, Some(context.access.stored_cursor(name))).await?.pop();
-    found.ok_or_else(|| cursor_not_found(name))
+    found.ok_or_else(|| cursor_not_found(context, name))
 }
 
 /// Fails unless the caller has a cursor of this name. Returns its stored name.
@@ -37,7 +37,7 @@ pub(super) async fn check_exists(context: &RequestContext, name: &str) -> Result
     let stored = context.access.stored_cursor(name);
     let found =
         read_store(context.node.store(), move |store| Ok(store.cursor(&stored)?.map(|_| stored))).await?;
-    found.ok_or_else(|| cursor_not_found(name))
+    found.ok_or_else(|| cursor_not_found(context, name))
 }
 
 async fn read(
@@ -95,7 +95,7 @@ pub(crate) async fn delete(
             context.node.store().delete_cursor(&stored).await?
         };
     if !existed {
-        return Err(cursor_not_found(name));
+        return Err(cursor_not_found(context, name));
     }
     list(context, shared).await
 }
@@ -134,7 +134,17 @@ pub(crate) async fn release(
     get(context, shared, name).await
 }
 
-fn cursor_not_found(name: &str) -> ApiError {
-    let message = format!("there is no cursor '{}' here; GET /v1/cursors lists them", excerpt(name));
+fn cursor_not_found(context: &RequestContext, name: &str) -> ApiError {
+    let (replicas, suffix) = (context.node.store().replicas(), format!("/{name}"));
+    let similar = replicas.iter().find(|(stored, replica)| {
+        context.access.is_full()
+            && !replica.identity.is_deleted()
+            && (stored.ends_with(&suffix) || **stored == name.replace(':', "/"))
+    });
+    let advice = similar.map_or_else(
+        || "GET /v1/cursors lists them".to_owned(),
+        |(stored, _)| format!("did you mean '{stored}'?"),
+    );
+    let message = format!("there is no cursor '{}' here; {advice}", excerpt(name));
     ApiError::new(ErrorKind::NotFound, message)
 }

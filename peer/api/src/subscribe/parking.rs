@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use sorcha_peer_core::failover::{PARKED_MAX, ParkedEntry, ParkedState, REASON_CHARS_MAX};
+use sorcha_peer_core::failover::{CursorReplica, PARKED_MAX, ParkedEntry, ParkedState, REASON_CHARS_MAX};
 use sorcha_peer_core::register::StoredAs;
 use sorcha_peer_core::types::TxId;
 use sorcha_peer_net::transport::printable;
@@ -32,6 +32,8 @@ pub(super) struct ParkedSummary {
     pub(super) room: usize,
     /// Position and id of the transactions to deliver again. Each is returned once.
     pub(super) retries: Vec<(u64, TxId)>,
+    /// Those that were queued, and have left the list since.
+    pub(super) dropped: Vec<TxId>,
 }
 
 /// The state of one shared cursor.
@@ -40,6 +42,10 @@ pub(super) struct Parking {
     /// Parked transactions that are in the queue again.
     queued: Mutex<HashSet<TxId>>,
     has_failed: AtomicBool,
+}
+
+fn is_listed(replica: &CursorReplica, id: &TxId) -> bool {
+    replica.parked.get(id).is_some_and(|entry| entry.state != ParkedState::Gone)
 }
 
 impl Parking {
@@ -61,7 +67,10 @@ impl Parking {
         let mut absent = Vec::new();
         let parked = async {
             let stored_as = read_store(context.node.store(), move |store| store.presence(&ids)).await?;
-            let entries = failed.iter().zip(stored_as).filter_map(|(Failed { id, attempts }, stored_as)| {
+            let replica = context.node.store().replica(&cursor.name).unwrap_or_default();
+            let is_dropped = |id| self.queued.lock().contains(id) && !is_listed(&replica, id);
+            let remaining = failed.iter().zip(stored_as).filter(|(failed, _)| !is_dropped(&failed.id));
+            let entries = remaining.filter_map(|(Failed { id, attempts }, stored_as)| {
                 let private = match stored_as {
                     StoredAs::Private(register) => Some(register),
                     StoredAs::Open => None,
@@ -127,11 +136,13 @@ impl Parking {
                 matching.map(|it| (it.position, it.envelope.id())).filter(|(_, id)| queued.insert(*id)),
             );
         }
+        let dropped = self.queued.lock().iter().filter(|id| !is_listed(&replica, id)).copied().collect();
         let is_any_parked = replica.parked.present().next().is_some();
         Ok(ParkedSummary {
             is_any_parked,
             room: PARKED_MAX.saturating_sub(count(ParkedState::Parked)),
             retries,
+            dropped,
         })
     }
 }

@@ -324,9 +324,12 @@ impl SharedCursor {
         let found = self.parking.look_up(&self.context, &self.stored, &self.filter).await?;
         let mut queue = self.queue.lock();
         queue.parking_room = found.room;
+        if !found.dropped.is_empty() {
+            queue.cancel(|event| event.id().is_some_and(|id| found.dropped.contains(&id)));
+        }
         for (position, id) in found.retries {
             queue.retry(
-                Job::new(LeasedEvent::Transaction { position, id, late: true }, true),
+                Job::unparked(LeasedEvent::Transaction { position, id, late: true }),
                 self.clock.now().time,
             );
         }

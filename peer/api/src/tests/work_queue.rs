@@ -98,6 +98,40 @@ async fn one_bad_order_in_1200_is_parked_and_can_be_retried_and_dropped() {
 }
 
 #[tokio::test]
+async fn a_retried_transaction_is_parked_again_while_nothing_else_comes_and_stays_dropped() {
+    let peer = peer_with(1).await;
+    let take =
+        async |wait: &str| post(&peer, &format!("app/take?wait={wait}&parkAfter=2&backoff=10ms")).await;
+    let fail =
+        async |batch: Value| post(&peer, &format!("app/take?max=0&processed=0&done={}", name(&batch))).await;
+    for _ in 0..2 {
+        fail(take("20s").await).await;
+        fail(take("20s").await).await;
+        assert_eq!(show(&peer, "app/parked").await["parked"][0]["retrying"], false);
+        post(&peer, "app/parked/retry").await;
+    }
+    fail(take("20s").await).await;
+    let last_attempt = take("20s").await;
+    post(&peer, "app/parked/drop?all=true").await;
+    fail(last_attempt).await;
+    assert_eq!(show(&peer, "app/parked").await, json!({"parked": []}));
+}
+
+#[tokio::test]
+async fn a_transaction_that_is_dropped_between_two_retries_does_not_come_again() {
+    let peer = peer_with(1).await;
+    let fail = async |park_after: u32| {
+        let batch = post(&peer, &format!("app/take?wait=20s&parkAfter={park_after}&backoff=10ms")).await;
+        post(&peer, &format!("app/take?max=0&processed=0&done={}", name(&batch))).await
+    };
+    fail(1).await;
+    post(&peer, "app/parked/retry").await;
+    fail(5).await;
+    post(&peer, "app/parked/drop?all=true").await;
+    assert_eq!(name(&post(&peer, "app/take?wait=300ms").await), "");
+}
+
+#[tokio::test]
 async fn leases_of_dead_consumers_are_named_and_can_be_released() {
     let peer = peer_with(4_100).await;
     let mut leased = 0;

@@ -37,6 +37,8 @@ pub struct Job<T> {
     pub failures: u32,
     /// `false`: a gap, which is never parked and says nothing about the consumers.
     is_transaction: bool,
+    /// It was parked before, so its failure says nothing about the consumers either.
+    was_parked: bool,
     /// The last batch that had been granted when it first failed.
     first_failed_after: u64,
     /// `WorkQueue::successes` when it last failed.
@@ -46,7 +48,20 @@ pub struct Job<T> {
 impl<T> Job<T> {
     /// A first attempt.
     pub fn new(item: T, is_transaction: bool) -> Self {
-        Self { item, failures: 0, is_transaction, first_failed_after: 0, failed_after_successes: None }
+        let (failures, was_parked) = (0, false);
+        Self {
+            item,
+            failures,
+            is_transaction,
+            was_parked,
+            first_failed_after: 0,
+            failed_after_successes: None,
+        }
+    }
+
+    /// A new first attempt at a parked transaction.
+    pub fn unparked(item: T) -> Self {
+        Self { was_parked: true, ..Self::new(item, true) }
     }
 }
 
@@ -199,14 +214,15 @@ impl<T> WorkQueue<T> {
             }
             job.failures = job.failures.saturating_add(1);
             let is_counted = job.failed_after_successes.replace(self.successes) == Some(self.successes);
-            self.failing += usize::from(job.is_transaction && !is_counted);
+            self.failing += usize::from(job.is_transaction && !job.was_parked && !is_counted);
         }
         let (is_alone, RetryPolicy { park_after, backoff }) = (jobs.len() == 1, self.policy);
         let (retried, repeated) = jobs.into_iter().partition(|job| job.is_transaction && park_after > 0);
         self.give_back(repeated);
         for job in retried {
-            let is_at_fault =
-                self.failing == 1 || !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
+            let is_at_fault = job.was_parked
+                || self.failing == 1
+                || !self.is_outage() && self.last_succeeded_batch > job.first_failed_after;
             if !is_alone {
                 self.retry(job, now);
             } else if job.failures >= park_after && is_at_fault && self.parking_room > 0 {
@@ -223,6 +239,12 @@ impl<T> WorkQueue<T> {
     /// Delivers a transaction alone, from this time on.
     pub fn retry(&mut self, job: Job<T>, due: Time) {
         self.retries.insert(self.retries.partition_point(|(other, _)| *other <= due), (due, job));
+    }
+
+    /// Forgets these deliveries, unless a consumer has them.
+    pub fn cancel(&mut self, is_cancelled: impl Fn(&T) -> bool) {
+        self.returned.retain(|job| !is_cancelled(&job.item));
+        self.retries.retain(|(_, job)| !is_cancelled(&job.item));
     }
 
     fn give_back(&mut self, jobs: Vec<Job<T>>) {
