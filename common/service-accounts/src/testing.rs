@@ -41,8 +41,10 @@ impl TokenSigner {
     /// A token with these claims.
     pub fn sign(&self, claims: &Value) -> String {
         let encode = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
-        let signed = format!("{}.{}", encode(&json!({"alg": self.algorithm, "kid": self.id})), encode(claims));
-        let signature = self.pair.sign(&SystemRandom::new(), signed.as_bytes()).expect("the system has entropy");
+        let signed =
+            format!("{}.{}", encode(&json!({"alg": self.algorithm, "kid": self.id})), encode(claims));
+        let signature =
+            self.pair.sign(&SystemRandom::new(), signed.as_bytes()).expect("the system has entropy");
         format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 }

@@ -56,3 +56,30 @@ fn a_retry_that_overtakes_its_transaction_is_counted_and_marked() -> anyhow::Res
     ensure!(first.is_some() && first == retry && first != other, "{events:?}");
     Ok(())
 }
+
+#[test]
+fn status_names_a_peer_with_another_key_and_a_list_that_is_not_valid() -> anyhow::Result<()> {
+    let group = Group::prepare()?;
+    let (shared, own) = (group.peers[0].path().join("applications"), group.peers[2].path().join("own"));
+    std::fs::create_dir(&own)?;
+    for file in ["tls.crt", "tls.key", "applications.yaml"] {
+        std::fs::copy(shared.join(file), own.join(file))?;
+    }
+    std::fs::write(own.join("failover.key"), "another key of at least thirty-two characters")?;
+    let config = std::fs::read_to_string(group.peers[2].config_file())?;
+    let config = config.replace(&*shared.to_string_lossy(), &own.to_string_lossy());
+    std::fs::write(group.peers[2].config_file(), config)?;
+    let _running = group.start()?;
+    let await_warning = |peer: usize, text: &str, is_expected: bool| {
+        wait::until(text, STEP_MAX, || {
+            let warnings = group.peers[peer].status().ok()?["configWarnings"].to_string();
+            (warnings.contains(text) == is_expected).then_some(())
+        })
+    };
+    await_warning(0, "peer p-2 has another failover key", true)?;
+    std::fs::copy(shared.join("failover.key"), own.join("failover.key"))?;
+    await_warning(0, "failover key", false)?;
+    await_warning(2, "failover key", false)?;
+    std::fs::write(own.join("applications.yaml"), "applications: [{name: app, wirte: orders}]")?;
+    await_warning(2, "refuses all callers", true)
+}

@@ -72,7 +72,15 @@ impl GlobalOptions {
             Some(_) => self.local_peer()?.api,
             None => self.api.clone().unwrap_or_else(|| API_DEFAULT.to_owned()),
         };
-        address.parse().map_err(Failure::usage)
+        address.parse().map_err(|error| {
+            if !address.starts_with("https://") {
+                return Failure::usage(error);
+            }
+            Failure::Usage(format!(
+                "{error}. Commands use the local API, not the port for applications: unset SORCHA_API and SORCHA_TOKEN_FILE if they are an \
+                 application's"
+            ))
+        })
     }
 }
 

@@ -20,7 +20,7 @@ pub const CURSOR_EXCHANGE: u32 = 42;
 /// The names of an application and of its cursor, and a separator.
 const NAME_BYTES_MAX: usize = 127;
 
-/// The message for a frame.
+/// The message for a frame, without the hash of the settings.
 pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
     let phase = match message.phase {
         Phase::Starting => cursor_exchange::Phase::Starting,
@@ -36,6 +36,7 @@ pub fn exchange_to_proto(message: &ExchangeMessage) -> v1::CursorExchange {
         phase: phase.into(),
         is_complete: message.is_complete,
         updates: message.updates.iter().map(|(name, update)| update_to_proto(name, update)).collect(),
+        settings: 0,
     }
 }
 

@@ -61,11 +61,9 @@ impl ConnectionServer {
             let handshake = self.handshake(MeteredStream { stream, session: Arc::clone(&session) });
             match self.shutdown.run_until_cancelled(timeout_at(deadline, handshake)).await {
                 Some(Ok(Ok(stream))) => self.serve_http(stream, &session, deadline).await,
-                Some(Ok(Err(reason))) => {
-                    reason.into_iter().for_each(|it| self.metrics.count_port_refusal(it))
-                }
+                Some(Ok(Err(Some(reason)))) => self.metrics.count_port_refusal(reason),
                 Some(Err(_)) => self.metrics.count_port_refusal(RefusalReason::Timeout),
-                None => {}
+                Some(Ok(Err(None))) | None => {}
             }
         };
         if evicted.run_until_cancelled(serving).await.is_none() {

@@ -76,12 +76,15 @@ impl Reloader {
         if self.applied.as_ref().is_none_or(|applied| applied.certificate != content.certificate) {
             self.apply_certificate(content.certificate.clone());
         }
-        if self.applied.as_ref().is_none_or(|applied| applied.applications != content.applications)
-            && let Err(error) = content.applications.clone().and_then(|list| self.apply_applications(&list))
-        {
-            let file = self.directory.join(APPLICATIONS_FILE);
-            tracing::warn!(file = %file.display(), %error, "the list of applications is not valid: the port for applications refuses all callers");
-            self.tables.send_replace(Arc::default());
+        if self.applied.as_ref().is_none_or(|applied| applied.applications != content.applications) {
+            let error = content.applications.clone().and_then(|list| self.apply_applications(&list)).err();
+            if let Some(error) = &error {
+                let file = self.directory.join(APPLICATIONS_FILE);
+                tracing::warn!(file = %file.display(), %error, "the list of applications is not valid: the port for applications refuses all callers");
+                self.tables.send_replace(Arc::default());
+            }
+            let fault = error.map(|error| format!("the port for applications refuses all callers: {error}"));
+            self.node.serving().port.send_modify(|port| port.list_fault = fault);
         }
         self.applied = Some(content);
     }
@@ -100,6 +103,9 @@ impl Reloader {
         let (directory, has_last) = (self.directory.display(), self.certificate.borrow().is_some());
         let parsed = files.and_then(|files| files.parse());
         let expired = parsed.as_ref().ok().and_then(|certificate| certificate.check_time().err());
+        let fault = parsed.as_ref().err().or(expired.as_ref());
+        let fault = fault.map(|error| format!("the certificate of the port for applications: {error}"));
+        self.node.serving().port.send_modify(|port| port.certificate_fault = fault);
         match (parsed, expired) {
             (Err(error), _) | (_, Some(error)) if has_last => {
                 tracing::warn!(%directory, %error, "the port for applications keeps its last certificate");
@@ -110,11 +116,10 @@ impl Reloader {
             // An expired certificate is better than none: callers then see what is wrong.
             (Ok(certificate), expired) => {
                 let not_after = certificate.not_after;
-                match expired {
-                    Some(error) => {
-                        tracing::warn!(%directory, %error, "applications will refuse the certificate of their port")
-                    }
-                    None => tracing::info!(%not_after, "loaded the certificate of the port for applications"),
+                if let Some(error) = expired {
+                    tracing::warn!(%directory, %error, "applications will refuse the certificate of their port");
+                } else {
+                    tracing::info!(%not_after, "loaded the certificate of the port for applications");
                 }
                 self.metrics.set_applications_certificate(not_after.as_second());
                 self.certificate.send_replace(Some(certificate));
@@ -137,6 +142,10 @@ impl Reloader {
         self.metrics
             .set_applications(list.entries.iter().map(|entry| entry.application.name.clone()).collect());
         let table = self.tables.borrow().successor(list, Some(&self.pool)).with_serving_peers(serving);
+        self.node.serving().port.send_modify(|port| {
+            port.settings_hash = table.settings_hash();
+            port.differing.clear();
+        });
         self.tables.send_replace(Arc::new(table));
         Ok(())
     }

@@ -96,6 +96,14 @@ impl ApplicationTable {
         self.by_name.get(name).map(|(application, _)| application.as_ref())
     }
 
+    /// Equal at peers that recognise each other's idempotency keys; 0 without failover.
+    pub(crate) fn settings_hash(&self) -> u64 {
+        // No application has an empty name.
+        let names = self.shared_key("", "").map(|key| key.peers);
+        let key = names.and_then(|names| self.shared_key("", &names));
+        key.map_or(0, |key| u128::from_le_bytes(key.hash) as u64)
+    }
+
     /// What the other serving peers learn of an idempotency key; `None` without failover.
     pub(super) fn shared_key(&self, application: &str, key: &str) -> Option<SharedKey> {
         let peers = self.serving_peers.as_ref()?;

@@ -9,9 +9,10 @@ use std::time::Duration;
 use sorcha_peer_core::failover::{CursorReplica, ExchangeMessage, Replicas};
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_net::transport::{KeeperMessage, Transport};
-use sorcha_peer_node::handle::{Duty, Stopped};
+use sorcha_peer_node::handle::{Duty, Stopped, describe_difference};
 use sorcha_peer_store::{CursorChange, Store};
 use sorcha_peer_wire::{exchange_from_proto, exchange_to_proto};
+use sorcha_proto::v1;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -197,6 +198,7 @@ impl<F: Fn() -> bool> KeeperTask<F> {
     }
 
     async fn receive(&mut self, (from, message): KeeperMessage) {
+        self.compare_settings(&from, message.settings);
         let message = match exchange_from_proto(message) {
             Ok(message) => message,
             Err(error) => {
@@ -213,6 +215,17 @@ impl<F: Fn() -> bool> KeeperTask<F> {
         if !message.updates.is_empty() {
             self.keeper.changes.send_replace(());
         }
+    }
+
+    fn compare_settings(&self, remote: &PeerId, theirs: u64) {
+        let name = self.keeper.name_of(remote);
+        self.keeper.node.serving().port.send_modify(|port| {
+            if theirs == 0 || theirs == port.settings_hash {
+                port.differing.remove(&name);
+            } else if port.differing.insert(name.clone()) {
+                tracing::warn!("{}", describe_difference(&name));
+            }
+        });
     }
 
     /// Stores every update that it can. A message with a refused one must not be confirmed: it may have parked transactions.
@@ -265,7 +278,9 @@ impl<F: Fn() -> bool> KeeperTask<F> {
                 exchange.poll_message(remote, &replicas, now)
             });
             if let Some(message) = message.flatten() {
-                self.transport.send_cursors(remote, exchange_to_proto(&message));
+                let settings = self.keeper.node.serving().port.borrow().settings_hash;
+                self.transport
+                    .send_cursors(remote, v1::CursorExchange { settings, ..exchange_to_proto(&message) });
             }
         }
         Ok(())

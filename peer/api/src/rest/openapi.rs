@@ -98,6 +98,7 @@ const fn error_description(code: u16) -> &'static str {
         }
         404 => "Not found",
         409 => "Another subscriber took over the cursor, or the request contradicts the state of the peer",
+        421 => "On the port for applications: the peer at the address `peer` serves this cursor",
         408 => "No part of the body arrived for too long",
         413 => "The body is longer than `limits.bodyBytesMax`",
         429 => "Too many requests are in progress; retry after `Retry-After`",

@@ -133,7 +133,8 @@ impl Route {
         Self { head_permission: permission, handler: self.handler.head(handler), ..self }
     }
 
-    /// Serves the route on the admin port too, for the dashboard. Such a route takes over no subscription, and changes nothing but bans.
+    /// Serves the route on the admin port too, for the dashboard. Such a route takes over no subscription, and changes nothing but bans and
+    /// parked transactions.
     pub(super) fn on_dashboard(self) -> Self {
         Self { is_on_dashboard: true, ..self }
     }

@@ -132,7 +132,11 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
             .map(|it| format!("{}: {}", it.name, printable(&it.reason)))
             .collect(),
         restricted: false,
-        config_warnings: readiness.config_warnings(),
+        config_warnings: readiness
+            .config_warnings()
+            .into_iter()
+            .chain(node.serving().port.borrow().warnings())
+            .collect(),
     }
 }
 

@@ -39,7 +39,9 @@ pub(crate) use self::name_locks::NameGuard;
 use self::name_locks::NameLocks;
 pub use self::own_labels::{OwnLabels, SavedLabels};
 pub use self::removed_while_away::RemovedWhileAway;
-pub use self::serving::{Duty, Failover, HAND_OVER_MAX, Serving, SubmissionKey};
+pub use self::serving::{
+    Duty, Failover, HAND_OVER_MAX, PortState, Serving, SubmissionKey, describe_difference,
+};
 pub use self::settings::{Identity, RegisterSettings, SubmitSettings};
 use crate::bans::BanFile;
 

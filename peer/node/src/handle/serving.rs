@@ -1,6 +1,7 @@
 //! What the parts of a peer share about serving applications together with other peers: which peers those are, and the hand-over of
 //! cursors before this one stops serving.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,6 +56,35 @@ pub enum Duty {
     HandedOver,
 }
 
+/// What the port for applications knows about its files.
+#[derive(Debug, Clone, Default)]
+pub struct PortState {
+    /// Equal at serving peers with the same failover key and names; 0 without failover.
+    pub settings_hash: u64,
+    /// Why it refuses all callers.
+    pub list_fault: Option<String>,
+    /// Why its certificate is missing, old or expired.
+    pub certificate_fault: Option<String>,
+    /// The serving peers whose hash is another, by name.
+    pub differing: BTreeSet<String>,
+}
+
+impl PortState {
+    /// What a person should correct.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let differing = self.differing.iter().map(|peer| describe_difference(peer));
+        self.list_fault.iter().chain(&self.certificate_fault).cloned().chain(differing)
+    }
+}
+
+/// The warning about a serving peer with other settings.
+pub fn describe_difference(peer: &str) -> String {
+    format!(
+        "peer {peer} has another failover key or other names in failover.peers, so repeated submissions are not recognised: give all \
+         serving peers the same listen.applicationsDirectory"
+    )
+}
+
 /// Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Serving {
@@ -62,6 +92,8 @@ pub struct Serving {
     pub failover: watch::Sender<Failover>,
     /// The task that keeps cursors moves it on from `Closing`.
     pub duty: watch::Sender<Duty>,
+    /// Set by the port for applications and the task that keeps cursors.
+    pub port: watch::Sender<PortState>,
     /// Held while a drain begins or ends.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }

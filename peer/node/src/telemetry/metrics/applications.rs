@@ -143,13 +143,21 @@ impl ApplicationMetrics {
         let mut listed = self.listed.lock();
         let totals = [&self.submissions, &self.duplicates, &self.deliveries];
         for removed in listed.difference(&names).map(String::as_str) {
-            totals.iter().for_each(|total| drop(total.remove_label_values(&[removed])));
-            RESULTS.iter().for_each(|result| drop(self.requests.remove_label_values(&[removed, result])));
+            for total in totals {
+                drop(total.remove_label_values(&[removed]));
+            }
+            for result in RESULTS {
+                drop(self.requests.remove_label_values(&[removed, result]));
+            }
         }
         // With series from the start, `rate` sees the first occurrence.
         for added in names.difference(&listed).map(String::as_str) {
-            totals.iter().for_each(|total| total.with_label_values(&[added]).inc_by(0));
-            RESULTS.iter().for_each(|result| self.requests.with_label_values(&[added, result]).inc_by(0));
+            for total in totals {
+                total.with_label_values(&[added]).inc_by(0);
+            }
+            for result in RESULTS {
+                self.requests.with_label_values(&[added, result]).inc_by(0);
+            }
         }
         *listed = names;
     }
