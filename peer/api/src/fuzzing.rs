@@ -20,7 +20,7 @@ use crate::testing::TestPeer;
 use crate::{grpc, rest};
 
 /// Methods of `Node` without `SubmitStream`.
-const METHODS: [&str; 32] = [
+const METHODS: [&str; 37] = [
     "Submit",
     "Subscribe",
     "Take",
@@ -53,6 +53,11 @@ const METHODS: [&str; 32] = [
     "RemoveFromRegister",
     "SetRegisterRetention",
     "RecoverRegister",
+    "ExtendLease",
+    "ReleaseLeases",
+    "ListParked",
+    "RetryParked",
+    "DropParked",
 ];
 /// A body that the test peer refuses as busy: accepted transactions would fill the store.
 const REFUSED_BODY: &[u8] = b"busy";

@@ -23,7 +23,7 @@ pub(crate) fn document(routes: &[Route]) -> Value {
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method] = describe(route, &problem, &mut schemas);
     }
-    json!({
+    let mut document = json!({
         "openapi": "3.1.0",
         "info": {
             "title": "Sorcha peer, local API",
@@ -31,9 +31,11 @@ pub(crate) fn document(routes: &[Route]) -> Value {
             "description": "For applications on the same machine as the peer. gRPC (`sorcha.peer.v1.Node`) has the same operations on the same port. Ids are 64 hexadecimal digits, times are milliseconds since the Unix epoch, counters are numbers.",
         },
         "servers": [{ "url": "/" }],
-        "paths": paths,
-        "components": { "schemas": schemas.take_definitions(true) },
-    })
+    });
+    // Moved, because `json!` would copy them.
+    document["paths"] = paths.into();
+    document["components"]["schemas"] = schemas.take_definitions(true).into();
+    document
 }
 
 /// `problem`: the content of errors.

@@ -24,7 +24,7 @@ use crate::auth::access::Permission;
 use crate::rest::route::{JSON, Route};
 use crate::rest::{openapi, reference_page};
 
-/// Built once, which takes 2 MB.
+/// Built once, which takes more than 1 MB.
 static OPENAPI: LazyLock<String> = LazyLock::new(|| openapi::document(&all()).to_string());
 /// Rendered once, because it builds the document too.
 static REFERENCE_PAGE: LazyLock<String> = LazyLock::new(|| reference_page::render(&all()));
