@@ -67,6 +67,8 @@ fn everything() -> ConfigFile {
         .with("listen.admin", "[::1]:9000")
         .with("listen.tokenFile", "/run/token")
         .with("listen.applicationsFile", "/run/applications.yaml")
+        .with("listen.applications", "127.0.0.1:9001")
+        .with("listen.applicationsDirectory", "/run/applications")
         .with("listen.ipv6", true)
         .with("advertise", vec!["peer.example.org:7450", "[2001:db8::1]:7450"])
         .with("bootstrap.addresses", vec!["10.0.0.1:7450", "_sorcha._tcp.example.org"])
@@ -266,7 +268,7 @@ fn a_wrong_value_is_refused_with_its_key_its_text_and_the_way_out() {
     check("listen: { peer: [a] }", "listen.peer: this is a list, but this must be text");
     check(
         "listen: 7450",
-        "listen: 7450 is a whole number, but this must be a group of the fields peer, api, admin, tokenFile, applicationsFile, ipv6",
+        "listen: 7450 is a whole number, but this must be a group of the fields peer, api, admin, tokenFile, applicationsFile, applications, applicationsDirectory, ipv6",
     );
     check("listen: { api: '0.0.0.0:7451' }", "to other machines without a token: use 127.0.0.1:7451");
     check("listen: { api: 'unix:api.sock' }", "is not a Unix socket: write unix:/ and an absolute path");

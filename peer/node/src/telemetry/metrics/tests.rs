@@ -156,7 +156,7 @@ fn events_are_counted_once() {
         "sorcha_peer_private_registers{condition=\"single_holder\"} 2",
         "sorcha_peer_relay_bytes_total 0",
         "sorcha_peer_driver_up 1",
-        "sorcha_peer_cursors 2",
+        "sorcha_peer_cursors 5",
         "sorcha_peer_cursor_behind_transactions{cursor=\"billing\"} 3",
         "sorcha_peer_cursor_behind_transactions{cursor=\"quiet\"} 0",
     ] {
