@@ -171,7 +171,8 @@ mod tests {
         check("Reach", &sent(&v1::Status::default())["reach"]);
         check("Peer", &sent(&v1::PeerInfo::default()));
         check("Event", &sent(&v1::Event::default()));
-        check("Submitted", &sent(&v1::SubmitResponse { private: Some(false), ..Default::default() }));
+        let (private, other_register) = (Some(false), Some(String::new()));
+        check("Submitted", &sent(&v1::SubmitResponse { private, other_register, ..Default::default() }));
         check("Page", &sent(&Page::default()));
         check("Drain", &sent(&v1::DrainResponse::default()));
         check("Holders", &sent(&v1::Holders::default()));
