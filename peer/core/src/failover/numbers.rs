@@ -12,8 +12,6 @@ use crate::types::PeerId;
 
 /// Streams of one cursor, about 1 MB. Beyond it those of the earliest incarnations are forgotten.
 const STREAMS_MAX: usize = 8_192;
-/// So many are forgotten at once, because choosing them reads all.
-const STREAMS_FORGOTTEN: usize = 128;
 /// Ranges of one stream, a third of a message. Beyond it the earliest are forgotten, except the first, which is usually long.
 const RANGES_MAX: usize = 1_024;
 
@@ -83,6 +81,11 @@ impl AcknowledgedNumbers {
 
     /// Adds ranges, in any order.
     pub fn add(&mut self, stream: Stream, new: &[Run]) {
+        self.add_ranges(stream, new);
+        self.forget_excess();
+    }
+
+    fn add_ranges(&mut self, stream: Stream, new: &[Run]) {
         let mut ranges = [self.ranges(&stream), new].concat();
         ranges.retain(|(from, to)| from <= to);
         ranges.sort_unstable();
@@ -101,17 +104,19 @@ impl AcknowledgedNumbers {
         if !ranges.is_empty() {
             self.0.insert(stream, ranges);
         }
-        if self.0.len() > STREAMS_MAX {
-            self.forget_streams();
-        }
     }
 
     /// First the earliest of origins that have started again, because one that still runs may publish more.
-    fn forget_streams(&mut self) {
+    /// No more than necessary, so that replicas keep the same streams in whatever order they merge.
+    fn forget_excess(&mut self) {
+        let excess = self.0.len().saturating_sub(STREAMS_MAX);
+        if excess == 0 {
+            return;
+        }
         let latest: BTreeMap<PeerId, u64> = self.0.keys().map(|it| (it.origin, it.incarnation)).collect();
         let (ended, running): (Vec<Stream>, Vec<Stream>) =
             self.0.keys().partition(|stream| stream.incarnation < latest[&stream.origin]);
-        for stream in ended.iter().chain(&running).take(STREAMS_FORGOTTEN) {
+        for stream in ended.iter().chain(&running).take(excess) {
             self.0.remove(stream);
         }
     }
@@ -119,8 +124,9 @@ impl AcknowledgedNumbers {
     /// The union.
     pub fn merge(&mut self, other: &Self) {
         for (stream, ranges) in other.iter() {
-            self.add(*stream, ranges);
+            self.add_ranges(*stream, ranges);
         }
+        self.forget_excess();
     }
 
     fn contains(&self, Numbered { stream, sequence, .. }: &Numbered) -> bool {
@@ -222,7 +228,7 @@ mod tests {
             numbers.add(stream(incarnation), &[(1, 1)]);
         }
         assert_eq!(numbers.ranges(&never_restarted), [(1, 5)]);
-        assert_eq!(numbers.iter().count(), STREAMS_MAX + 2 - STREAMS_FORGOTTEN);
+        assert_eq!(numbers.iter().count(), STREAMS_MAX);
         assert_eq!(numbers.ranges(&stream(1)), []);
     }
 
