@@ -27,10 +27,11 @@ const (
 	failoverWait = 2 * time.Second
 	// failoverPeriod is the beginning of an outage, in which attempts follow each other quickly.
 	failoverPeriod = 15 * time.Second
-	takeOverAfter  = 5 * time.Second
-	warnAfter      = 5 * time.Second
-	idleTimeout    = time.Minute
-	forever        = time.Duration(1<<63 - 1)
+	// takeOverAfter is as long as the peers need to notice that one is gone.
+	takeOverAfter = 3 * time.Second
+	warnAfter     = 5 * time.Second
+	idleTimeout   = time.Minute
+	forever       = time.Duration(1<<63 - 1)
 )
 
 var hostAndPort = regexp.MustCompile(`^[\w.:\[\]-]+$`)

@@ -15,8 +15,10 @@ internal sealed class Route
 
     private static readonly TimeSpan SilenceMin = TimeSpan.FromSeconds(3);
     private static readonly TimeSpan SilenceMax = TimeSpan.FromSeconds(30);
-    private static readonly TimeSpan TakeOverAfter = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan WarnAfter = TimeSpan.FromSeconds(5);
+
+    /// <summary>As long as the peers need to notice that one is gone.</summary>
+    private static readonly TimeSpan TakeOverAfter = TimeSpan.FromSeconds(3);
 
     private readonly Endpoint endpoint;
     private int index;

@@ -1,6 +1,7 @@
 //! A client goes on at another peer when its own stops, dies or falls silent.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -52,7 +53,10 @@ pub(crate) fn a_cursor_is_taken_over_if_its_peer_cannot_be_reached(client: &Clie
     let impostor = TlsMock::start(&Root::new()?, |_, socket| reply(socket, "200 OK", "{}"))?;
     let (unreachable, is_first) =
         ([format!("127.0.0.1:{}", ports::free_ports()?[0]), impostor.address.clone()], AtomicBool::new(true));
+    let first_request = Arc::new(OnceLock::new());
+    let note_request = Arc::clone(&first_request);
     let mock = TlsMock::start(&root, move |request, socket| {
+        note_request.get_or_init(Stopwatch::start);
         if request.contains("&takeOver=true") || request.contains("&done=") {
             return reply(socket, "200 OK", &batch("7-1", &[transaction(0, Some(""))]));
         }
@@ -61,7 +65,10 @@ pub(crate) fn a_cursor_is_taken_over_if_its_peer_cannot_be_reached(client: &Clie
     })?;
     let stopwatch = Stopwatch::start();
     root.connect(client, &[&mock]).run(["list", "env", "main", "2"])?.ok()?;
-    ensure!(stopwatch.elapsed() > Duration::from_secs(5), "it took over after {:?}", stopwatch.elapsed());
+    ensure!(stopwatch.elapsed() > Duration::from_secs(3), "it took over after {:?}", stopwatch.elapsed());
+    // With 5 s to notice a silent peer before, the pause stays below 10 s.
+    let took = first_request.get().context("a request")?.elapsed_without_load();
+    ensure!(took < Duration::from_secs(5), "it took over after {took:?}");
     assert_eq!(mock.requests().iter().filter(|request| request.contains("takeOver")).count(), 1);
     assert_eq!(impostor.requests(), [""; 0]);
     Ok(())
