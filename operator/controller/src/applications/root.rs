@@ -9,13 +9,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use sorcha_operator_plan::applications::{
     ApplicationRootSecret, FILE_CERTIFICATE, FILE_KEY, FILE_NEXT_CERTIFICATE,
 };
-use sorcha_operator_plan::names;
 use sorcha_operator_plan::step::AuthorityPlan;
 use sorcha_pki::applications::ApplicationRoot;
 use sorcha_pki::authority::certificate_to_pem;
 use sorcha_pki::certificates_from_pem;
 
-use crate::ca::secret::{StoredSecret, owner, text};
+use crate::ca::secret::{StoredSecret, root_metadata, text};
 use crate::ca::{CaError, CaScope};
 
 /// The Secret without its keys.
@@ -79,14 +78,7 @@ pub(super) fn new_secret(scope: &CaScope, plan: &AuthorityPlan, now: Timestamp) 
     let root = root.map_err(|error| CaError::NotIssued(error.to_string()))?;
     let data = [(FILE_CERTIFICATE, root.certificate_pem()), (FILE_KEY, root.key_pem())];
     Ok(Secret {
-        metadata: ObjectMeta {
-            name: Some(plan.secret.clone()),
-            namespace: Some(scope.namespace.clone()),
-            labels: Some(names::labels(&scope.network)),
-            annotations: Some(names::keep_annotations()),
-            owner_references: plan.is_deleted_with_network.then(|| owner(scope)).flatten(),
-            ..ObjectMeta::default()
-        },
+        metadata: root_metadata(scope, plan),
         data: Some(BTreeMap::from(data.map(|(key, value)| (key.to_owned(), text(value))))),
         ..Secret::default()
     })

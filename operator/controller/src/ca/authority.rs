@@ -5,16 +5,14 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use sha2::{Digest as _, Sha256};
-use sorcha_operator_plan::names;
 use sorcha_operator_plan::observed::{RootChange, SigningRoot};
 use sorcha_operator_plan::step::{AuthorityPlan, RotationStep};
 use sorcha_operator_services::Signer;
 use sorcha_pki::authority::{ROOT_VALIDITY, certificate_to_pem};
 use sorcha_pki::{Authority, TrustBundle, certificates_from_pem, describe};
 
-use super::secret::{SecretPatch, StoredSecret, is_own, owner, text};
+use super::secret::{SecretPatch, StoredSecret, is_own, root_metadata, text};
 use super::{CaError, CaScope};
 
 /// Entry with the signing root's certificate, PEM.
@@ -50,14 +48,7 @@ pub(super) fn new_secret(scope: &CaScope, plan: &AuthorityPlan, authority: &Auth
         (KEY.to_owned(), text(authority.key_pem())),
     ]);
     Secret {
-        metadata: ObjectMeta {
-            name: Some(plan.secret.clone()),
-            namespace: Some(scope.namespace.clone()),
-            labels: Some(names::labels(&scope.network)),
-            annotations: Some(names::keep_annotations()),
-            owner_references: plan.is_deleted_with_network.then(|| owner(scope)).flatten(),
-            ..ObjectMeta::default()
-        },
+        metadata: root_metadata(scope, plan),
         type_: Some(TYPE.to_owned()),
         data: Some(data),
         ..Secret::default()

@@ -9,7 +9,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use sorcha_operator_kube::{ApiError, REQUEST_DEADLINE, ask, none_if_status};
-use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER, owner_reference};
+use sorcha_operator_plan::names::{self, LABEL_NETWORK, MANAGER, owner_reference};
+use sorcha_operator_plan::step::AuthorityPlan;
 use zeroize::Zeroize;
 
 use super::{CaError, CaScope};
@@ -89,6 +90,18 @@ pub(crate) fn owner_of(stored: &StoredSecret) -> String {
 /// The owner reference to the manifest, so that Kubernetes deletes the Secret with it.
 pub(crate) fn owner(scope: &CaScope) -> Option<Vec<OwnerReference>> {
     Some(vec![owner_reference(&scope.network, scope.uid.as_ref()?)])
+}
+
+/// The metadata of a Secret with a root, which outlives its network unless the plan says otherwise.
+pub(crate) fn root_metadata(scope: &CaScope, plan: &AuthorityPlan) -> ObjectMeta {
+    ObjectMeta {
+        name: Some(plan.secret.clone()),
+        namespace: Some(scope.namespace.clone()),
+        labels: Some(names::labels(&scope.network)),
+        annotations: Some(names::keep_annotations()),
+        owner_references: plan.is_deleted_with_network.then(|| owner(scope)).flatten(),
+        ..ObjectMeta::default()
+    }
 }
 
 /// A merge patch of some values of a Secret (RFC 7396). It is wiped when it is dropped.
