@@ -1,100 +1,169 @@
-//! A `sorcha-bridge` process between a peer and a stand-in installation.
+//! A `sorcha-bridge` process between a peer and a stand-in installation, and its command line.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
 use anyhow::Context as _;
 use serde_json::Value;
-use sorcha_e2e::{plain, ports, programs, wait};
+use sorcha_e2e::plain::{self, Answer};
+use sorcha_e2e::programs::{self, ProgramOutput};
+use sorcha_e2e::wait;
 
-use crate::installation::Installation;
-
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-const STARTED_WITHIN: Duration = Duration::from_secs(20);
+use crate::SOON;
+use crate::installation::docket::{items, text};
+use crate::installation::tenant::CLIENT_SECRET;
+use crate::installation::{Installation, server};
+use crate::process::Process;
 
 /// A bridge with its settings; dropping it kills the process.
 pub(crate) struct Bridge {
-    settings: Vec<(String, String)>,
-    log: PathBuf,
-    process: Child,
+    pub(crate) process: Process,
+    /// The program of the next start.
+    pub(crate) program: PathBuf,
+    /// The variables of the next start, without their prefix `SORCHA_BRIDGE_`.
+    pub(crate) settings: BTreeMap<String, String>,
     /// HTTP port.
     pub(crate) http: String,
-    /// gRPC port.
-    pub(crate) grpc: String,
 }
 
 impl Bridge {
-    /// `registers`: as in the setting of this name. `http`: a port that the installation knows already.
-    pub(crate) fn start(
-        directory: &Path,
-        peer_api: &str,
-        installation: &Installation,
-        registers: &str,
-        http: Option<u16>,
-    ) -> anyhow::Result<Self> {
-        let [free, grpc, _] = ports::free_ports()?;
-        let (http, grpc) = (format!("127.0.0.1:{}", http.unwrap_or(free)), format!("127.0.0.1:{grpc}"));
-        let services = format!("http://{}", installation.address);
+    /// A bridge that is not started, with shorter times than the defaults.
+    pub(crate) fn prepare(log: &Path, peer_api: &str, installation: &Installation) -> Self {
         let settings = [
-            ("REGISTERS", registers),
-            ("PEER_API", peer_api),
-            ("LISTEN_HTTP", &http),
-            ("LISTEN_GRPC", &grpc),
-            ("SERVICES_REGISTER", &services),
-            ("SERVICES_TENANT", &services),
-            ("SERVICES_VALIDATOR", &services),
-        ]
-        .map(|(name, value)| (format!("SORCHA_BRIDGE_{name}"), value.to_owned()));
-        let log = directory.join(format!("bridge-{}.log", installation.address.port()));
-        let process = spawn(&settings, &log)?;
-        let bridge = Self { settings: settings.into(), log, process, http, grpc };
-        wait::until("the bridge answers", STARTED_WITHIN, || plain::ask(&bridge.http, "/health"))
-            .map_err(|error| error.context(bridge.log()))?;
-        Ok(bridge)
+            ("PEER_API", peer_api.to_owned()),
+            ("LISTEN_HTTP", installation.bridge_http.clone()),
+            ("LISTEN_GRPC", installation.bridge_grpc.clone()),
+            ("SERVICES_REGISTER", installation.registers.server.url()),
+            ("SERVICES_TENANT", installation.tenant.server.url()),
+            ("SERVICES_VALIDATOR", installation.validator.server.url()),
+            ("SERVICES_REDIS", installation.redis.client().address),
+            ("SERVICES_SEALED_WITHIN", "3s".to_owned()),
+            ("HEARTBEAT", "1s".to_owned()),
+        ];
+        Self {
+            process: Process::new(log),
+            program: programs::directory().join("sorcha-bridge"),
+            settings: settings.map(|(name, value)| (name.to_owned(), value)).into(),
+            http: installation.bridge_http.clone(),
+        }
     }
 
-    /// Kills the process and starts another.
-    pub(crate) fn kill_and_start(&mut self) -> anyhow::Result<()> {
-        drop((self.process.kill(), self.process.wait()));
-        self.process = spawn(&self.settings, &self.log)?;
-        Ok(())
+    /// Sets a variable for the next start.
+    pub(crate) fn set(&mut self, name: &str, value: impl Into<String>) {
+        self.settings.insert(name.to_owned(), value.into());
     }
 
-    /// The most memory that the process has taken, in MiB.
-    pub(crate) fn peak_memory(&self) -> anyhow::Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process.id()))?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB"));
-        Ok(peak.context("the kernel says the peak")?.parse::<u64>()? >> 10)
+    /// Kills the process if there is one, starts another, and waits until it answers.
+    pub(crate) fn start(&mut self) -> anyhow::Result<()> {
+        let mut command = programs::command_of(&self.program);
+        command
+            .arg("run")
+            .envs(self.settings.iter().map(|(name, value)| (format!("SORCHA_BRIDGE_{name}"), value)));
+        self.process.spawn(&mut command)?;
+        wait::until("the bridge answers", SOON, || plain::ask(&self.http, "/health")).map(drop)
     }
 
-    pub(crate) fn log(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default()
+    /// A command for this bridge, without credentials.
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
+        let mut command = programs::command_of(&self.program);
+        command.args(args).env("SORCHA_BRIDGE_ADDRESS", &self.http);
+        command
     }
 
-    /// The state of its only register.
-    pub(crate) fn register(&self) -> Option<Value> {
-        let (_, text) = plain::ask(&self.http, "/bridge/registers")?;
-        serde_json::from_str::<Vec<Value>>(&text).ok()?.pop()
+    /// Runs a command with the bridge's own secret, as in its container, whatever the exit code.
+    pub(crate) fn try_cli(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
+        let mut command = self.command(args);
+        command.env("SORCHA_BRIDGE_SERVICES_CLIENT_SECRET", CLIENT_SECRET);
+        programs::run(command.env("SORCHA_BRIDGE_SERVICES_TENANT", &self.settings["SERVICES_TENANT"]))
     }
 
-    /// Sends JSON, and returns status and answer.
-    pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<(u16, Value)> {
-        let body = body.to_string();
-        let answer = plain::request(&self.http, method, path, None, body.as_bytes(), ANSWER_WITHIN)?;
-        Ok((answer.code, answer.json()))
+    /// Runs a command that must succeed, and returns its standard output.
+    pub(crate) fn cli(&self, args: &[&str]) -> anyhow::Result<String> {
+        Ok(self.try_cli(args)?.ok().with_context(|| format!("sorcha-bridge {}", args.join(" ")))?.text())
     }
-}
 
-fn spawn(settings: &[(String, String)], log: &Path) -> anyhow::Result<Child> {
-    let log = std::fs::File::options().create(true).append(true).open(log)?;
-    let mut command = programs::command("sorcha-bridge");
-    command.arg("run").envs(settings.iter().map(|(name, value)| (name, value)));
-    Ok(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?)
-}
+    /// Sends JSON, or no body for null, with a bearer token if there is one.
+    pub(crate) fn send(
+        &self,
+        method: &str,
+        path: &str,
+        token: Option<&str>,
+        body: &Value,
+    ) -> anyhow::Result<Answer> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        server::send(&self.http, method, path, token, &body)
+    }
 
-impl Drop for Bridge {
-    fn drop(&mut self) {
-        drop((self.process.kill(), self.process.wait()));
+    /// The JSON at a path; null unless the answer is 200.
+    pub(crate) fn get(&self, path: &str) -> Value {
+        let answer = plain::ask(&self.http, path).filter(|(code, _)| *code == 200);
+        answer.and_then(|(_, body)| serde_json::from_str(&body).ok()).unwrap_or_default()
+    }
+
+    /// Waits until the JSON at a path is as wanted, and returns it. The error shows the last answer.
+    pub(crate) fn await_answer(
+        &self,
+        path: &str,
+        is_wanted: impl Fn(&Value) -> bool,
+    ) -> anyhow::Result<Value> {
+        wait::until(&format!("{path} is as wanted"), SOON, || {
+            Some(self.get(path)).filter(|it| !it.is_null() && is_wanted(it))
+        })
+        .with_context(|| format!("{}", self.get(path)))
+    }
+
+    /// A register as `status` lists it; null if it does not.
+    pub(crate) fn register(&self, id: &str) -> Value {
+        items(&self.get("/bridge/registers"))
+            .iter()
+            .find(|register| register["id"] == id)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Waits until `status` lists a register as wanted, and returns it. The error shows its last state.
+    pub(crate) fn await_register(
+        &self,
+        id: &str,
+        wanted: &str,
+        is_wanted: impl Fn(&Value) -> bool,
+    ) -> anyhow::Result<Value> {
+        wait::until(wanted, SOON, || Some(self.register(id)).filter(&is_wanted))
+            .with_context(|| format!("{}", self.register(id)))
+    }
+
+    pub(crate) fn await_state(&self, id: &str, state: &str) -> anyhow::Result<Value> {
+        self.await_register(id, &format!("the state is {state}"), |register| register["state"] == state)
+    }
+
+    /// Waits for an error that contains these words.
+    pub(crate) fn await_error(&self, id: &str, expected: &str) -> anyhow::Result<Value> {
+        self.await_register(id, &format!("the error says '{expected}'"), |register| {
+            text(&register["error"]).contains(expected)
+        })
+    }
+
+    /// A submission as `status` lists it; null if it does not.
+    pub(crate) fn submission(&self, id: &str, transaction: &str) -> Value {
+        let register = self.register(id);
+        items(&register["submissions"])
+            .iter()
+            .find(|it| it["transactionId"] == transaction)
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Waits until a submission has this state, and returns the reason for it.
+    pub(crate) fn await_submission(
+        &self,
+        id: &str,
+        transaction: &str,
+        state: &str,
+    ) -> anyhow::Result<String> {
+        let found = wait::until(&format!("{transaction} is {state}"), SOON, || {
+            Some(self.submission(id, transaction)).filter(|submission| submission["state"] == state)
+        });
+        Ok(text(&found.with_context(|| format!("{}", self.register(id)))?["reason"]).to_owned())
     }
 }

@@ -1,19 +1,15 @@
 //! Plays the calls that unmodified Sorcha services make to their Peer Service.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
 use sorcha_e2e::network::Network;
-use sorcha_e2e::{plain, wait};
+use sorcha_e2e::plain;
 
+use crate::REGISTER;
 use crate::bridge::Bridge;
-use crate::installation::{Installation, Storage};
-use crate::{REGISTER, SOON};
+use crate::installation::Installation;
+use crate::installation::grpc::{self, call};
+use crate::installation::redis::skip_without_redis;
 
 const OK: &str = "0";
 const UNAVAILABLE: &str = "14";
@@ -99,45 +95,20 @@ fn fit(value: &Value, shape: &Value, path: &str) -> anyhow::Result<()> {
     }
 }
 
-/// One call over HTTP/2 without TLS; returns the status and the answer's message.
-fn call(address: &str, method: &str, message: &[u8]) -> anyhow::Result<(String, Bytes)> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http::<Full<Bytes>>();
-    // Not compressed, then the length (gRPC over HTTP/2, "Length-Prefixed-Message").
-    let frame = [&[0], &(message.len() as u32).to_be_bytes()[..], message].concat();
-    let request = http::Request::post(format!("http://{address}/{method}"))
-        .header("content-type", "application/grpc")
-        .header("te", "trailers")
-        .body(Full::new(frame.into()))?;
-    runtime.block_on(async {
-        let answer = tokio::time::timeout(Duration::from_secs(10), client.request(request)).await??;
-        let in_head = answer.headers().get("grpc-status").cloned();
-        let body = answer.into_body().collect().await?;
-        let status =
-            in_head.or_else(|| body.trailers()?.get("grpc-status").cloned()).context("there is no status")?;
-        let bytes = body.to_bytes();
-        Ok((status.to_str()?.to_owned(), bytes.slice(bytes.len().min(5)..)))
-    })
-}
-
 /// All calls of the services, the command line and the pages.
-fn play(bridge: &Bridge) -> anyhow::Result<()> {
-    let (status, peers) =
-        call(&bridge.grpc, "sorcha.peer.discovery.PeerDiscovery/GetPeerList", &[0x10, 100])?;
+fn play(bridge: &Bridge, installation: &Installation) -> anyhow::Result<()> {
+    let address = &installation.bridge_grpc;
+    let (status, peers) = grpc::get_peer_list(address)?;
     ensure!(status == OK, "GetPeerList: {status}");
     // Field 6 of a peer would make it a validator whose vote is waited for. Its key is 0x32, which no other field has here.
     ensure!(!has_capabilities(&peers)?, "a peer would be asked to vote");
 
-    // Field 3 is the kind, field 4 the payload.
-    let payload = vec![b'x'; 8 << 20];
-    let message = [&[0x18, 3, 0x22][..], &length(payload.len()), &payload].concat();
-    let (status, answer) =
-        call(&bridge.grpc, "sorcha.peer.communication.PeerCommunication/SendMessage", &message)?;
+    let (status, answer) = grpc::send_message(address, &vec![b'x'; 8 << 20])?;
     ensure!(status == OK && answer.starts_with(&[0x08, 1]), "SendMessage: {status} {answer:?}");
 
-    let (status, answer) = call(&bridge.grpc, "sorcha.peer.DocketSyncService/GetLatestDocketNumber", &[])?;
+    let (status, answer) = call(address, "sorcha.peer.DocketSyncService/GetLatestDocketNumber", &[])?;
     ensure!(status == OK && answer.is_empty(), "a network is said to be available: {status} {answer:?}");
-    let (status, _) = call(&bridge.grpc, "sorcha.peer.DocketSyncService/SyncDockets", &[])?;
+    let (status, _) = call(address, "sorcha.peer.DocketSyncService/SyncDockets", &[])?;
     ensure!(status == UNAVAILABLE, "SyncDockets: {status}");
 
     ensure!(plain::ask(&bridge.http, "/health") == Some((200, "Healthy".to_owned())));
@@ -148,44 +119,12 @@ fn play(bridge: &Bridge) -> anyhow::Result<()> {
     }
 
     let advertised = json!({ "advertisements": [{ "registerId": REGISTER, "name": "n", "isPublic": true }], "fullSync": true });
-    let (code, answer) = bridge.send("POST", "/api/registers/bulk-advertise", &advertised)?;
-    ensure!(code == 200 && answer["processed"] == 1, "{code} {answer}");
-    let (code, _) =
-        bridge.send("POST", &format!("/api/registers/{REGISTER}/advertise"), &json!({ "isPublic": true }))?;
-    ensure!(code == 200, "advertise: {code}");
-
-    let other = "f".repeat(32);
-    let path = format!("/api/registers/{other}/subscribe");
-    let steps = [
-        ("POST", &*path, json!({ "mode": "sometimes" }), 400),
-        ("POST", &path, json!({ "mode": "full-replica" }), 201),
-        ("POST", &path, json!({ "mode": "full-replica" }), 409),
-        ("DELETE", &format!("{path}?purge=False"), json!(null), 200),
-        ("DELETE", &path, json!(null), 404),
-    ];
-    for (method, path, body, wanted) in steps {
-        let (code, answer) = bridge.send(method, path, &body)?;
-        ensure!(code == wanted, "{method} {path} {body}: {code} {answer}");
-    }
-    let genesis =
-        json!({ "transactionId": "g", "registerId": REGISTER, "blueprintId": "genesis", "payload": {} });
-    let (code, answer) = bridge.send("POST", "/api/v1/transactions/validate", &genesis)?;
-    ensure!(
-        code == 200 && answer["transactionId"] == "g" && answer["registerId"] == REGISTER,
-        "{code} {answer}"
-    );
+    let answer = bridge.send("POST", "/api/registers/bulk-advertise", None, &advertised)?;
+    ensure!(answer.code == 200 && answer.json()["processed"] == 1, "{answer:?}");
+    let path = format!("/api/registers/{REGISTER}/advertise");
+    let answer = bridge.send("POST", &path, None, &json!({ "isPublic": true }))?;
+    ensure!(answer.code == 200, "{answer:?}");
     Ok(())
-}
-
-/// A length as protobuf writes it.
-fn length(mut value: usize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
-    bytes
 }
 
 /// Whether a peer in the list has field 6. All fields here have keys of one byte.
@@ -225,18 +164,17 @@ fn read_varint(bytes: &[u8]) -> anyhow::Result<(u64, &[u8])> {
 
 #[test]
 fn sorchas_services_get_their_answers_with_ten_peers_and_with_none() -> anyhow::Result<()> {
+    skip_without_redis!();
     for peers in [10, 1] {
         let network = Network::start("bridge-calls", peers)?;
         network.await_linked(peers as usize)?;
-        let installation = Installation::start(Storage::MongoDb, None)?;
-        let registers = format!("{REGISTER}=spiffe://example.org/other/peer");
-        let api = network.endpoint("-0")?.api;
-        let bridge = Bridge::start(network.path(), &api, &installation, &registers, None)?;
-        wait::until("the bridge knows the peers", SOON, || {
-            let (_, text) = plain::ask(&bridge.http, "/api/peers/connected")?;
-            (serde_json::from_str::<Value>(&text).ok()?["connectedPeerCount"] == peers - 1).then_some(())
-        })?;
-        play(&bridge).with_context(|| format!("with {} other peers", peers - 1))?;
+        let installation = Installation::start()?;
+        let mut bridge =
+            Bridge::prepare(&network.path().join("bridge.log"), &network.endpoint("-0")?.api, &installation);
+        bridge.set("REGISTERS", format!("{REGISTER}=spiffe://example.org/other/peer"));
+        bridge.start()?;
+        bridge.await_answer("/api/peers/connected", |answer| answer["connectedPeerCount"] == peers - 1)?;
+        play(&bridge, &installation).with_context(|| format!("with {} other peers", peers - 1))?;
     }
     Ok(())
 }

@@ -3,34 +3,31 @@
 use anyhow::ensure;
 use serde_json::json;
 use sorcha_e2e::browser::Browser;
-use sorcha_e2e::network::Network;
 use sorcha_e2e::skip;
 
-use crate::bridge::Bridge;
-use crate::installation::{Installation, Storage};
-use crate::{REGISTER, SOON};
+use crate::installation::redis::skip_without_redis;
+use crate::installation::submission;
+use crate::{REGISTER, SOON, site};
 
 /// A name that would be markup, and would run, if it were taken for HTML.
 const HOSTILE: &str = "<img src=x onerror=document.title='taken'>";
 
 #[test]
 fn the_page_shows_registers_and_submissions_and_texts_stay_texts() -> anyhow::Result<()> {
+    skip_without_redis!();
     let Some(browser) = Browser::start(1280, 700)? else {
         skip!("bridge::page", "ChromeDriver is not installed (`apt-get install chromium-driver`)");
     };
-    let network = Network::start("bridge-page", 1)?;
-    let peer = network.endpoint("-0")?;
-    let installation = Installation::start(Storage::MongoDb, None)?;
-    installation.create(REGISTER, HOSTILE);
-    installation.seal(REGISTER, 3, 1);
+    let mut sites = site::prepare(["home"])?;
     let elsewhere = "a".repeat(32);
-    let registers = format!("{REGISTER}={}, {elsewhere}=paris", peer.name);
-    let bridge = Bridge::start(network.path(), &peer.api, &installation, &registers, None)?;
-    let submission = json!({ "transactionId": HOSTILE, "registerId": elsewhere, "blueprintId": "b" });
-    let (code, answer) = bridge.send("POST", "/api/v1/transactions/validate", &submission)?;
-    ensure!(code == 200, "{code} {answer}");
+    sites[0].create(REGISTER, HOSTILE, 3);
+    sites[0].bridge.set("REGISTERS", format!("{REGISTER}=home, {elsewhere}=paris"));
+    site::launch(&mut sites)?;
+    let [home] = &sites;
+    home.bridge.await_state(REGISTER, "current")?;
+    home.submit(&submission::changed(&elsewhere, &json!({ "transactionId": HOSTILE })))?;
 
-    browser.open(&format!("http://{}/bridge/", bridge.http))?;
+    browser.open(&format!("http://{}/bridge/", home.bridge.http))?;
     let row = |table: &str, text: &str| {
         format!("document.getElementById('{table}').innerText.includes({})", json!(text))
     };

@@ -11,7 +11,7 @@ use crate::shell::{output, print_line};
 const DIRECTORIES: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 /// The services that packages start when they are installed. Tests run these programs themselves.
-const SERVICES: [(&str, &str); 8] = [
+const SERVICES: [(&str, &str); 9] = [
     ("containerd", "containerd"),
     ("coturn", "coturn"),
     ("haproxy", "haproxy"),
@@ -19,6 +19,7 @@ const SERVICES: [(&str, &str); 8] = [
     ("nginx-light", "nginx"),
     ("postgresql", "postgresql"),
     ("prometheus", "prometheus"),
+    ("redis-server", "redis-server"),
     ("squid-openssl", "squid"),
 ];
 

@@ -37,6 +37,8 @@ const NEEDED: &[(&str, &str)] = &[
     // The databases of the client libraries' workers. PostgreSQL's package brings libpq.
     ("pg_ctlcluster", "postgresql"),
     ("sqlite3", "sqlite3"),
+    // Where Sorcha's validator looks for blueprints.
+    ("redis-server", "redis-server"),
     // A browser for the dashboards.
     ("chromium", "chromium"),
     ("chromedriver", "chromium-driver"),
