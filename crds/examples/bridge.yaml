@@ -22,8 +22,10 @@ spec:
       - name: bridge
         image: sorcha-bridge:0.2.0
         env:
-        - name: SORCHA_BRIDGE_REGISTERS
-          value: 0f6d2c1e8b5a4d3f9e7c6b5a49382716=bridge-peers-0
+        - name: SORCHA_BRIDGE_SHARE_WITH
+          value: 0f6d2c1e8b5a4d3f9e7c6b5a49382716=spiffe://partner.example/bridge/berlin
+        - name: SORCHA_BRIDGE_SERVICES_REDIS
+          value: redis:6379
         - name: SORCHA_BRIDGE_SERVICES_CLIENT_SECRET
           valueFrom:
             secretKeyRef: {name: sorcha-bridge, key: client-secret}

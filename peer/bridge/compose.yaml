@@ -7,11 +7,12 @@ services:
     build: !reset null
     command: [run]
     environment: !override
+      SORCHA_BRIDGE_PEER_API: unix:/run/sorcha/api.sock
       SORCHA_BRIDGE_REGISTERS: ${SORCHA_BRIDGE_REGISTERS:-}
       SORCHA_BRIDGE_SERVICES_CLIENT_SECRET: ${SORCHA_BRIDGE_SERVICES_CLIENT_SECRET:-peer-service-secret}
-    # Of the peer, which shares this container's network.
-    ports: !override ["${SORCHA_PEER_PORT:-7450}:7450"]
-    volumes: !reset []
+      SORCHA_BRIDGE_SERVICES_REDIS: ${SORCHA_BRIDGE_SERVICES_REDIS:-redis:6379}
+    ports: !reset []
+    volumes: !override ["sorcha-peer-socket:/run/sorcha"]
     depends_on: !reset []
     read_only: true
     cap_drop: [ALL]
@@ -21,11 +22,14 @@ services:
       timeout: 5s
       retries: 20
 
+  # Shares only a socket with the bridge, so that either container can restart alone.
   sorcha-peer:
     image: ${SORCHA_PEER_IMAGE:-sorcha-peer:0.2.0}
     command: [run, --config, /var/lib/sorcha/peer.yaml]
-    network_mode: service:peer-service
-    volumes: ["sorcha-peer:/var/lib/sorcha"]
+    environment:
+      SORCHA_LISTEN_API: unix:/run/sorcha/api.sock
+    ports: ["${SORCHA_PEER_PORT:-7450}:7450"]
+    volumes: ["sorcha-peer:/var/lib/sorcha", "sorcha-peer-socket:/run/sorcha"]
     restart: unless-stopped
     read_only: true
     cap_drop: [ALL]
@@ -41,3 +45,6 @@ services:
 
 volumes:
   sorcha-peer:
+  # Owned by the user of both images.
+  sorcha-peer-socket:
+    driver_opts: {type: tmpfs, device: tmpfs, o: "size=64k,uid=65532,gid=65532,mode=0750"}

@@ -411,6 +411,16 @@ groups:
         Register {{ $labels.register }} has been behind its home for 15 minutes at the bridge {{ $labels.instance }}, by
         {{ $value }} dockets or more.
       runbook_url: docs/runbooks.md#sorcharegisterbehind
+  - alert: SorchaHomeUnheard
+    expr: max by (job, instance, register) (sorcha_bridge_register_unheard) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A copy of a Sorcha register does not hear its home.
+      description: >-
+        The bridge at {{ $labels.instance }} has not heard the home of register {{ $labels.register }} for 5 minutes, so its
+        copy may be out of date.
+      runbook_url: docs/runbooks.md#sorchahomeunheard
   - alert: SorchaSubmissionsWait
     expr: min_over_time((max by (job, instance, register) (sorcha_bridge_submissions{state="sent"}))[15m:1m]) > 0
     for: 1m

@@ -20,8 +20,8 @@ const PATH_BYTES_MAX: usize = 4096;
 /// Longest path of a Unix socket in bytes: `sun_path` of unix(7) holds 108 with the zero at its end.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// Registers of one bridge at most: each uses one of the peer's 256 subscriptions.
-const REGISTERS_MAX: usize = 64;
+/// Registers that one bridge shares at most, and that it copies: each uses one of the peer's 256 subscriptions.
+pub const BRIDGE_REGISTERS_MAX: usize = 64;
 /// Labels of open registers in a list at most: as many as one frame between peers names.
 const LABELS_MAX: usize = 1024;
 /// Longest label of a register in bytes.
@@ -47,8 +47,7 @@ impl std::fmt::Display for ApiAddress {
     }
 }
 
-/// An entry of the bridge's setting `registers`: a register (ledger) of Sorcha, and its home, the peer beside the one Sorcha installation
-/// that seals the register's blocks.
+/// An entry `ID=PEER` of the bridge's settings: a register (ledger) of Sorcha, and the peer of its home or of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegisterHome {
     /// 32 lower-case hexadecimal digits.
@@ -110,7 +109,7 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
     let items_are = match kind {
         ValueKind::Choices(_) => "words",
         ValueKind::Hosts => "hosts",
-        ValueKind::RegisterHomes => "ID=PEER",
+        ValueKind::RegisterHomes | ValueKind::RegisterMembers => "ID=PEER",
         ValueKind::RegisterLabels { .. } => "labels of registers",
         _ => "host:port",
     };
@@ -149,6 +148,10 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
                 texts.map(|text| register_label(text?, allows_all, items.len())).collect();
             labels.map(CheckedValue::new)
         }
+        ValueKind::RegisterMembers => {
+            let members: Result<Vec<RegisterHome>, String> = texts.map(|text| register_home(text?)).collect();
+            members.map(CheckedValue::new)
+        }
         ValueKind::RegisterHomes => {
             let mut homes: Vec<RegisterHome> = Vec::new();
             for text in texts {
@@ -158,9 +161,9 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
                 }
                 homes.push(home);
             }
-            if homes.len() > REGISTERS_MAX {
+            if homes.len() > BRIDGE_REGISTERS_MAX {
                 return Err(format!(
-                    "{} registers are given, and a bridge shares up to {REGISTERS_MAX}",
+                    "{} registers are given, and a bridge shares up to {BRIDGE_REGISTERS_MAX}",
                     homes.len()
                 ));
             }
@@ -254,6 +257,7 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
         | ValueKind::Hosts
         | ValueKind::Choices(_)
         | ValueKind::RegisterLabels { .. }
+        | ValueKind::RegisterMembers
         | ValueKind::RegisterHomes => unreachable!("`check` handles numbers and lists"),
     }
 }

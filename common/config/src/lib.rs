@@ -16,7 +16,7 @@ pub mod reference;
 
 use std::collections::BTreeMap;
 
-pub use check::{ApiAddress, RegisterHome};
+pub use check::{ApiAddress, BRIDGE_REGISTERS_MAX, RegisterHome};
 pub use config::{Compression, Config, LinkTransport, LogFormat, Nat, Registers, Traces, Values};
 pub use file::ConfigFile;
 pub use problem::{Origin, Problem, Problems};

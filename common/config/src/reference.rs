@@ -83,6 +83,7 @@ fn takes(kind: ValueKind) -> (&'static str, String) {
             ("`host:port` or `unix:/path`", "DNS name or IP address, port 1-65535".into())
         }
         ValueKind::RegisterHomes => ("list of `ID=PEER`", "up to 64; ids of 32 hexadecimal digits".into()),
+        ValueKind::RegisterMembers => ("list of `ID=PEER`", "up to 256; an id may be repeated".into()),
         ValueKind::RegisterLabels { allows_all } => {
             let or_all = if allows_all { "; or `*`" } else { "" };
             ("list of labels", format!("up to 1024, each up to 128 bytes{or_all}"))

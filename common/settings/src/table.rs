@@ -24,7 +24,7 @@ const fn shared(
     SettingDefinition { key, manifest_field: Some(key), kind, default, meaning }
 }
 
-const fn duration(min: &'static str, max: &'static str) -> ValueKind {
+pub(crate) const fn duration(min: &'static str, max: &'static str) -> ValueKind {
     ValueKind::Duration(Range::new(min, max))
 }
 

@@ -38,6 +38,8 @@ pub enum ValueKind {
     ApiAddress,
     /// A list of `ID=PEER`: for the bridge, each register with the peer beside the Sorcha node that writes it.
     RegisterHomes,
+    /// A list of `ID=PEER` in which an id may be repeated: for the bridge, the peers that a register is shared with.
+    RegisterMembers,
     /// A list of labels of open registers. With `allows_all`, `*` alone stands for all.
     RegisterLabels {
         /// Whether `*` is accepted.
@@ -75,6 +77,7 @@ impl ValueKind {
                 | Self::Hosts
                 | Self::Choices(_)
                 | Self::RegisterHomes
+                | Self::RegisterMembers
                 | Self::RegisterLabels { .. }
         )
     }

@@ -1,117 +1,205 @@
-//! The state that all tasks of a running bridge share, and the backoff of these tasks.
-//!
-//! A bridge connects an installation of the Sorcha ledger platform to a peer, and so replicates Sorcha's registers (ledgers) between
-//! installations. The one installation that writes a register is its home.
+//! The state that all tasks of a running bridge share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
-use sorcha_proto::v1::PeerInfo;
+use sorcha_cli::text::now_unix_ms;
+use tokio::sync::watch;
 
 use crate::config::Config;
+use crate::installation::blueprints::BlueprintCache;
+use crate::installation::callers::Callers;
+use crate::installation::services::{Register, SorchaServices};
+use crate::link_counters::LinkCounters;
 use crate::metrics::Metrics;
-use crate::peer_api::{PeerApi, PeerError};
-use crate::registers::SharedRegister;
-use crate::services::SorchaServices;
+use crate::network::channel::{Channel, Topic};
+use crate::network::error::PeerError;
+use crate::network::messages::{Note, NoteContent};
+use crate::network::notes::{NoteEntry, Notes};
+use crate::network::peer_api::PeerApi;
+use crate::network::view::PeerView;
+use crate::registers::offers::{self, Offer};
+use crate::registers::plan::{Activity, Assignment, Planner, Role, provisional};
+use crate::registers::shared::SharedRegister;
+use crate::registers::status::{RegisterStatus, Surroundings};
 
-/// How often the list of peers is read, from which Sorcha's calls are answered.
-const PEERS_INTERVAL: Duration = Duration::from_secs(2);
-/// First and longest pause after a failure.
-const RETRY_MIN: Duration = Duration::from_millis(250);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+/// A peer that takes longer to answer counts as down.
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The last list of the Register Service.
+#[derive(Debug, Default)]
+pub(crate) struct Records {
+    /// `None` until it has been read.
+    pub(crate) by_id: Option<BTreeMap<String, Register>>,
+    /// Why it is out of date.
+    pub(crate) error: Option<String>,
+}
 
 /// A bridge between one peer and the Sorcha installation beside it.
 pub(crate) struct Bridge {
+    pub(crate) config: Config,
     pub(crate) peer: PeerApi,
     pub(crate) services: SorchaServices,
-    /// The configured registers, in the order of the configuration.
-    pub(crate) registers: Vec<Arc<SharedRegister>>,
-    /// The other peers of the network.
-    pub(crate) peers: RwLock<Vec<PeerInfo>>,
-    /// Registers that the Register Service advertises. Only the configuration decides what is replicated.
+    pub(crate) callers: Callers,
+    pub(crate) blueprints: Option<BlueprintCache>,
+    pub(crate) view: watch::Sender<Arc<PeerView>>,
+    /// Held while the view is read, so that an older one cannot replace a newer.
+    reading_view: tokio::sync::Mutex<()>,
+    pub(crate) link_counters: Mutex<LinkCounters>,
+    pub(crate) notes: watch::Sender<Notes>,
+    /// When the last heartbeat of each home arrived, by SPIFFE URI.
+    pub(crate) heartbeats: Mutex<HashMap<String, u64>>,
+    /// Whether the peer refuses the label of heartbeats.
+    pub(crate) is_heartbeat_refused: AtomicBool,
+    pub(crate) records: watch::Sender<Records>,
+    /// Changes when the peer or the Register Service answers again, which ends every backoff.
+    pub(crate) recoveries: watch::Sender<()>,
+    /// The registers of the plan, in its order.
+    pub(crate) registers: RwLock<Vec<Arc<SharedRegister>>>,
+    /// Whether `registers` includes the user's choices, which are in the peer.
+    pub(crate) is_planned: watch::Sender<bool>,
+    /// Registers that the Register Service has announced. Their records decide what is shared.
     pub(crate) advertised: Mutex<BTreeSet<String>>,
-    /// Ids of registers that a user has subscribed to in Sorcha, but that are not in the bridge's configuration. They are only listed.
-    pub(crate) wanted: Mutex<BTreeSet<String>>,
     pub(crate) metrics: Metrics,
     pub(crate) started: Instant,
 }
 
 impl Bridge {
-    /// Connects to the peer, and waits until it answers.
-    pub(crate) async fn connect(config: &Config) -> Arc<Self> {
-        let mut pause = RETRY_MIN;
-        loop {
-            match Self::try_connect(config).await {
-                Ok(bridge) => return Arc::new(bridge),
-                Err(error) => tracing::warn!("{error}"),
-            }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+    pub(crate) fn new(config: Config) -> Self {
+        let registers = provisional(&config.sharing).into_iter().map(|it| Arc::new(SharedRegister::new(it)));
+        Self {
+            peer: PeerApi::new(config.peer_api.clone(), config.peer_token_file.clone()),
+            services: SorchaServices::new(config.services.clone()),
+            callers: Callers::default(),
+            blueprints: config.redis.clone().map(BlueprintCache::new),
+            view: watch::Sender::default(),
+            reading_view: tokio::sync::Mutex::default(),
+            link_counters: Mutex::default(),
+            notes: watch::Sender::default(),
+            heartbeats: Mutex::default(),
+            is_heartbeat_refused: AtomicBool::new(false),
+            records: watch::Sender::default(),
+            recoveries: watch::Sender::default(),
+            registers: RwLock::new(registers.collect()),
+            is_planned: watch::Sender::default(),
+            advertised: Mutex::default(),
+            metrics: Metrics::default(),
+            started: Instant::now(),
+            config,
         }
     }
 
-    async fn try_connect(config: &Config) -> Result<Self, PeerError> {
-        let peer = PeerApi::connect(config).await?;
-        let own = peer.status().await?.uri;
-        let registers =
-            config.registers.iter().map(|home| Arc::new(SharedRegister::new(home, &own))).collect();
-        let services = SorchaServices::new(config.services.clone());
-        Ok(Self {
-            peer,
-            services,
-            registers,
-            peers: RwLock::default(),
-            advertised: Mutex::default(),
-            wanted: Mutex::default(),
-            metrics: Metrics::default(),
-            started: Instant::now(),
+    pub(crate) fn register(&self, id: &str) -> Option<Arc<SharedRegister>> {
+        self.registers.read().iter().find(|register| register.id().eq_ignore_ascii_case(id)).cloned()
+    }
+
+    pub(crate) fn view(&self) -> Arc<PeerView> {
+        Arc::clone(&self.view.borrow())
+    }
+
+    /// Reads the view from the peer now.
+    pub(crate) async fn refresh_view(&self) -> Result<Arc<PeerView>, PeerError> {
+        let _reading = self.reading_view.lock().await;
+        let read =
+            tokio::time::timeout(PEER_TIMEOUT, async { PeerView::read(self.peer.client().await?).await });
+        let late = || PeerError::Unreachable(format!("nothing came within {PEER_TIMEOUT:?}"));
+        let (result, before) = (read.await.unwrap_or_else(|_| Err(late())).map(Arc::new), self.view());
+        match &result {
+            Ok(view) => {
+                self.link_counters.lock().observe(&view.peers);
+                self.view.send_replace(Arc::clone(view));
+                if before.error.is_some() {
+                    self.recoveries.send_replace(());
+                }
+            }
+            Err(error) => {
+                if before.error.is_none() {
+                    tracing::warn!("{error}");
+                }
+                self.view.send_replace(Arc::new(before.outdated(error)));
+            }
+        }
+        result
+    }
+
+    /// Publishes a new note of this bridge.
+    pub(crate) async fn publish_note(
+        &self,
+        channel: &Channel,
+        content: NoteContent,
+    ) -> Result<(), PeerError> {
+        self.publish_again(channel, self.new_note(channel, content)).await
+    }
+
+    pub(crate) fn new_note(&self, channel: &Channel, content: NoteContent) -> Note {
+        let own_uri = &self.view().uri;
+        let unix_ms = self.notes.borrow().next_time(&channel.register, &content, own_uri, now_unix_ms());
+        Note { register: channel.register.clone(), unix_ms, is_ended: false, content }
+    }
+
+    /// Publishes a note of this bridge as it is.
+    pub(crate) async fn publish_again(&self, channel: &Channel, note: Note) -> Result<(), PeerError> {
+        self.peer.send(channel, Topic::Notes, &note).await?;
+        self.remember_note(channel, note);
+        Ok(())
+    }
+
+    /// Makes a note of this bridge count now, and not only when the peer delivers it.
+    pub(crate) fn remember_note(&self, channel: &Channel, note: Note) {
+        let (view, now) = (self.view(), now_unix_ms());
+        let (channel, origin) = (channel.clone(), view.uri.clone());
+        let entry = NoteEntry { channel, origin, note, published_unix_ms: now, received_unix_ms: now };
+        self.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
+    }
+
+    pub(crate) fn with_planner<T>(&self, work: impl FnOnce(&Planner<'_>) -> T) -> T {
+        let (view, records, none) = (self.view(), self.records.borrow(), BTreeMap::new());
+        let (settings, records) = (&self.config.sharing, records.by_id.as_ref().unwrap_or(&none));
+        work(&Planner { settings, view: &view, notes: &self.notes.borrow(), records })
+    }
+
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method is not general over the planner's lifetime"
+    )]
+    pub(crate) fn plan(&self) -> Vec<Assignment> {
+        self.with_planner(|planner| planner.plan())
+    }
+
+    fn with_surroundings<T>(&self, work: impl FnOnce(&Surroundings<'_>) -> T) -> T {
+        let (view, service_error) = (self.view(), self.records.borrow().error.clone());
+        work(&Surroundings {
+            config: &self.config,
+            view: &view,
+            notes: &self.notes.borrow(),
+            heartbeats: &self.heartbeats.lock(),
+            service_error,
+            now_unix_ms: now_unix_ms(),
         })
     }
 
-    /// A configured register.
-    pub(crate) fn register(&self, id: &str) -> Option<&Arc<SharedRegister>> {
-        self.registers.iter().find(|register| register.id.eq_ignore_ascii_case(id))
+    pub(crate) fn status(&self, register: &SharedRegister) -> RegisterStatus {
+        self.with_surroundings(|surroundings| surroundings.describe(register))
     }
 
-    /// Keeps `peers` up to date until the process ends.
-    pub(crate) async fn watch_peers(self: Arc<Self>) {
-        loop {
-            match self.peer.peers().await {
-                Ok(peers) => *self.peers.write() = peers,
-                // While the bridge's own peer does not answer, show all other peers as not linked.
-                Err(_) => self.peers.write().iter_mut().for_each(|peer| peer.linked = false),
-            }
-            tokio::time::sleep(PEERS_INTERVAL).await;
-        }
-    }
-}
-
-/// Exponential backoff for one task (`part`) of a register. The register's status shows the task's last error until the task clears it.
-pub(crate) struct Retries<'a> {
-    register: &'a SharedRegister,
-    part: &'static str,
-    pause: Duration,
-    /// When the last attempt began.
-    started: Instant,
-}
-
-impl<'a> Retries<'a> {
-    pub(crate) fn new(register: &'a SharedRegister, part: &'static str) -> Self {
-        Self { register, part, pause: RETRY_MIN, started: Instant::now() }
+    pub(crate) fn statuses(&self) -> Vec<RegisterStatus> {
+        let registers = self.registers.read().clone();
+        registers.iter().map(|register| self.status(register)).collect()
     }
 
-    /// Waits after a failure, longer each time.
-    pub(crate) async fn wait(&mut self, error: impl std::fmt::Display) {
-        let error = error.to_string();
-        tracing::warn!(register = self.register.id, "{error}");
-        self.register.set_error(self.part, error);
-        if self.started.elapsed() > 2 * RETRY_MAX {
-            self.pause = RETRY_MIN;
-        }
-        tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(RETRY_MAX);
-        self.started = Instant::now();
+    /// What other bridges offer to this one.
+    pub(crate) fn offers(&self) -> Vec<Offer> {
+        let (view, registers) = (self.view(), self.registers.read().clone());
+        offers::list(&self.notes.borrow(), &view, |id, home| {
+            registers.iter().map(|register| &register.assignment).any(|it| {
+                it.id == id
+                    && it.home == home
+                    && it.role == Role::Replica
+                    && it.activity != Activity::Unsubscribed
+            })
+        })
     }
 }

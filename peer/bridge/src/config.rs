@@ -1,18 +1,23 @@
 //! The configuration of a bridge, from its file and the environment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use redis::IntoConnectionInfo as _;
 use sorcha_cli::Failure;
-use sorcha_config::{Mode, Problem, RegisterHome, Surroundings, load_values};
+use sorcha_config::{BRIDGE_REGISTERS_MAX, Mode, Problem, RegisterHome, Surroundings, load_values};
 use sorcha_settings::BRIDGE;
 use sorcha_text::api_address::ApiAddress;
 
 /// A validated configuration; docs/reference/bridge.md explains each setting.
 #[derive(Debug, Clone)]
 pub(crate) struct Config {
-    pub(crate) registers: Vec<RegisterHome>,
+    pub(crate) sharing: Sharing,
+    pub(crate) heartbeat: Duration,
+    pub(crate) sealed_within: Duration,
+    pub(crate) redis: Option<redis::Client>,
     pub(crate) peer_api: ApiAddress,
     pub(crate) peer_token_file: Option<PathBuf>,
     pub(crate) listen_http: SocketAddr,
@@ -20,6 +25,25 @@ pub(crate) struct Config {
     pub(crate) services: Services,
     pub(crate) log_level: String,
     pub(crate) logs_json: bool,
+}
+
+/// What the settings share and copy.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Sharing {
+    /// The setting `registers`.
+    pub(crate) public: Vec<RegisterHome>,
+    pub(crate) writers: Vec<RegisterHome>,
+    pub(crate) readers: Vec<RegisterHome>,
+    pub(crate) is_advertised_shared: bool,
+    pub(crate) subscriptions: Vec<RegisterHome>,
+    pub(crate) organisation: Option<String>,
+}
+
+impl Sharing {
+    /// Each register that is shared privately, once for each member.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &RegisterHome> {
+        self.writers.iter().chain(&self.readers)
+    }
 }
 
 /// The Sorcha installation, each service as `http://host:port`.
@@ -40,12 +64,26 @@ pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<(Config, Vec<Probl
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.to_string_lossy().into_owned())))
         .collect();
     let surroundings = Surroundings { environment, host_name: None };
-    let (mut values, warnings) = load_values(&BRIDGE, &yaml, &surroundings, mode).map_err(|problems| {
-        let place = file.map_or_else(|| "the environment".to_owned(), |file| file.display().to_string());
-        Failure::Usage(format!("{place}: {problems}"))
-    })?;
+    let place = file.map_or_else(|| "the environment".to_owned(), |file| file.display().to_string());
+    let refusal = |problem: String| Failure::Usage(format!("{place}: {problem}"));
+    let (mut values, warnings) =
+        load_values(&BRIDGE, &yaml, &surroundings, mode).map_err(|problems| refusal(problems.to_string()))?;
+    let redis = values.take_optional::<String>("services.redis").map(|address| parse_redis_address(&address));
+    let organisation = values.take_optional::<String>("organisation").map(|text| parse_organisation(&text));
     let config = Config {
-        registers: values.take("registers"),
+        sharing: Sharing {
+            public: values.take("registers"),
+            writers: values.take("share.with"),
+            readers: values.take("share.readers"),
+            is_advertised_shared: values.take("share.advertised"),
+            subscriptions: values.take("subscribe"),
+            organisation: organisation
+                .transpose()
+                .map_err(|problem| refusal(format!("organisation: {problem}")))?,
+        },
+        heartbeat: values.take("heartbeat"),
+        sealed_within: values.take("services.sealedWithin"),
+        redis: redis.transpose().map_err(|problem| refusal(format!("services.redis: {problem}")))?,
         peer_api: values.take("peer.api"),
         peer_token_file: values.take_optional("peer.tokenFile"),
         listen_http: values.take("listen.http"),
@@ -60,5 +98,72 @@ pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<(Config, Vec<Probl
         log_level: values.take("log.level"),
         logs_json: values.take::<String>("log.format") == "json",
     };
+    let shared = config.sharing.members().map(|member| &member.id).collect::<BTreeSet<_>>().len();
+    if shared > BRIDGE_REGISTERS_MAX {
+        return Err(refusal(format!(
+            "share: {shared} registers are given, and a bridge shares up to {BRIDGE_REGISTERS_MAX}"
+        )));
+    }
     Ok((config, warnings))
+}
+
+/// A tenant id as Sorcha writes it: a GUID in lower case.
+pub(crate) fn parse_organisation(text: &str) -> Result<String, String> {
+    let digits = text.trim().trim_matches(['{', '}']).replace('-', "").to_ascii_lowercase();
+    if digits.len() != 32 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let shown = sorcha_text::excerpt(text);
+        return Err(format!(
+            "'{shown}' is no tenant id: write a GUID, such as 00000000-0000-0000-0000-000000000001"
+        ));
+    }
+    Ok([&digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..]].join("-"))
+}
+
+/// Reads a `redis://` URL, or `host:port,password=...` as Sorcha's `ConnectionStrings__Redis` has it.
+fn parse_redis_address(text: &str) -> Result<redis::Client, String> {
+    let text = text.trim();
+    let info = if text.contains("://") {
+        text.into_connection_info()
+    } else {
+        let (address, options) = text.split_once(',').unwrap_or((text, ""));
+        let mut settings = redis::RedisConnectionInfo::default();
+        for (name, value) in options.split(',').filter_map(|option| option.split_once('=')) {
+            match name.trim().to_ascii_lowercase().as_str() {
+                "user" => settings = settings.set_username(value),
+                "password" => settings = settings.set_password(value),
+                "defaultdatabase" => {
+                    settings = settings.set_db(value.parse().map_err(|_| "the database is no number")?);
+                }
+                "ssl" if value.eq_ignore_ascii_case("true") => return Err("TLS is not supported".to_owned()),
+                _ => {}
+            }
+        }
+        format!("redis://{}", address.trim())
+            .into_connection_info()
+            .map(|info| info.set_redis_settings(settings))
+    };
+    info.and_then(redis::Client::open).map_err(|_| "write host:port, or a redis:// URL".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_read_as_a_url_or_as_sorcha_writes_it() {
+        let read = |text| {
+            let client = parse_redis_address(text).expect(text);
+            let info = client.get_connection_info();
+            (info.addr().to_string(), info.redis_settings().password().map(str::to_owned))
+        };
+        assert_eq!(read(" redis "), ("redis:6379".to_owned(), None));
+        assert_eq!(
+            read("cache:7,abortConnect=false,Password=a=b"),
+            ("cache:7".to_owned(), Some("a=b".to_owned()))
+        );
+        assert_eq!(read("redis://:secret@cache:7/1"), ("cache:7".to_owned(), Some("secret".to_owned())));
+        for wrong in ["http://cache", "cache:port", "cache,ssl=True"] {
+            assert!(parse_redis_address(wrong).is_err(), "{wrong}");
+        }
+    }
 }

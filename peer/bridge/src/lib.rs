@@ -8,22 +8,16 @@
 
 mod bridge;
 mod cli;
+mod commands;
 mod config;
-mod docket;
-mod home;
-mod http_client;
-mod messages;
+mod installation;
+mod link_counters;
 mod metrics;
-mod owner_key;
-mod peer_api;
-mod quick_ack;
+mod network;
 mod registers;
-mod replica;
 mod run;
 mod serve;
-mod services;
-mod submissions;
-mod submitted;
+mod tasks;
 
 pub use cli::main;
 

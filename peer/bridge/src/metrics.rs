@@ -4,16 +4,20 @@
 use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 
-use crate::registers::{RegisterStatus, State};
-use crate::submissions::SubmissionState;
+use crate::registers::status::{RegisterStatus, State};
+use crate::registers::submissions::SubmissionState;
 
 /// All metrics of a bridge.
 pub(crate) struct Metrics {
     registry: MetricRegistry,
+    /// Held while the gauges are set and read.
+    encoding: parking_lot::Mutex<()>,
     process: ProcessMetrics,
     dockets: IntGaugeVec,
     behind: IntGaugeVec,
     failed: IntGaugeVec,
+    unheard: IntGaugeVec,
+    copy_behind: IntGaugeVec,
     submissions: IntGaugeVec,
     /// Counts the validator's requests for the list of peers; they show that Sorcha's validator is configured to use this bridge.
     pub(crate) validator_calls: IntCounter,
@@ -41,6 +45,12 @@ impl Default for Metrics {
                 "1 while a register does not move because of an error.",
                 &["register"],
             ),
+            unheard: registry.gauges("register_unheard", "1 while a copy does not hear its home.", &["register"]),
+            copy_behind: registry.gauges(
+                "copy_behind_dockets",
+                "At the home: dockets that a copy lacked when it last reported.",
+                &["register", "copy"],
+            ),
             submissions: registry.gauges(
                 "submissions",
                 "Transactions that were submitted here for another installation's register and are not sealed.",
@@ -53,6 +63,7 @@ impl Default for Metrics {
             ),
             validator_calls: registry.counter("validator_calls_total", "Calls of Sorcha's validator."),
             registry,
+            encoding: parking_lot::Mutex::default(),
         }
     }
 }
@@ -65,13 +76,24 @@ impl Metrics {
 
     /// All metrics in Prometheus' text format.
     pub(crate) fn encode(&self, registers: &[RegisterStatus]) -> String {
+        let _encoding = self.encoding.lock();
         self.process.update();
+        // Registers and copies come and go.
+        for gauges in
+            [&self.dockets, &self.behind, &self.failed, &self.unheard, &self.copy_behind, &self.submissions]
+        {
+            gauges.reset();
+        }
         for register in registers {
             let id = register.id.as_str();
             let role = format!("{:?}", register.role).to_lowercase();
             self.dockets.with_label_values(&[id, &role]).set(register.dockets.cast_signed());
             self.behind.with_label_values(&[id]).set(register.behind.cast_signed());
             self.failed.with_label_values(&[id]).set(i64::from(register.state == State::Failed));
+            self.unheard.with_label_values(&[id]).set(i64::from(register.state == State::Unheard));
+            for copy in &register.copies {
+                self.copy_behind.with_label_values(&[id, &copy.peer]).set(copy.behind.cast_signed());
+            }
             for state in SubmissionState::ALL {
                 let count =
                     register.submissions.iter().filter(|submission| submission.state == state).count();

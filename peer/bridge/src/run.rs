@@ -1,5 +1,4 @@
-//! `sorcha-bridge run`: connects to the peer, starts the tasks of each configured register (as its home, which publishes it, or as a
-//! replica, which copies it), and serves HTTP and gRPC until a signal.
+//! `sorcha-bridge run`: starts the tasks, and serves HTTP and gRPC until a signal.
 
 use std::sync::Arc;
 
@@ -11,9 +10,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::bridge::Bridge;
 use crate::config::Config;
-use crate::registers::Role;
 use crate::serve::serve;
-use crate::{home, replica};
+use crate::tasks::{self, supervisor::Supervisor};
 
 /// Runs a bridge until it is told to stop.
 pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -> Result<(), Failure> {
@@ -22,23 +20,14 @@ pub(crate) async fn run(config: Config, warnings: Vec<sorcha_config::Problem>) -
         tracing::warn!("{warning}");
     }
     let signalled = stop_signal()?;
-    let serving = async {
-        let bridge = Bridge::connect(&config).await;
-        tokio::spawn(Arc::clone(&bridge).watch_peers());
-        for register in &bridge.registers {
-            tracing::info!(register = register.id, home = register.home, role = ?register.role, "shared");
-            match register.role {
-                Role::Home => home::start(&bridge, register),
-                Role::Replica => replica::start(&bridge, register),
-            }
-        }
-        tracing::info!(http = %config.listen_http, grpc = %config.listen_grpc, "serving");
-        serve(&config, &bridge).await
-    };
+    let supervisor = Arc::new(Supervisor::new(Arc::new(Bridge::new(config))));
+    let config = &supervisor.bridge.config;
+    tasks::start(&supervisor);
+    tracing::info!(http = %config.listen_http, grpc = %config.listen_grpc, "serving");
     // No graceful shutdown is needed: the next start repairs an interrupted write.
     tokio::select! {
         () = signalled => Ok(()),
-        served = serving => {
+        served = serve(&supervisor) => {
             served.map_err(|error| Failure::Failed(format!("cannot serve at {} and {}: {error}", config.listen_http, config.listen_grpc)))
         }
     }

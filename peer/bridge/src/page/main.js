@@ -4,7 +4,7 @@ import { $, Rows, count, moment, say, short } from "./page.js";
 import { json, watch } from "./source.js";
 
 const READ_EVERY_MS = 2_000;
-const TONES = { current: "good", behind: "warn", failed: "bad", refused: "bad" };
+const TONES = { current: "good", behind: "warn", unheard: "warn", failed: "bad", refused: "bad", forked: "bad", ahead: "bad" };
 
 const registers = new Rows($("registers-table"), [
   { name: "Register", cell: (register) => register.name },
@@ -13,7 +13,17 @@ const registers = new Rows($("registers-table"), [
   { name: "State", cell: (register) => [register.state, TONES[register.state] ?? ""] },
   { name: "Dockets", number: true, cell: (register) => count(register.dockets) },
   { name: "Behind", number: true, cell: (register) => count(register.behind) },
-  { name: "Problem", long: true, cell: (register) => register.error || (register.refused && `refused ${register.refused}`) },
+  { name: "Readers", cell: (register) => readers(register) },
+  { name: "Problem", long: true, cell: (register) => problems(register).join(". ") },
+]);
+
+const copies = new Rows($("copies-table"), [
+  { name: "Copy at", cell: (copy) => short(copy.peer) },
+  { name: "Register", cell: (copy) => copy.register },
+  { name: "State", cell: (copy) => [copy.state, TONES[copy.state] ?? ""] },
+  { name: "Dockets", number: true, cell: (copy) => count(copy.dockets) },
+  { name: "Behind", number: true, cell: (copy) => count(copy.behind) },
+  { name: "Reported", cell: (copy) => moment(copy.reportedUnixMs) },
 ]);
 
 const submissions = new Rows($("submissions-table"), [
@@ -24,13 +34,26 @@ const submissions = new Rows($("submissions-table"), [
   { name: "Reason", long: true, cell: (submission) => submission.reason },
 ]);
 
+function readers(register) {
+  return register.sharing === "public" ? "every peer" : [...register.writers, ...register.readers].map(short).join(", ");
+}
+
+function problems(register) {
+  return [register.error, register.refused && `refused ${register.refused}`, ...register.warnings].filter(Boolean);
+}
+
 function show(list) {
   const failed = list.filter((register) => register.state === "failed").length;
-  const behind = list.some((register) => register.behind > 0);
-  say($("state"), failed ? `${failed} failed` : behind ? "behind" : "current", failed ? "bad" : behind ? "warn" : "good");
+  const doubt = ["unheard", "behind", "waiting"].find((state) => list.some((register) => register.state === state));
+  say($("state"), failed ? `${failed} failed` : (doubt ?? "current"), failed ? "bad" : doubt ? "warn" : "good");
   $("stale").hidden = true;
   $("registers-none").hidden = list.length > 0;
   registers.show(list.map((register) => ({ ...register, key: register.id })));
+  const reported = list.flatMap((register) =>
+    register.copies.map((copy) => ({ ...copy, register: register.name || register.id, key: `${register.id}/${copy.peer}` })),
+  );
+  $("copies-none").hidden = reported.length > 0;
+  copies.show(reported);
   const waiting = list.flatMap((register) =>
     register.submissions.map((submission) => ({ ...submission, register: register.name || register.id, key: `${register.id}/${submission.transactionId}` })),
   );

@@ -10,6 +10,7 @@ use sorcha_cli::text::now_unix_ms;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, async_trait};
 
+use super::peers::host_and_port;
 use crate::bridge::Bridge;
 use crate::protocol::communication::peer_communication_server::{PeerCommunication, PeerCommunicationServer};
 use crate::protocol::communication::{MessageAck, PeerMessage};
@@ -17,7 +18,6 @@ use crate::protocol::discovery::peer_discovery_server::{PeerDiscovery, PeerDisco
 use crate::protocol::discovery::{PeerInfo, PeerListRequest, PeerListResponse};
 use crate::protocol::docket_sync_service_server::{DocketSyncService, DocketSyncServiceServer};
 use crate::protocol::{LatestRequest, LatestResponse, SyncDocketEntry, SyncRequest};
-use crate::serve::peer_service::host_and_port;
 
 /// A validator's message holds a whole docket.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
@@ -42,8 +42,8 @@ impl PeerDiscovery for SorchaCalls {
     ) -> Result<Response<PeerListResponse>, Status> {
         self.0.metrics.validator_calls.inc();
         let limit = usize::try_from(request.into_inner().max_peers).ok().filter(|max| *max > 0);
-        let peers = self.0.peers.read();
-        let linked = peers.iter().filter(|peer| peer.linked);
+        let view = self.0.view();
+        let linked = view.peers.iter().filter(|peer| peer.linked);
         let entry = |peer: &sorcha_proto::v1::PeerInfo| {
             let (address, port) = host_and_port(&peer.address);
             PeerInfo {
@@ -62,10 +62,21 @@ impl PeerDiscovery for SorchaCalls {
 
 #[async_trait]
 impl PeerCommunication for SorchaCalls {
-    /// The validator has proposed or sealed a docket. The message is not signed, so its content is ignored: it only wakes the tasks that
-    /// read new dockets from the Register Service.
-    async fn send_message(&self, _: Request<PeerMessage>) -> Result<Response<MessageAck>, Status> {
-        self.0.registers.iter().for_each(|register| register.sealed.notify_one());
+    /// The validator is about to write a docket, or has. The message is not signed, so it only wakes the task that reads the register.
+    async fn send_message(&self, request: Request<PeerMessage>) -> Result<Response<MessageAck>, Status> {
+        #[derive(serde::Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Announced {
+            register_id: String,
+            docket_number: Option<u64>,
+        }
+        if let Ok(Announced { register_id, docket_number }) =
+            serde_json::from_slice(&request.get_ref().payload)
+            && let Some(register) = self.0.register(&register_id)
+            && docket_number.is_none_or(|number| number >= register.observed.lock().next)
+        {
+            register.announced.notify_one();
+        }
         Ok(Response::new(MessageAck { received: true, timestamp: now_unix_ms().cast_signed() }))
     }
 }

@@ -1,12 +1,13 @@
-//! What the bridge serves: Sorcha's calls to a Peer Service over gRPC and HTTP, and its own status, page and metrics.
+//! What the bridge serves: Sorcha's calls to a Peer Service over gRPC and HTTP, and its own commands, status, page and metrics.
 //!
 //! The bridge replaces that service in a Sorcha installation. Sorcha's validator waits for its answers without a deadline, so they come at
-//! once, from memory. Only a submitted transaction waits: until the peer has it on disk if another installation writes its register,
-//! otherwise until the local validator has answered.
+//! once, from memory, also while the peer is down.
 
+mod access;
 mod grpc;
 mod own;
-mod peer_service;
+mod peers;
+mod registers;
 mod submit;
 
 use std::io;
@@ -14,25 +15,35 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
+use axum::response::{IntoResponse as _, Response};
+use http::HeaderMap;
+use http::header::CONTENT_TYPE;
 use sorcha_web::listen::listen;
 
-use crate::bridge::Bridge;
-use crate::config::Config;
+use crate::commands::refusal::Refusal;
+use crate::tasks::supervisor::Supervisor;
 
-pub(crate) use own::REGISTERS_PATH;
+pub(crate) use own::{AVAILABLE_PATH, CommandResult, REGISTERS_PATH, UnsubscribeRequest};
 
 /// Sorcha's services take 30 MB.
 const BODY_BYTES_MAX: usize = 30_000_000;
 
 /// Serves both protocols at both ports until the future is dropped.
-pub(crate) async fn serve(config: &Config, bridge: &Arc<Bridge>) -> io::Result<()> {
+pub(crate) async fn serve(supervisor: &Arc<Supervisor>) -> io::Result<()> {
+    let bridge = &supervisor.bridge;
     let app = Router::new()
-        .merge(peer_service::routes())
-        .merge(submit::routes())
-        .merge(own::routes())
+        .merge(peers::routes().merge(submit::routes()).with_state(Arc::clone(bridge)))
+        .merge(registers::routes().merge(own::routes()).with_state(Arc::clone(supervisor)))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .with_state(Arc::clone(bridge))
-        .merge(grpc::routes(bridge));
+        .merge(grpc::routes(bridge))
+        .fallback(unknown_route);
     let serve = async |address| axum::serve(listen(address)?, app.clone()).await;
-    tokio::try_join!(serve(config.listen_http), serve(config.listen_grpc)).map(drop)
+    tokio::try_join!(serve(bridge.config.listen_http), serve(bridge.config.listen_grpc)).map(drop)
+}
+
+async fn unknown_route(headers: HeaderMap) -> Response {
+    if headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+        return tonic::Status::unimplemented("").into_http();
+    }
+    Refusal::not_found("the bridge has no such route").into_response()
 }

@@ -1,39 +1,107 @@
-//! The bridge's own routes: the state of each register, metrics, and a page.
+//! The bridge's own routes: the state of each register, its commands, metrics, and a page.
 
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
-use http::StatusCode;
+use bytes::Bytes;
+use http::{HeaderMap, StatusCode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use sorcha_web::{File, HTML, SCRIPT};
 
-use crate::bridge::Bridge;
-use crate::registers::RegisterStatus;
+use super::access::demand_administrator;
+use crate::commands::refusal::Refusal;
+use crate::commands::target::resolve_register;
+use crate::commands::{repair, share, subscribe};
+use crate::registers::offers::Offer;
+use crate::tasks::supervisor::Supervisor;
 
-/// Where the state of all registers is.
+/// Where the state of all registers is. A command is posted to `/ID/COMMAND` below it.
 pub(crate) const REGISTERS_PATH: &str = "/bridge/registers";
+pub(crate) const AVAILABLE_PATH: &str = "/bridge/available";
 
 /// Beside the files that all dashboards share.
 const FILES: &[File] =
     &[("", HTML, include_str!("../page/index.html")), ("main.js", SCRIPT, include_str!("../page/main.js"))];
 
-pub(super) fn routes() -> Router<Arc<Bridge>> {
+type Shared = State<Arc<Supervisor>>;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct UnsubscribeRequest {
+    pub(crate) purge: bool,
+}
+
+/// The answer to a command.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CommandResult {
+    pub(crate) id: String,
+    /// Lines for the user.
+    pub(crate) message: String,
+}
+
+pub(super) fn routes() -> Router<Arc<Supervisor>> {
     Router::new()
-        .route(REGISTERS_PATH, get(registers))
+        .route(REGISTERS_PATH, get(async |State(it): Shared| Json(it.bridge.statuses())))
+        .route(&format!("{REGISTERS_PATH}/{{id}}/{{command}}"), post(run_command))
+        .route(AVAILABLE_PATH, get(available))
         .route("/bridge/", get(async || file("")))
         .route("/bridge/{name}", get(async |Path(name): Path<String>| file(&name)))
-        .route("/metrics", get(metrics))
+        .route("/metrics", get(async |State(it): Shared| it.bridge.metrics.encode(&it.bridge.statuses())))
 }
 
-async fn registers(State(bridge): State<Arc<Bridge>>) -> Json<Vec<RegisterStatus>> {
-    Json(bridge.registers.iter().map(|register| register.status()).collect())
+async fn available(State(supervisor): Shared) -> Result<Json<Vec<Offer>>, Refusal> {
+    supervisor.bridge.refresh_view().await?;
+    Ok(Json(supervisor.bridge.offers()))
 }
 
-async fn metrics(State(bridge): State<Arc<Bridge>>) -> String {
-    let statuses: Vec<RegisterStatus> = bridge.registers.iter().map(|register| register.status()).collect();
-    bridge.metrics.encode(&statuses)
+async fn run_command(
+    State(supervisor): Shared,
+    Path((id, command)): Path<(String, String)>,
+    headers: HeaderMap,
+    body: Bytes,
+) -> Result<Response, Refusal> {
+    let bridge = &supervisor.bridge;
+    demand_administrator(bridge, &headers).await?;
+    let id = resolve_register(bridge, &id)?;
+    let message = match command.as_str() {
+        "share" => share::share(&supervisor, &id, parse(&body)?).await?,
+        "unshare" => share::unshare(&supervisor, &id, parse(&body)?).await?,
+        "subscribe" => subscribe::subscribe(&supervisor, &id, parse(&body)?).await?,
+        "unsubscribe" => unsubscribe(&supervisor, &id, parse(&body)?).await?,
+        "recover" => repair::recover(&supervisor, &id, parse(&body)?).await?,
+        "recopy" => repair::recopy(&supervisor, &id).await?,
+        "save" => return Ok(Json(repair::save(bridge, &id, parse(&body)?).await?).into_response()),
+        _ => return Err(Refusal::not_found("the bridge has no such command")),
+    };
+    Ok(Json(CommandResult { id, message }).into_response())
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+    let body = if body.is_empty() { b"{}" } else { body };
+    serde_json::from_slice(body)
+        .map_err(|error| Refusal::invalid(format!("the request cannot be read: {error}")))
+}
+
+async fn unsubscribe(
+    supervisor: &Supervisor,
+    id: &str,
+    request: UnsubscribeRequest,
+) -> Result<String, Refusal> {
+    // Only while the register is copied is it known what the home has.
+    let purged =
+        if request.purge { Some(repair::check_deletable(&supervisor.bridge, id).await?) } else { None };
+    subscribe::unsubscribe(supervisor, id).await?;
+    let Some(record) = purged else {
+        return Ok(format!(
+            "register {id} is no longer copied; it keeps its dockets, and takes no submissions"
+        ));
+    };
+    supervisor.bridge.services.delete_register(&record).await?;
+    Ok(format!("register {id} is no longer copied, and is deleted here"))
 }
 
 fn file(name: &str) -> Response {

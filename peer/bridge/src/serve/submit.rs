@@ -1,56 +1,160 @@
 //! The route by which Sorcha's services submit transactions to their validator. The bridge serves it in the validator's place.
 //!
 //! If the transaction's register (ledger) is a replica here, the transaction travels through the peer network to the register's home, the
-//! installation that writes it. Every other request is forwarded to the local validator.
+//! installation that writes it. Every other request is forwarded to the local validator, which checks its token itself.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 use serde_json::json;
 use sorcha_cli::text::{now_unix_ms, time};
+use tokio::time::timeout;
 
+use super::access::demand;
 use crate::bridge::Bridge;
-use crate::messages::{Outcome, Stage, Topic};
-use crate::peer_api::key_of;
-use crate::registers::{Role, SharedRegister};
-use crate::services::VALIDATE_PATH;
-use crate::submitted::Submitted;
+use crate::commands::refusal::Refusal;
+use crate::installation::callers::Right;
+use crate::installation::services::VALIDATE_PATH;
+use crate::installation::submitted::{AMBIGUOUS, Submitted};
+use crate::network::channel::{Channel, Topic, is_register_id, peer_name};
+use crate::network::error::PeerError;
+use crate::network::peer_api::key_of;
+use crate::registers::plan::{Activity, Role};
+use crate::registers::shared::{Gate, SharedRegister};
+use crate::tasks::await_open;
+
+/// How long a request waits for a bridge that starts, and for a home that gets its dockets back. Sorcha's services give up after 10 s.
+const PLAN_WAIT: Duration = Duration::from_secs(2);
+const GATE_WAIT: Duration = Duration::from_secs(3);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn routes() -> Router<Arc<Bridge>> {
     Router::new().route(VALIDATE_PATH, post(submit))
 }
 
 async fn submit(State(bridge): State<Arc<Bridge>>, headers: HeaderMap, body: Bytes) -> Response {
-    let submitted = Submitted::parse(&body);
-    let replica = submitted.as_ref().and_then(|submitted| {
-        let register = bridge.register(&submitted.register_id)?;
-        (register.role == Role::Replica).then_some((submitted, register))
-    });
-    match replica {
-        // The replica's first docket (block) comes from the home, so its genesis transaction is acknowledged and dropped.
-        Some((submitted, register)) if submitted.is_genesis => {
-            register.has_genesis.store(true, Ordering::Relaxed);
-            accepted(submitted)
+    let Some(submitted) = Submitted::parse(&body) else { return forward(&bridge, &headers, body).await };
+    let Some(route) = find_route(&bridge, &submitted).await.transpose() else {
+        return forward(&bridge, &headers, body).await;
+    };
+    let handled = async {
+        demand(&bridge, &headers, Right::Submit).await?;
+        match route? {
+            Route::Home(register, channel) => send_home(&bridge, &register, &channel, &submitted, body).await,
+            Route::Genesis(register) => {
+                register.awaits_genesis.store(false, Ordering::Relaxed);
+                Ok(())
+            }
         }
-        Some((submitted, register)) => send_home(&bridge, register, submitted, body).await,
-        None => forward(&bridge, &headers, body).await,
+    };
+    match handled.await {
+        Ok(()) => accepted(&submitted),
+        Err(refusal) => refused(refusal),
     }
 }
 
-/// Answers once this peer has the transaction on disk. The home's validator gets it as soon as the network brings it there.
+/// Where a transaction goes instead of the local validator.
+enum Route {
+    Home(Arc<SharedRegister>, Channel),
+    /// The register's first docket comes from the home, or from the peer, so this transaction is acknowledged and dropped.
+    Genesis(Arc<SharedRegister>),
+}
+
+async fn find_route(bridge: &Bridge, submitted: &Submitted) -> Result<Option<Route>, Refusal> {
+    if bridge.view().error.is_none() {
+        drop(timeout(PLAN_WAIT, bridge.is_planned.subscribe().wait_for(|is_planned| *is_planned)).await);
+    }
+    let is_replica = |id: &String| bridge.register(id).is_some_and(|it| it.assignment.role == Role::Replica);
+    if submitted.is_ambiguous()
+        && submitted.other_register_ids.iter().chain([&submitted.register_id]).any(is_replica)
+    {
+        return Err(Refusal::invalid(AMBIGUOUS));
+    }
+    let id = submitted.register_id.to_ascii_lowercase();
+    let Some(register) = bridge.register(&id).filter(|_| *bridge.is_planned.borrow()) else {
+        return check_unlisted(bridge, &id, submitted).await.map(|()| None);
+    };
+    let (assignment, view) = (&register.assignment, bridge.view());
+    if submitted.is_genesis()
+        && (assignment.role == Role::Replica || register.awaits_genesis.load(Ordering::Relaxed))
+    {
+        return Ok(Some(Route::Genesis(register)));
+    }
+    let forbidden = |reason: String| Err(Refusal::new(StatusCode::FORBIDDEN, reason));
+    let home = peer_name(&assignment.home, &view.uri);
+    match (assignment.role, &assignment.activity) {
+        (Role::Home, Activity::Active(_)) => check_gate(bridge, &register).await.map(|()| None),
+        (Role::Home, _) => Ok(None),
+        (_, Activity::Active(channel)) if view.is_reader(channel) => {
+            forbidden(format!("this installation may only read register {id}: its home {home} decides that"))
+        }
+        (_, Activity::Active(channel)) => Ok(Some(Route::Home(Arc::clone(&register), channel.clone()))),
+        (_, Activity::Waiting(reason)) => Err(Refusal::unavailable(reason)),
+        (_, Activity::Failed(reason)) => forbidden(reason.clone()),
+        (_, Activity::Unsubscribed) => forbidden(format!(
+            "register {id} is a copy that is not subscribed: subscribe, or submit at {home}"
+        )),
+    }
+}
+
+/// Keeps the local validator from forking a replica whose subscription is not known, because the peer is down or has lost it.
+async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Result<(), Refusal> {
+    let is_known = *bridge.is_planned.borrow() && bridge.view().is_caught_up;
+    if !is_register_id(id) || is_known && !bridge.offers().iter().any(|offer| offer.id == id) {
+        return Ok(());
+    }
+    let is_copy = async {
+        match bridge.services.register(id).await {
+            Ok(Some(record)) if record.height > 0 => bridge.services.is_copy(&record).await.unwrap_or(false),
+            // The settings name it, and it is not here yet.
+            _ => {
+                !submitted.is_genesis()
+                    && bridge.register(id).is_some_and(|it| it.assignment.role == Role::Replica)
+            }
+        }
+    };
+    match (timeout(PLAN_WAIT, is_copy).await.unwrap_or(false), is_known) {
+        (false, _) => Ok(()),
+        (true, false) => Err(Refusal::unavailable(format!(
+            "register {id} is a copy, and the bridge's peer is down or offline"
+        ))),
+        (true, true) => Err(Refusal::new(
+            StatusCode::FORBIDDEN,
+            format!("register {id} is a copy that is not subscribed: subscribe to it"),
+        )),
+    }
+}
+
+/// Fails only if the register is known to lack published dockets: otherwise the home must be as available as without a bridge.
+async fn check_gate(bridge: &Bridge, register: &SharedRegister) -> Result<(), Refusal> {
+    if *register.gate.borrow() != Gate::Unchecked || bridge.status(register).error.is_empty() {
+        drop(timeout(GATE_WAIT, await_open(bridge, register)).await);
+    }
+    if *register.gate.borrow() != Gate::Held {
+        return Ok(());
+    }
+    let id = register.id();
+    Err(Refusal::unavailable(format!(
+        "register {id} lacks dockets that it has published: see `sorcha-bridge status`"
+    )))
+}
+
+/// Returns once this peer has the transaction on disk. The home's validator gets it as soon as the network brings it there.
 async fn send_home(
     bridge: &Bridge,
     register: &SharedRegister,
+    channel: &Channel,
     submitted: &Submitted,
     body: Bytes,
-) -> Response {
+) -> Result<(), Refusal> {
     let id = &submitted.transaction_id;
     let (refused_attempt, is_new) = {
         let (mut submissions, now) = (register.submissions.lock(), now_unix_ms());
@@ -60,30 +164,31 @@ async fn send_home(
     // Sorcha uses the hash of the payload as the id of an action, so a refused transaction has the same id when it is submitted again.
     // The time of the refused attempt makes the idempotency key differ.
     let attempt = refused_attempt.map(|unix_ms| unix_ms.to_string()).unwrap_or_default();
-    let key = key_of(&["submission", &register.id, id, &attempt]);
-    match bridge.peer.publish(&Topic::Submissions.label(&register.id), &key, body).await {
-        Ok(is_duplicate) => {
-            // A request may be repeated after its transaction was sealed and taken off the list.
-            if is_duplicate
-                && is_new
-                && bridge.services.has_transaction(&register.id, id).await.unwrap_or(false)
-            {
+    let (label, key) =
+        (channel.label(Topic::Submissions), key_of(&["submission", register.id(), id, &attempt]));
+    let publish = async {
+        let is_duplicate = bridge.peer.publish(&label, channel.is_private(), &key, body.clone()).await?;
+        // The first one has left the list: it is sealed, or its docket was given up after a fork. The home sends neither twice.
+        if is_duplicate && is_new {
+            if bridge.services.sealed_in(register.id(), id).await.is_ok_and(|number| number.is_some()) {
                 register.submissions.lock().remove(id);
+            } else {
+                bridge.peer.publish(&label, channel.is_private(), "", body).await?;
             }
-            accepted(submitted)
         }
-        Err(error) => {
-            if refused_attempt.is_some() {
-                let (transaction_id, reason) = (id.clone(), format!("it was not sent again: {error}"));
-                let outcome = Outcome { transaction_id, stage: Stage::Refused, reason };
-                register.submissions.lock().update(outcome, now_unix_ms());
-            } else if is_new {
-                register.submissions.lock().remove(id);
-            }
-            let problem = json!({ "title": "The transaction was not sent to the register's home", "status": 503, "detail": error.to_string() });
-            (StatusCode::SERVICE_UNAVAILABLE, Json(problem)).into_response()
-        }
+        Ok::<_, PeerError>(())
+    };
+    let error = match timeout(PUBLISH_TIMEOUT, publish).await {
+        Ok(Ok(())) => return Ok(()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "the bridge's peer does not answer in time".to_owned(),
+    };
+    if refused_attempt.is_some() {
+        register.submissions.lock().refuse(id, format!("it was not sent again: {error}"), now_unix_ms());
+    } else if is_new {
+        register.submissions.lock().remove(id);
     }
+    Err(Refusal::unavailable(error))
 }
 
 /// The response that a validator gives for an accepted transaction.
@@ -99,18 +204,32 @@ fn accepted(submitted: &Submitted) -> Response {
     Json(answer).into_response()
 }
 
+/// In the forms of a validator's refusal and failure.
+fn refused(refusal: Refusal) -> Response {
+    let (status, message) = (refusal.status, &refusal.message);
+    let body = match status {
+        StatusCode::UNAUTHORIZED => return refusal.into_response(),
+        _ if status.is_client_error() => {
+            json!({ "isValid": false, "errors": [{ "code": "BRIDGE", "message": message }] })
+        }
+        _ => {
+            json!({ "title": "The transaction was not passed on", "status": status.as_u16(), "detail": message })
+        }
+    };
+    (status, Json(body)).into_response()
+}
+
 async fn forward(bridge: &Bridge, headers: &HeaderMap, body: Bytes) -> Response {
     match bridge.services.forward(body, headers.get(AUTHORIZATION)).await {
         Ok(answer) => {
             let mut response = (answer.status, answer.body).into_response();
-            if let Some(kind) = answer.headers.get(CONTENT_TYPE) {
-                response.headers_mut().insert(CONTENT_TYPE, kind.clone());
+            for name in [CONTENT_TYPE, WWW_AUTHENTICATE] {
+                if let Some(value) = answer.headers.get(&name) {
+                    response.headers_mut().insert(name, value.clone());
+                }
             }
             response
         }
-        Err(error) => {
-            let problem = json!({ "title": "The validator does not answer", "status": 502, "detail": error.to_string() });
-            (StatusCode::BAD_GATEWAY, Json(problem)).into_response()
-        }
+        Err(error) => refused(Refusal::new(StatusCode::BAD_GATEWAY, error.to_string())),
     }
 }

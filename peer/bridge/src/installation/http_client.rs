@@ -13,10 +13,12 @@ use hyper::body::Frame;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::net::TcpStream;
 use tower::util::MapResponse;
 
-use crate::quick_ack::QuickAck;
+use super::quick_ack::QuickAck;
 
 /// Longest response: Sorcha accepts requests of 30 MB, and returns their content with some added fields.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -24,6 +26,23 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The services run beside the bridge.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) const JSON: &str = "application/json";
+
+/// Why a call to a service failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum ServiceError {
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error(
+        "the Tenant Service refuses the client id '{0}': set services.clientId and services.clientSecret"
+    )]
+    Credentials(String),
+    #[error("{service} answered {status} to {request}: {answer}")]
+    Refused { service: &'static str, request: String, status: StatusCode, answer: String },
+    #[error("{service}'s answer to {request} cannot be read: {error}")]
+    Unreadable { service: &'static str, request: String, error: String },
+}
 
 /// Why a request got no complete response.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -48,6 +67,43 @@ impl Answer {
     /// The beginning of the body, for messages.
     pub(crate) fn excerpt(&self) -> String {
         sorcha_text::excerpt(&String::from_utf8_lossy(&self.body))
+    }
+
+    /// Fails unless the status is one of success.
+    pub(super) fn successful(self, service: &'static str, request: &str) -> Result<Self, ServiceError> {
+        if self.status.is_success() {
+            return Ok(self);
+        }
+        Err(ServiceError::Refused {
+            service,
+            request: request.to_owned(),
+            status: self.status,
+            answer: self.excerpt(),
+        })
+    }
+
+    pub(super) fn parse<T: DeserializeOwned>(
+        &self,
+        service: &'static str,
+        request: &str,
+    ) -> Result<T, ServiceError> {
+        serde_json::from_slice(&self.body).map_err(|error| ServiceError::Unreadable {
+            service,
+            request: request.to_owned(),
+            error: error.to_string(),
+        })
+    }
+
+    /// What a validator says about its refusal or failure.
+    pub(crate) fn reason(&self) -> String {
+        let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let errors = body["errors"].as_array().into_iter().flatten();
+        let messages: Vec<&str> = errors.filter_map(|error| error["message"].as_str()).collect();
+        if !messages.is_empty() {
+            return messages.join("; ");
+        }
+        let message = ["detail", "message", "error"].into_iter().find_map(|name| body[name].as_str());
+        message.map_or_else(|| self.excerpt(), str::to_owned)
     }
 }
 

@@ -5,31 +5,29 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::messages::{Outcome, Stage};
+use crate::installation::submitted::AGE_MAX_MS;
+use crate::network::messages::{Outcome, Stage};
 
 /// Submissions of one register that are remembered; the oldest are forgotten first. Guess: a day of a busy installation's refusals.
 const REMEMBERED_MAX: usize = 10_000;
-/// An accepted transaction that is not sealed within this time counts as refused: a validator seals every 10 s or after 50 transactions,
-/// and does not report later refusals.
+/// An accepted transaction that is not sealed within this time counts as refused. A home of release aae4963 does not report that.
 const SEALED_WITHIN_MS: u64 = 5 * 60_000;
-/// Validators refuse transactions that are older, in their default settings.
-const AGE_MAX_MS: u64 = 60 * 60_000;
 
 /// A submission as REST and command line show it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SubmissionStatus {
     pub(crate) transaction_id: String,
     pub(crate) submitted_unix_ms: u64,
     pub(crate) state: SubmissionState,
-    /// Why it was refused; otherwise empty.
+    /// Why it was refused, or why the validator has not accepted it yet; otherwise empty.
     pub(crate) reason: String,
 }
 
 /// How far a submission is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum SubmissionState {
     /// Durable here, on its way to the home.
@@ -113,6 +111,20 @@ impl Submissions {
             Stage::Refused => SubmissionState::Refused,
         };
         (submission.since_unix_ms, submission.status.reason) = (now, outcome.reason);
+    }
+
+    /// Marks a submission as refused for a reason that the home has not given.
+    pub(crate) fn refuse(&mut self, id: &str, reason: String, now: u64) {
+        self.update(Outcome { transaction_id: id.to_owned(), stage: Stage::Refused, reason }, now);
+    }
+
+    /// Marks all as refused that are not.
+    pub(crate) fn refuse_all(&mut self, reason: &str) {
+        for Submission { status, .. } in
+            self.by_id.values_mut().filter(|it| it.status.state != SubmissionState::Refused)
+        {
+            (status.state, status.reason) = (SubmissionState::Refused, reason.to_owned());
+        }
     }
 
     /// Forgets a transaction: it is in a docket, or was not sent.

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
@@ -166,8 +166,7 @@ impl Payload {
     /// Whether `hash` is that of the base64-decoded data, or of the data as text: a Register Service stores text that is not base64
     /// unchanged.
     fn matches(&self) -> bool {
-        let plain = self.data.trim_end_matches('=').replace('+', "-").replace('/', "_");
-        let decoded = URL_SAFE_NO_PAD.decode(&plain).is_ok_and(|bytes| sha256(bytes) == self.hash_as_hex());
+        let decoded = decode_base64(&self.data).is_some_and(|bytes| sha256(bytes) == self.hash_as_hex());
         decoded || sha256(&self.data) == self.hash_as_hex()
     }
 
@@ -177,10 +176,13 @@ impl Payload {
         if is_hex {
             return self.hash.to_ascii_lowercase();
         }
-        let text = self.hash.trim_end_matches('=');
-        let bytes = URL_SAFE_NO_PAD.decode(text).or_else(|_| STANDARD_NO_PAD.decode(text));
-        bytes.map(hex::encode).unwrap_or_default()
+        decode_base64(&self.hash).map(hex::encode).unwrap_or_default()
     }
+}
+
+/// Reads base64 or base64url, with or without padding.
+pub(super) fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()
 }
 
 /// Whole milliseconds since 1970 of a time as .NET writes it, with up to seven decimals; cut, not rounded.
@@ -189,7 +191,8 @@ pub(crate) fn unix_milliseconds(time: &str) -> Option<i64> {
     Some(time.as_millisecond())
 }
 
-fn sha256(bytes: impl AsRef<[u8]>) -> String {
+/// In lower-case hexadecimal.
+pub(crate) fn sha256(bytes: impl AsRef<[u8]>) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::docket::Docket;
+use crate::installation::docket::Docket;
 
 /// Maximum total size; beyond it the highest-numbered dockets are dropped, and requested from their sender again later.
 const BYTES_MAX: usize = 64 << 20;

@@ -1,0 +1,225 @@
+//! The command line of `sorcha-bridge`.
+
+mod remote;
+mod tables;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use sorcha_cli::completions::{self, Shell};
+use sorcha_cli::{Console, Failure, Format};
+use sorcha_config::Mode;
+
+use crate::commands::repair::RecoverRequest;
+use crate::commands::share::{ShareRequest, UnshareRequest};
+use crate::commands::subscribe::SubscribeRequest;
+use crate::metrics::Metrics;
+use crate::serve::UnsubscribeRequest;
+use crate::{config, run};
+use remote::{BridgeAddress, Target};
+
+#[derive(Debug, Parser)]
+#[command(
+    name = "sorcha-bridge",
+    version,
+    about = "Connects a Sorcha installation to a peer",
+    max_term_width = 100,
+    after_help = "Exit codes: 0 ok, 1 failed, 2 usage or bad input, 3 unreachable, 4 refused, 5 timed out."
+)]
+struct Cli {
+    /// Output format
+    #[arg(short, long, global = true, value_enum, default_value_t = Format::Table)]
+    output: Format,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Run a bridge until SIGTERM or SIGINT
+    Run {
+        /// Configuration file; settings may also come from the environment alone
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+    #[command(flatten)]
+    Remote(RemoteCommand),
+    /// Check the configuration
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// List the metrics that a bridge serves at /metrics: names, types and meanings
+    Metrics,
+    /// Print the reference of all commands as Markdown
+    #[command(hide = true)]
+    Reference,
+    /// Write manual pages to a directory
+    #[command(hide = true)]
+    Manual {
+        /// Directory
+        directory: PathBuf,
+    },
+    /// Print a completion script for a shell
+    #[command(visible_alias = "completion")]
+    Completions {
+        /// Shell that the script is for
+        #[arg(value_enum)]
+        shell: Shell,
+    },
+}
+
+/// The commands that call a running bridge.
+#[derive(Debug, Subcommand)]
+enum RemoteCommand {
+    /// Show the registers of a running bridge, their copies, and submissions that are not sealed
+    Status(BridgeAddress),
+    /// List the registers that other installations offer to this one
+    Available(BridgeAddress),
+    /// Share a register of this installation, or add members to one
+    Share {
+        #[command(flatten)]
+        target: Target,
+        #[command(flatten)]
+        members: Members,
+    },
+    /// Take members out of a shared register, or stop sharing it
+    Unshare {
+        #[command(flatten)]
+        target: Target,
+        /// Members to take out; none: stop sharing
+        #[arg(value_name = "PEER", value_delimiter = ',')]
+        peers: Vec<String>,
+    },
+    /// Copy a register that another installation offers
+    Subscribe {
+        #[command(flatten)]
+        target: Target,
+        /// Its home, if several peers claim to be that
+        #[arg(long, value_name = "PEER")]
+        from: Option<String>,
+        /// Organisation that the copy belongs to here [default: the setting, or else that of the home]
+        #[arg(long, value_name = "TENANT-ID", alias = "organization")]
+        organisation: Option<String>,
+    },
+    /// Stop copying a register
+    Unsubscribe {
+        #[command(flatten)]
+        target: Target,
+        /// Delete the copy too, if its home has all of it or it was saved
+        #[arg(long)]
+        purge: bool,
+    },
+    /// Give a restored home the dockets back that it has published
+    Recover {
+        #[command(flatten)]
+        target: Target,
+        /// Take those that its peer no longer has from this copy
+        #[arg(long, value_name = "PEER")]
+        from: Option<String>,
+        /// Give them up instead, and go on from the dockets that the home has
+        #[arg(long, conflicts_with = "from")]
+        keep: bool,
+    },
+    /// Print the dockets that only this installation has, as lines of JSON; all, if that is not known
+    Save(Target),
+    /// Delete a copy and make it again; dockets that its home lacks must be saved first
+    Recopy(Target),
+}
+
+#[derive(Debug, Args)]
+#[group(required = true)]
+struct Members {
+    /// Peers that may read it and submit to it; other peers get nothing of it
+    #[arg(long, value_name = "PEERS", value_delimiter = ',')]
+    with: Vec<String>,
+    /// Peers that may only read it
+    #[arg(long, value_name = "PEERS", value_delimiter = ',')]
+    readers: Vec<String>,
+    /// Let every peer of the network read it and submit to it
+    #[arg(long, conflicts_with_all = ["with", "readers"])]
+    public: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// Report everything that is wrong with a configuration file and the environment
+    Check {
+        /// Configuration file; none: the environment alone
+        file: Option<PathBuf>,
+    },
+    /// Print the reference of all settings as Markdown
+    Reference,
+}
+
+/// Runs the command line of this process.
+pub fn main() -> ExitCode {
+    let (mut out, mut err) = (std::io::stdout(), std::io::stderr());
+    let console = &mut Console::standard("sorcha-bridge", &mut out, &mut err);
+    ExitCode::from(console.execute(std::env::args_os(), dispatch))
+}
+
+fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
+    match cli.command {
+        Command::Run { config } => {
+            let (config, warnings) = config::load(config.as_deref(), Mode::Run)?;
+            tokio::runtime::Runtime::new()?.block_on(run::run(config, warnings))
+        }
+        Command::Remote(command) => {
+            tokio::runtime::Runtime::new()?.block_on(call(command, cli.output, console))
+        }
+        Command::Config(ConfigCommand::Check { file }) => {
+            let (config, warnings) = config::load(file.as_deref(), Mode::Check)?;
+            for warning in warnings {
+                writeln!(console.err, "{warning}")?;
+            }
+            // A warning, because the file may exist only where the bridge runs.
+            if let Some(Err(problem)) = config.peer_token_file.as_deref().map(remote::read_token) {
+                writeln!(console.err, "peer.tokenFile: {problem}")?;
+            }
+            Ok(writeln!(console.out, "the configuration is valid")?)
+        }
+        Command::Config(ConfigCommand::Reference) => {
+            console.print(&sorcha_config::bridge_reference_markdown())
+        }
+        Command::Metrics => {
+            let list = Metrics::default().list();
+            match cli.output {
+                Format::Table => console.print(&sorcha_metrics::format_columns(&list)),
+                format => console.value(format, &list),
+            }
+        }
+        Command::Reference => {
+            console.print(&sorcha_cli::reference::markdown("sorcha-bridge", &Cli::command()))
+        }
+        Command::Manual { directory } => Ok(sorcha_cli::manual::write_pages(Cli::command(), &directory)?),
+        Command::Completions { shell } => {
+            console.print(&completions::script(shell, Cli::command(), "sorcha-bridge"))
+        }
+    }
+}
+
+async fn call(command: RemoteCommand, format: Format, console: &mut Console<'_>) -> Result<(), Failure> {
+    let result = match command {
+        RemoteCommand::Status(bridge) => return tables::show_status(&bridge, format, console).await,
+        RemoteCommand::Available(bridge) => return tables::show_available(&bridge, format, console).await,
+        RemoteCommand::Save(target) => return target.save(console).await,
+        RemoteCommand::Share { target, members: Members { with, readers, public } } => {
+            target.run("share", &ShareRequest { with, readers, public }).await?
+        }
+        RemoteCommand::Unshare { target, peers } => target.run("unshare", &UnshareRequest { peers }).await?,
+        RemoteCommand::Subscribe { target, from, organisation } => {
+            target.run("subscribe", &SubscribeRequest { from, organisation }).await?
+        }
+        RemoteCommand::Unsubscribe { target, purge } => {
+            target.run("unsubscribe", &UnsubscribeRequest { purge }).await?
+        }
+        RemoteCommand::Recover { target, from, keep } => {
+            target.run("recover", &RecoverRequest { from, keep }).await?
+        }
+        RemoteCommand::Recopy(target) => target.run("recopy", &()).await?,
+    };
+    match format {
+        Format::Table => Ok(writeln!(console.out, "{}", sorcha_cli::escape::lines(&result.message))?),
+        format => console.value(format, &result),
+    }
+}

@@ -1,0 +1,162 @@
+//! Calls a running bridge for a command.
+
+use std::path::{Path, PathBuf};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use http::{HeaderValue, Method, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use sorcha_cli::{Console, Failure};
+use sorcha_config::Mode;
+
+use crate::commands::repair::{SaveRequest, SavedPage};
+use crate::config::{self, Config};
+use crate::installation::http_client::{HttpClient, HttpError, JSON};
+use crate::network::peer_api::to_json;
+use crate::serve::{CommandResult, REGISTERS_PATH};
+
+const ADDRESS_DEFAULT: &str = "127.0.0.1:8080";
+const SECRET_VARIABLE: &str = "SORCHA_BRIDGE_SERVICES_CLIENT_SECRET";
+
+#[derive(Debug, Args)]
+pub(super) struct BridgeAddress {
+    /// HTTP address of the bridge
+    #[arg(long, value_name = "HOST:PORT", default_value = ADDRESS_DEFAULT, env = "SORCHA_BRIDGE_ADDRESS")]
+    address: String,
+    /// Configuration file of the bridge, for its port and its client secret
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+/// The register of a command that needs an administrator.
+#[derive(Debug, Args)]
+pub(super) struct Target {
+    /// Id of the register, or its beginning
+    #[arg(value_name = "ID")]
+    id: String,
+    #[command(flatten)]
+    bridge: BridgeAddress,
+    /// File with the token of a Sorcha administrator [default: the bridge's client secret, from --config or the environment]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+}
+
+impl BridgeAddress {
+    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.request(Method::GET, path, None).await
+    }
+
+    fn load_config(&self) -> Result<Config, Failure> {
+        Ok(config::load(self.config.as_deref(), Mode::Run)?.0)
+    }
+
+    fn resolve(&self) -> Result<String, Failure> {
+        if self.config.is_none() || self.address != ADDRESS_DEFAULT {
+            return Ok(sorcha_text::parse_host_port(&self.address, Some(8080))
+                .map_err(Failure::usage)?
+                .to_string());
+        }
+        let listen = self.load_config()?.listen_http;
+        Ok(if listen.ip().is_unspecified() {
+            format!("127.0.0.1:{}", listen.port())
+        } else {
+            listen.to_string()
+        })
+    }
+
+    async fn request<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        command: Option<(HeaderValue, bytes::Bytes)>,
+    ) -> Result<T, Failure> {
+        let (address, (authorization, body)) = (self.resolve()?, command.unzip());
+        let (url, body) = (format!("http://{address}{path}"), body.map(|body| (JSON, body)));
+        let answer =
+            HttpClient::new().send(method, &url, authorization.as_ref(), body).await.map_err(|error| {
+                match error {
+                    HttpError::NotSent(..) => {
+                        Failure::Unreachable(format!("no bridge answers at {address}: {error}"))
+                    }
+                    HttpError::Uncertain(..) => Failure::TimedOut(error.to_string()),
+                }
+            })?;
+        let is_refusal =
+            serde_json::from_slice::<serde_json::Value>(&answer.body).is_ok_and(|it| it["error"].is_string());
+        match answer.status {
+            StatusCode::BAD_REQUEST if is_refusal => Err(Failure::Usage(answer.reason())),
+            StatusCode::SERVICE_UNAVAILABLE if is_refusal => Err(Failure::Unreachable(answer.reason())),
+            _ if is_refusal => Err(Failure::Refused(answer.reason())),
+            _ => serde_json::from_slice(&answer.body).map_err(|_| {
+                Failure::Failed(format!(
+                    "what answers at {address} is no bridge of this version: {}",
+                    answer.excerpt()
+                ))
+            }),
+        }
+    }
+}
+
+impl Target {
+    pub(super) async fn run(
+        &self,
+        command: &str,
+        request: &impl Serialize,
+    ) -> Result<CommandResult, Failure> {
+        self.post(command, request).await
+    }
+
+    pub(super) async fn save(&self, console: &mut Console<'_>) -> Result<(), Failure> {
+        let (mut request, mut count) = (SaveRequest::default(), 0);
+        loop {
+            let SavedPage { dockets, next } = self.post("save", &request).await?;
+            // Line breaks can stand only between the tokens of JSON.
+            dockets
+                .iter()
+                .try_for_each(|docket| writeln!(console.out, "{}", docket.get().replace(['\r', '\n'], "")))?;
+            (request.next, count) = (next, count + dockets.len());
+            if next.is_none() {
+                return Ok(writeln!(console.err, "dockets saved: {count}")?);
+            }
+        }
+    }
+
+    async fn post<T: DeserializeOwned>(&self, command: &str, request: &impl Serialize) -> Result<T, Failure> {
+        let id = self.id.trim().trim_end_matches(['.', '…']);
+        if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-') {
+            let shown = sorcha_text::excerpt(&self.id);
+            return Err(Failure::Usage(format!(
+                "'{shown}' is not the id of a register: write its hexadecimal digits, not its name"
+            )));
+        }
+        let path = format!("{REGISTERS_PATH}/{id}/{command}");
+        self.bridge.request(Method::POST, &path, Some((self.authorization()?, to_json(request)))).await
+    }
+
+    /// The default secret is not tried by itself: reaching the port does not make an administrator.
+    fn authorization(&self) -> Result<HeaderValue, Failure> {
+        let header = if let Some(file) = &self.token_file {
+            format!("Bearer {}", read_token(file).map_err(Failure::Usage)?)
+        } else if self.bridge.config.is_some()
+            || std::env::var_os(SECRET_VARIABLE).is_some_and(|it| !it.is_empty())
+        {
+            let secret = self.bridge.load_config()?.services.client_secret;
+            format!("Basic {}", STANDARD.encode(format!(":{secret}")))
+        } else {
+            let advice = format!("give --token-file, the bridge's --config, or its {SECRET_VARIABLE}");
+            return Err(Failure::Refused(format!("this needs an administrator: {advice}")));
+        };
+        HeaderValue::try_from(header).map_err(|_| Failure::usage("a token is one line of ASCII text"))
+    }
+}
+
+pub(super) fn read_token(file: &Path) -> Result<String, String> {
+    let text = sorcha_text::read_text_file(file).map_err(|error| error.to_string())?;
+    let token = sorcha_text::clean_token(&text);
+    if token.is_empty() || token.contains(char::is_control) {
+        return Err(format!("{} must hold a token as one line of text", file.display()));
+    }
+    Ok(token.to_owned())
+}

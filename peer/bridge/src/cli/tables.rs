@@ -1,0 +1,169 @@
+//! The output of `status` and `available`.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+use sorcha_cli::text::second;
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
+
+use super::remote::BridgeAddress;
+use crate::registers::offers::Offer;
+use crate::registers::plan::Role;
+use crate::registers::status::{RegisterStatus, State, Visibility};
+use crate::serve::{AVAILABLE_PATH, REGISTERS_PATH};
+
+fn short(uri: &str) -> &str {
+    uri.rsplit('/').next().unwrap_or_default()
+}
+
+/// A state as JSON has it, in its colour.
+fn state_cell(state: impl Serialize) -> Cell {
+    let state = serde_json::to_value(state).unwrap_or_default();
+    match state.as_str().unwrap_or_default() {
+        state @ "current" => Cell::toned(state, Tone::Good),
+        state @ ("failed" | "refused" | "forked" | "ahead") => Cell::toned(state, Tone::Bad),
+        state => Cell::toned(state, Tone::Warning),
+    }
+}
+
+/// Prints a further table after an empty line, unless it has no rows.
+fn print_section(
+    console: &mut Console<'_>,
+    head: &[&str],
+    rows: impl Iterator<Item = Vec<Cell>>,
+) -> Result<(), Failure> {
+    let mut rows = rows.peekable();
+    if rows.peek().is_none() {
+        return Ok(());
+    }
+    writeln!(console.out)?;
+    console.table(head, rows)
+}
+
+pub(super) async fn show_status(
+    bridge: &BridgeAddress,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    if format != Format::Table {
+        return console.value(format, &bridge.get::<Vec<Value>>(REGISTERS_PATH).await?);
+    }
+    let registers: Vec<RegisterStatus> = bridge.get(REGISTERS_PATH).await?;
+    if registers.is_empty() {
+        return Ok(writeln!(
+            console.out,
+            "no register is shared: run `sorcha-bridge share`, or `available` and `subscribe`"
+        )?);
+    }
+    let row = |it: &RegisterStatus| {
+        let numbers = [it.dockets, it.behind].map(|number| Cell::new(number.to_string()));
+        let names = [&it.id, &it.name, short(&it.home)].map(Cell::new);
+        names
+            .into_iter()
+            .chain([state_cell(it.state)])
+            .chain(numbers)
+            .chain([Cell::new(problem(it))])
+            .collect()
+    };
+    console.table(
+        &["REGISTER", "NAME", "HOME", "STATE", "DOCKETS", "BEHIND", "PROBLEM"],
+        registers.iter().map(row),
+    )?;
+    let submissions = registers.iter().flat_map(|register| &register.submissions);
+    let rows = submissions
+        .map(|it| vec![Cell::new(&it.transaction_id), state_cell(it.state), Cell::new(&it.reason)]);
+    print_section(console, &["SUBMITTED TRANSACTION", "STATE", "REASON"], rows)?;
+    print_section(
+        console,
+        &["ACCESS TO", "MAY READ", "MAY SUBMIT"],
+        registers.iter().filter_map(access_row),
+    )?;
+    let rows = registers.iter().flat_map(|register| register.copies.iter().map(move |copy| (register, copy)));
+    let rows = rows.map(|(register, copy)| {
+        let numbers =
+            [copy.dockets.to_string(), copy.behind.to_string(), second(copy.reported_unix_ms)].map(Cell::new);
+        [Cell::new(short(&copy.peer)), Cell::new(&register.id), state_cell(copy.state)]
+            .into_iter()
+            .chain(numbers)
+            .collect()
+    });
+    print_section(console, &["COPY AT", "REGISTER", "STATE", "DOCKETS", "BEHIND", "REPORTED"], rows)?;
+    print_warnings(console, &registers)
+}
+
+fn problem(register: &RegisterStatus) -> String {
+    match (register.state, register.warnings.first()) {
+        _ if !register.error.is_empty() => register.error.clone(),
+        (State::Unheard, Some(silence)) => silence.clone(),
+        _ if !register.refused.is_empty() => format!("refused {}", register.refused),
+        _ => String::new(),
+    }
+}
+
+/// A replica that may only read does not know the writers.
+fn access_row(register: &RegisterStatus) -> Option<Vec<Cell>> {
+    let names =
+        |uris: &mut dyn Iterator<Item = &String>| uris.map(|uri| short(uri)).collect::<Vec<_>>().join(", ");
+    let (readers, writers) = match register.sharing {
+        Visibility::None => return None,
+        Visibility::Public => ("every peer".to_owned(), "every peer".to_owned()),
+        Visibility::Private => {
+            let members =
+                names(&mut [&register.home].into_iter().chain(&register.writers).chain(&register.readers));
+            let is_known = register.role == Role::Home || !register.writers.is_empty();
+            let writers = names(&mut [&register.home].into_iter().chain(&register.writers));
+            (members, if is_known { writers } else { "not this installation".to_owned() })
+        }
+    };
+    Some(vec![Cell::new(&register.id), Cell::new(readers), Cell::new(writers)])
+}
+
+/// Each warning once, however many registers have it.
+fn print_warnings(console: &mut Console<'_>, registers: &[RegisterStatus]) -> Result<(), Failure> {
+    let mut warnings: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+    for register in registers {
+        for warning in register.warnings.iter().filter(|warning| **warning != problem(register)) {
+            warnings.entry(warning).or_default().push(&register.id);
+        }
+    }
+    if !warnings.is_empty() {
+        writeln!(console.out)?;
+    }
+    for (warning, ids) in warnings {
+        let which =
+            if let [id] = ids.as_slice() { (*id).to_owned() } else { format!("{} registers", ids.len()) };
+        writeln!(console.out, "{}", escape::text(&format!("warning for {which}: {warning}")))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn show_available(
+    bridge: &BridgeAddress,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let offers: Vec<Offer> = bridge.get(AVAILABLE_PATH).await?;
+    if format != Format::Table {
+        return console.value(format, &offers);
+    }
+    if offers.is_empty() {
+        return Ok(writeln!(
+            console.out,
+            "no register is offered to this installation: run `sorcha-bridge share` at its home"
+        )?);
+    }
+    let row = |offer: &Offer| {
+        let is_doubtful =
+            offers.iter().any(|other| other.home != offer.home && short(&other.home) == short(&offer.home));
+        let home = if is_doubtful { &offer.home } else { short(&offer.home) };
+        let access = match (offer.sharing, offer.may_submit) {
+            (Visibility::Public, _) => "public",
+            (_, true) => "read and submit",
+            (_, false) => "read",
+        };
+        let subscribed = if offer.subscribed { "yes" } else { "no" };
+        [&offer.id, &offer.name, home, &offer.dockets.to_string(), access, subscribed].map(Cell::new).into()
+    };
+    console.table(&["REGISTER", "NAME", "HOME", "DOCKETS", "ACCESS", "SUBSCRIBED"], offers.iter().map(row))
+}

@@ -1,0 +1,184 @@
+//! `recover`, `save` and `recopy`, after a restore or a fork, and the deletion of a copy. None deletes the last holder of a docket before it
+//! was saved.
+
+use serde::{Deserialize, Serialize};
+
+use super::refusal::Refusal;
+use super::target::{begin, find};
+use crate::bridge::Bridge;
+use crate::installation::services::Register;
+use crate::network::channel::{Channel, peer_name, peer_uri};
+use crate::network::messages::Fork;
+use crate::registers::plan::Role;
+use crate::registers::shared::{Gate, Repair, SharedRegister};
+use crate::tasks::supervisor::Supervisor;
+
+/// A page of saved dockets ends after the docket that exceeds this.
+const PAGE_BYTES: usize = 4 << 20;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct RecoverRequest {
+    /// A replica, by its name or URI.
+    pub(crate) from: Option<String>,
+    pub(crate) keep: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct SaveRequest {
+    /// `next` of the page before.
+    pub(crate) next: Option<u64>,
+}
+
+/// Some of the dockets that only this side has.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SavedPage {
+    pub(crate) dockets: Vec<Box<serde_json::value::RawValue>>,
+    /// `None`: this is the last page.
+    pub(crate) next: Option<u64>,
+}
+
+/// Returns what the user is told. The home's publisher does the work.
+pub(crate) async fn recover(
+    supervisor: &Supervisor,
+    id: &str,
+    request: RecoverRequest,
+) -> Result<String, Refusal> {
+    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let register = find(bridge, id, Role::Home)?;
+    let is_held = *register.gate.borrow() == Gate::Held;
+    let (repair, message) = match request.from.map(|from| peer_uri(from.trim(), &view.uri)) {
+        Some(_) if request.keep => return Err(Refusal::invalid("give --from or --keep, not both")),
+        Some(from) => {
+            let (name, status) =
+                (sorcha_text::excerpt(peer_name(&from, &view.uri)), bridge.status(&register));
+            let height = bridge.services.register(id).await?.map_or(0, |record| record.height);
+            let Some(copy) = status.copies.iter().find(|copy| copy.peer == from) else {
+                let advice =
+                    "`sorcha-bridge status` lists the copies. One of release aae4963 must be upgraded first";
+                return Err(Refusal::not_found(format!(
+                    "'{name}' has not reported a copy of register {id}: {advice}"
+                )));
+            };
+            if copy.dockets <= height || status.forked_at.is_some() && is_held {
+                return Err(Refusal::conflict(format!(
+                    "the {} dockets of {name} do not continue the {height} of this home: see `sorcha-bridge status`",
+                    copy.dockets
+                )));
+            }
+            (
+                Repair::Recover { from: Some(from) },
+                format!("the dockets that this home lacks are taken from {name}"),
+            )
+        }
+        None if !is_held => {
+            return Err(Refusal::conflict(format!("register {id} has all dockets that it has published")));
+        }
+        None if request.keep => {
+            let advice = "Each copy that has others needs `sorcha-bridge save` and `recopy`";
+            (Repair::Keep, format!("the dockets of this home count from now on. {advice}"))
+        }
+        None => {
+            (Repair::Recover { from: None }, "the dockets that the peer holds are written back".to_owned())
+        }
+    };
+    register.request_repair(repair);
+    Ok(message + "\n`sorcha-bridge status` shows the result")
+}
+
+/// How many of this installation's first dockets the other side is known to have too.
+fn common_height(bridge: &Bridge, register: &SharedRegister) -> u64 {
+    let (assignment, status) = (&register.assignment, bridge.status(register));
+    let observed = register.observed.lock().clone();
+    if assignment.role == Role::Home {
+        let forks = status.copies.iter().filter_map(|copy| copy.fork).chain(observed.fork);
+        let best_copy = status.copies.iter().map(|copy| copy.dockets).max();
+        return forks.map(Fork::common_height).min().or(best_copy).unwrap_or_default();
+    }
+    let notes = bridge.notes.borrow();
+    let channels = [Channel::private(&assignment.id, &assignment.home), Channel::open(&assignment.id)];
+    let current = channels
+        .iter()
+        .filter_map(|channel| notes.head(channel, &assignment.home))
+        .find(|it| !it.0.note.is_ended);
+    match (observed.fork, current.map(|(_, head)| head)) {
+        (Some(fork), _) => fork.common_height(),
+        // A home with a problem may have lost what it has published.
+        (None, Some(head)) if !head.problem.is_empty() => head.fork.map_or(0, Fork::common_height),
+        (None, _) if status.state.is_heard() || observed.ahead_since_unix_ms.is_some() => {
+            observed.head.unwrap_or_default()
+        }
+        (None, _) => 0,
+    }
+}
+
+/// A page of the dockets that the other side may lack.
+pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Result<SavedPage, Refusal> {
+    let register = find(bridge, id, Role::Replica).or_else(|_| find(bridge, id, Role::Home))?;
+    let record = read_record(bridge, id).await?;
+    let (mut dockets, mut bytes) = (Vec::new(), 0);
+    for number in request.next.unwrap_or_else(|| common_height(bridge, &register))..record.height {
+        if bytes > PAGE_BYTES {
+            return Ok(SavedPage { dockets, next: Some(number) });
+        }
+        if let Some(docket) = bridge.services.docket(id, number).await? {
+            let docket = serde_json::value::to_raw_value(&docket).expect("texts and numbers");
+            bytes += docket.get().len();
+            dockets.push(docket);
+        }
+    }
+    register.observed.lock().saved = Some((record.height, record.updated_at));
+    Ok(SavedPage { dockets, next: None })
+}
+
+async fn read_record(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
+    let missing = || Refusal::not_found(format!("this installation does not have the register {id}"));
+    bridge.services.register(id).await?.ok_or_else(missing)
+}
+
+/// Fails unless deleting a copy loses nothing: its home has all of it, or the rest was saved. Returns its record.
+pub(crate) async fn check_deletable(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
+    let (register, record) = (find(bridge, id, Role::Replica)?, read_record(bridge, id).await?);
+    let is_saved = register.observed.lock().saved == Some((record.height, record.updated_at.clone()));
+    if is_saved || record.height <= common_height(bridge, &register) {
+        return Ok(record);
+    }
+    Err(Refusal::conflict(format!(
+        "this copy may have dockets that its home lacks: run `sorcha-bridge save {id} > dockets.jsonl` first"
+    )))
+}
+
+/// Deletes a copy that [`check_deletable`] has returned. While it is subscribed, it is made again.
+pub(crate) async fn delete_copy(bridge: &Bridge, record: &Register) -> Result<(), Refusal> {
+    let register = find(bridge, &record.id, Role::Replica)?;
+    let _writing = register.writing.lock().await;
+    bridge.services.delete_register(record).await?;
+    register.observed.lock().saved = None;
+    register.changed.notify_one();
+    Ok(())
+}
+
+/// Returns what the user is told.
+pub(crate) async fn recopy(supervisor: &Supervisor, id: &str) -> Result<String, Refusal> {
+    let (bridge, _changing) = (&supervisor.bridge, begin(supervisor).await?.0);
+    let register = find(bridge, id, Role::Replica)?;
+    let Some(channel) = register.assignment.channel() else {
+        return Err(Refusal::conflict(format!(
+            "register {id} would not be copied again: see `sorcha-bridge status`"
+        )));
+    };
+    let record = check_deletable(bridge, id).await?;
+    if bridge
+        .notes
+        .borrow()
+        .head(channel, &register.assignment.home)
+        .is_some_and(|(_, head)| !head.problem.is_empty())
+    {
+        return Err(Refusal::conflict(
+            "the home has a problem, and may need this copy: see `sorcha-bridge status` there first",
+        ));
+    }
+    delete_copy(bridge, &record).await?;
+    Ok(format!("register {id} is copied again: `sorcha-bridge status` shows how far"))
+}

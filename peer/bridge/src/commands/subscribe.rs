@@ -1,0 +1,122 @@
+//! `subscribe` and `unsubscribe`, at an installation that copies a register.
+
+use serde::{Deserialize, Serialize};
+
+use super::refusal::Refusal;
+use super::target::{begin, check_room, find, stated};
+use crate::bridge::Bridge;
+use crate::config::parse_organisation;
+use crate::network::channel::{Channel, peer_name, peer_uri};
+use crate::network::messages::{Choice, NoteContent};
+use crate::network::view::PeerView;
+use crate::registers::offers::Offer;
+use crate::registers::plan::{Activity, Assignment, Role, pseudonym};
+use crate::tasks::supervisor::Supervisor;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct SubscribeRequest {
+    /// The home, by its name or URI.
+    pub(crate) from: Option<String>,
+    pub(crate) organisation: Option<String>,
+}
+
+/// Returns what the user is told.
+pub(crate) async fn subscribe(
+    supervisor: &Supervisor,
+    id: &str,
+    request: SubscribeRequest,
+) -> Result<String, Refusal> {
+    let organisation =
+        request.organisation.as_deref().map(parse_organisation).transpose().map_err(Refusal::invalid)?;
+    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let present = bridge.register(id).map(|register| register.assignment.clone());
+    if present.as_ref().is_some_and(|present| present.role == Role::Home) {
+        return Err(Refusal::conflict(format!(
+            "this installation is the home of register {id}: unshare it first"
+        )));
+    }
+    let (home, channel) = choose_home(bridge, &view, id, request.from.as_deref(), present.as_ref())?;
+    let name = peer_name(&home, &view.uri);
+    let is_subscribed =
+        present.as_ref().is_some_and(|it| it.home == home && it.activity != Activity::Unsubscribed);
+    if is_subscribed
+        && (organisation.is_none() || present.as_ref().is_some_and(|it| it.organisation == organisation))
+    {
+        return Err(Refusal::conflict(format!("register {id} is copied from {name} already")));
+    }
+    // Otherwise any peer could offer the id of a register of this installation, and have its submissions diverted.
+    if present.is_none()
+        && request.from.is_none()
+        && let Some(record) = bridge.services.register(id).await?
+        && !bridge.services.is_copy(&record).await?
+    {
+        return Err(Refusal::conflict(format!(
+            "this installation has a register {id} of its own: if that is a copy, run `sorcha-bridge subscribe {id} --from {name}`"
+        )));
+    }
+    check_room(bridge, id, Role::Replica)?;
+    let organisation = organisation.or(present.and_then(|present| present.organisation));
+    bridge
+        .publish_note(&channel, NoteContent::Choice(Choice::Subscribe { home: home.clone(), organisation }))
+        .await?;
+    supervisor.reconcile().await;
+    Ok(format!("register {id} is copied from {name}: `sorcha-bridge status` shows how far"))
+}
+
+/// The home's URI, and the channel in which the choice is stored. A home that was chosen before stays, unless `from` names another.
+fn choose_home(
+    bridge: &Bridge,
+    view: &PeerView,
+    id: &str,
+    from: Option<&str>,
+    present: Option<&Assignment>,
+) -> Result<(String, Channel), Refusal> {
+    let mut offers: Vec<Offer> = bridge.offers().into_iter().filter(|offer| offer.id == id).collect();
+    let wanted =
+        from.map(|from| peer_uri(from.trim(), &view.uri)).or(present.map(|present| present.home.clone()));
+    let stated_home = bridge.with_planner(|planner| planner.stated_home(id));
+    if stated_home.is_some() && stated_home != wanted {
+        return Err(stated(id, "`subscribe` or `registers` with another home"));
+    }
+    let homes = offers.iter().map(|offer| peer_name(&offer.home, &view.uri)).collect::<Vec<_>>().join(", ");
+    offers.retain(|offer| wanted.as_ref().is_none_or(|wanted| offer.home == *wanted));
+    match (offers.as_slice(), stated_home) {
+        ([offer], _) => Ok((offer.home.clone(), offer.channel())),
+        ([], Some(home)) if is_listed_as_public(bridge, id) => Ok((home, Channel::open(id))),
+        ([], _) if homes.is_empty() => Err(Refusal::not_found(format!(
+            "no peer offers register {id} to this one: run `sorcha-bridge share` at its home, and see `sorcha-bridge available`"
+        ))),
+        ([], _) => Err(Refusal::not_found(format!(
+            "register {id} is offered only by {homes}: name that with --from"
+        ))),
+        _ => Err(Refusal::conflict(format!(
+            "{homes} each claim to be the home of register {id}: choose with `sorcha-bridge subscribe {id} --from PEER`"
+        ))),
+    }
+}
+
+fn is_listed_as_public(bridge: &Bridge, id: &str) -> bool {
+    bridge.config.sharing.public.iter().any(|listed| listed.id == id)
+}
+
+/// Stops copying. Returns whether the register was copied until now.
+pub(crate) async fn unsubscribe(supervisor: &Supervisor, id: &str) -> Result<bool, Refusal> {
+    let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
+    let Assignment { home, activity, .. } = find(bridge, id, Role::Replica)?.assignment.clone();
+    let private = Channel::private(id, &home);
+    let (channel, home) = match (activity, view.shares.get(&private).map(|share| share.is_member)) {
+        (Activity::Unsubscribed, _) => return Ok(false),
+        (Activity::Active(channel), _) => (channel, home),
+        (_, Some(true)) => (private, home),
+        // A removed member cannot write to the private register, and must not name it in the open.
+        (_, Some(false)) => (Channel::open(&pseudonym(id)), String::new()),
+        (Activity::Waiting(_), None) if bridge.with_planner(|planner| planner.stated_home(id)).is_some() => {
+            return Err(stated(id, "`subscribe`"));
+        }
+        (_, None) => (Channel::open(id), home),
+    };
+    bridge.publish_note(&channel, NoteContent::Choice(Choice::Unsubscribe { home })).await?;
+    supervisor.reconcile().await;
+    Ok(true)
+}

@@ -1,0 +1,161 @@
+//! The messages between bridges, which travel as JSON in transactions of the peer-to-peer network.
+//!
+//! Each concerns one Sorcha register (ledger). Its home is the installation that seals its dockets (numbered blocks); replicas are the
+//! installations that copy them. Bridges of release aae4963 read the dockets, requests and outcomes, and ignore the rest.
+
+use serde::{Deserialize, Serialize};
+
+use crate::installation::docket::Docket;
+use crate::installation::services::Register;
+
+/// A docket, and the record of its register, from which a replica creates its own.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct DocketMessage {
+    pub(crate) register: Register,
+    pub(crate) docket: Docket,
+}
+
+/// Asks the home to publish dockets again.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DocketRequest {
+    /// Number of the first docket that the replica lacks.
+    pub(crate) next: u64,
+}
+
+/// Asks a replica to send dockets back that the home has lost.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Recall {
+    /// SPIFFE URI of the replica's peer.
+    pub(crate) recall_from: String,
+    /// Number of the first docket that the home lacks.
+    pub(crate) first: u64,
+}
+
+/// Says that a home's bridge works, and so has published all changes of its registers. It names none of them.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Heartbeat {
+    pub(crate) interval_ms: u64,
+}
+
+/// What a bridge states about a register. It replaces that bridge's earlier note of the same kind.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Note {
+    pub(crate) register: String,
+    /// When it became true. A note that is published again, to outlast retention, keeps this time.
+    pub(crate) unix_ms: u64,
+    /// The bridge has stopped sharing or copying the register.
+    pub(crate) is_ended: bool,
+    pub(crate) content: NoteContent,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum NoteContent {
+    Choice(Choice),
+    Head(Head),
+    Progress(Progress),
+}
+
+/// What a user has chosen. Only the bridge that has published it acts on it: this is how a bridge stores choices in its peer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Choice {
+    /// On the channel of this note.
+    Share,
+    Unshare,
+    Subscribe {
+        home: String,
+        organisation: Option<String>,
+    },
+    Unsubscribe {
+        home: String,
+    },
+}
+
+/// A home's offer of a register, and how far it has published it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Head {
+    pub(crate) name: String,
+    pub(crate) description: Option<String>,
+    /// The number of the next docket, and the hash of the one before it.
+    pub(crate) height: u64,
+    pub(crate) hash: String,
+    /// Why the home does not publish; empty: it does.
+    pub(crate) problem: String,
+    /// Where the home's dockets differ from those that it has published.
+    pub(crate) fork: Option<Fork>,
+    pub(crate) withdrawals: Vec<Withdrawal>,
+    /// 0: its peer refuses heartbeats.
+    pub(crate) heartbeat_ms: u64,
+    /// Whether the home makes the blueprints of replicas known to its validator.
+    pub(crate) adds_blueprints: bool,
+}
+
+/// How far a replica is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Progress {
+    /// SPIFFE URI of the home's peer.
+    pub(crate) home: String,
+    pub(crate) height: u64,
+    pub(crate) fork: Option<Fork>,
+}
+
+/// Two chains of dockets differ from a number on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Fork {
+    /// The lowest number that is known to differ.
+    pub(crate) at: u64,
+    /// Whether the dockets before it are known to be equal.
+    pub(crate) is_exact: bool,
+}
+
+impl Fork {
+    /// How many dockets both chains are known to have in common.
+    pub(crate) fn common_height(self) -> u64 {
+        if self.is_exact { self.at } else { 0 }
+    }
+}
+
+/// The home's administrator has given up the dockets from a number on that were published before a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Withdrawal {
+    pub(crate) first: u64,
+    pub(crate) unix_ms: u64,
+}
+
+impl Withdrawal {
+    pub(crate) fn covers(&self, number: u64, published_unix_ms: u64) -> bool {
+        number >= self.first && published_unix_ms < self.unix_ms
+    }
+}
+
+/// What became of a submission at the home.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Outcome {
+    pub(crate) transaction_id: String,
+    pub(crate) stage: Stage,
+    /// Why it was refused, or why the validator has not accepted it yet; otherwise empty.
+    #[serde(default)]
+    pub(crate) reason: String,
+}
+
+/// How far a submission has come at the home. There is no stage for sealed: the replica sees that in a docket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Stage {
+    /// The home's bridge has it.
+    Arrived,
+    /// The validator has accepted it, but may still drop it without notice.
+    Accepted,
+    /// The validator has refused it.
+    Refused,
+}

@@ -1,0 +1,195 @@
+//! The latest note of each kind that each bridge has published about each register.
+
+use std::collections::{BTreeMap, HashMap};
+
+use sorcha_proto::v1::Transaction;
+
+use super::channel::{Channel, is_register_id};
+use super::messages::{Choice, Head, Note, NoteContent, Progress};
+
+/// Open notes of one other bridge: several times what 128 registers need. Further ones are ignored.
+const OPEN_NOTES_PER_ORIGIN_MAX: usize = 1_024;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum NoteKind {
+    Choice,
+    Head,
+    Progress,
+}
+
+impl NoteKind {
+    fn of(content: &NoteContent) -> Self {
+        match content {
+            NoteContent::Choice(_) => Self::Choice,
+            NoteContent::Head(_) => Self::Head,
+            NoteContent::Progress(_) => Self::Progress,
+        }
+    }
+}
+
+/// A note, and how it came.
+#[derive(Debug, Clone)]
+pub(crate) struct NoteEntry {
+    pub(crate) channel: Channel,
+    /// SPIFFE URI.
+    pub(crate) origin: String,
+    pub(crate) note: Note,
+    /// When it was last published, by the origin's clock, and when that arrived, by this peer's.
+    pub(crate) published_unix_ms: u64,
+    pub(crate) received_unix_ms: u64,
+}
+
+impl NoteEntry {
+    pub(crate) fn received(channel: Channel, header: &Transaction, note: Note) -> Self {
+        let (published_unix_ms, received_unix_ms) = (header.published_unix_ms, header.received_unix_ms);
+        Self { channel, origin: header.origin.clone(), note, published_unix_ms, received_unix_ms }
+    }
+}
+
+/// The table of notes.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    /// Whether all notes that the peer held at the start have been read.
+    pub(crate) is_loaded: bool,
+    entries: BTreeMap<(Channel, String, NoteKind), NoteEntry>,
+    open_counts: HashMap<String, usize>,
+}
+
+impl Notes {
+    /// Keeps a note unless a later one is known. Returns whether it is new.
+    pub(crate) fn insert(&mut self, entry: NoteEntry, own_uri: &str) -> bool {
+        let (kind, is_own) = (NoteKind::of(&entry.note.content), entry.origin == own_uri);
+        let is_entitled = match kind {
+            NoteKind::Choice => is_own,
+            NoteKind::Head => entry.channel.private_home.as_ref().is_none_or(|home| *home == entry.origin),
+            NoteKind::Progress => true,
+        };
+        if !is_entitled
+            || !is_register_id(&entry.note.register)
+            || entry.note.register != entry.channel.register
+        {
+            return false;
+        }
+        let key = (entry.channel.clone(), entry.origin.clone(), kind);
+        let order = |entry: &NoteEntry| (entry.note.unix_ms, entry.published_unix_ms);
+        match self.entries.get(&key) {
+            Some(known) if order(known) >= order(&entry) => return false,
+            None if !is_own && !entry.channel.is_private() => {
+                let count = self.open_counts.entry(entry.origin.clone()).or_default();
+                if *count >= OPEN_NOTES_PER_ORIGIN_MAX {
+                    return false;
+                }
+                *count += 1;
+            }
+            _ => {}
+        }
+        self.entries.insert(key, entry);
+        true
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &NoteEntry> {
+        self.entries.values()
+    }
+
+    /// The notes about a register, on all channels.
+    pub(crate) fn about<'a>(&'a self, register: &str) -> impl Iterator<Item = &'a NoteEntry> {
+        let first = (Channel::open(register), String::new(), NoteKind::Choice);
+        self.entries
+            .range(first..)
+            .map(|(_, entry)| entry)
+            .take_while(move |entry| entry.channel.register == register)
+    }
+
+    /// The time for a new note of this bridge: later than its earlier ones, also after its clock was set back.
+    pub(crate) fn next_time(
+        &self,
+        register: &str,
+        content: &NoteContent,
+        own_uri: &str,
+        now_unix_ms: u64,
+    ) -> u64 {
+        let is_replaced = |entry: &&NoteEntry| {
+            entry.origin == own_uri && NoteKind::of(&entry.note.content) == NoteKind::of(content)
+        };
+        self.about(register)
+            .filter(is_replaced)
+            .map(|entry| entry.note.unix_ms + 1)
+            .fold(now_unix_ms, u64::max)
+    }
+
+    /// The user's latest choice about a register.
+    pub(crate) fn choice<'a>(&'a self, register: &str) -> Option<(&'a NoteEntry, &'a Choice)> {
+        let choices = self.about(register).filter_map(|entry| match &entry.note.content {
+            NoteContent::Choice(choice) => Some((entry, choice)),
+            _ => None,
+        });
+        choices.max_by_key(|(entry, _)| entry.note.unix_ms)
+    }
+
+    pub(crate) fn head(&self, channel: &Channel, home: &str) -> Option<(&NoteEntry, &Head)> {
+        let entry = self.entries.get(&(channel.clone(), home.to_owned(), NoteKind::Head))?;
+        let NoteContent::Head(head) = &entry.note.content else { return None };
+        Some((entry, head))
+    }
+
+    /// The home that a replica follows.
+    pub(crate) fn home_of(&self, channel: &Channel, replica: &str) -> Option<&str> {
+        let entry = self.entries.get(&(channel.clone(), replica.to_owned(), NoteKind::Progress))?;
+        let NoteContent::Progress(progress) = &entry.note.content else { return None };
+        Some(&progress.home)
+    }
+
+    /// What the replicas of a home last reported.
+    pub(crate) fn progress<'a>(
+        &'a self,
+        channel: &'a Channel,
+        home: &'a str,
+    ) -> impl Iterator<Item = (&'a NoteEntry, &'a Progress)> {
+        self.about(&channel.register).filter_map(move |entry| match &entry.note.content {
+            NoteContent::Progress(progress)
+                if entry.channel == *channel && progress.home == home && !entry.note.is_ended =>
+            {
+                Some((entry, progress))
+            }
+            _ => None,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REGISTER: &str = "0f6d2c1e8b5a4d3f9e7c6b5a49382716";
+
+    fn entry(channel: Channel, origin: &str, unix_ms: u64, content: NoteContent) -> NoteEntry {
+        let note = Note { register: channel.register.clone(), unix_ms, is_ended: false, content };
+        NoteEntry { channel, origin: origin.to_owned(), note, published_unix_ms: 0, received_unix_ms: 0 }
+    }
+
+    #[test]
+    fn the_latest_own_choice_counts_in_any_order_of_arrival() {
+        let mut notes = Notes::default();
+        let choice =
+            |channel, origin, unix_ms, choice| entry(channel, origin, unix_ms, NoteContent::Choice(choice));
+        assert!(notes.insert(choice(Channel::private(REGISTER, "me"), "me", 7, Choice::Unshare), "me"));
+        assert!(notes.insert(choice(Channel::open(REGISTER), "me", 5, Choice::Share), "me"));
+        assert!(!notes.insert(choice(Channel::private(REGISTER, "me"), "me", 6, Choice::Share), "me"));
+        assert!(!notes.insert(choice(Channel::open(REGISTER), "other", 9, Choice::Share), "me"));
+        assert_eq!(notes.choice(REGISTER).map(|(_, choice)| choice), Some(&Choice::Unshare));
+        assert_eq!(notes.next_time(REGISTER, &NoteContent::Choice(Choice::Share), "me", 1), 8);
+    }
+
+    #[test]
+    fn a_peer_can_neither_speak_for_a_private_home_nor_crowd_out_other_offers() {
+        let mut notes = Notes::default();
+        let mut offer = |channel, origin| {
+            notes.insert(entry(channel, origin, 1, NoteContent::Head(Head::default())), "me")
+        };
+        assert!(!offer(Channel::private(REGISTER, "home"), "member"));
+        let kept = (0..2 * OPEN_NOTES_PER_ORIGIN_MAX)
+            .filter(|id| offer(Channel::open(&format!("{id:032x}")), "flood"));
+        assert_eq!(kept.count(), OPEN_NOTES_PER_ORIGIN_MAX);
+        assert!(offer(Channel::open(REGISTER), "home"));
+    }
+}

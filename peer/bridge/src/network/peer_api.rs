@@ -1,0 +1,147 @@
+//! The bridge's client for the local API of its peer: publishes messages as transactions, and subscribes to those of other bridges.
+//!
+//! A label names the series of transactions that a message belongs to. A cursor is a name under which the peer stores how far a subscriber
+//! has acknowledged.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures::stream;
+use serde::Serialize;
+use sorcha_client::Client;
+use sorcha_proto::v1::submit_part::Part;
+use sorcha_proto::v1::subscribe_open::Start;
+use sorcha_proto::v1::{DeleteCursorRequest, SubmitEnd, SubmitPart, SubmitStart, SubscribeOpen};
+use sorcha_text::api_address::ApiAddress;
+use tokio::sync::OnceCell;
+use tonic::Code;
+
+use super::channel::{Channel, Topic};
+use super::error::PeerError;
+use super::subscription::Subscription;
+use crate::installation::docket::sha256;
+
+/// The largest part of a body in `SubmitStream` (node.proto).
+const PART_BYTES: usize = 1 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a busy peer is waited for, and the pause between attempts.
+const BUSY_WAIT_MAX: Duration = Duration::from_secs(10);
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
+
+/// An idempotency key: the hash of these words. They must be specific, since all programs that use the peer share one space of keys.
+pub(crate) fn key_of(words: &[&str]) -> String {
+    sha256(words.join(" "))
+}
+
+pub(crate) fn to_json(message: &impl Serialize) -> Bytes {
+    serde_json::to_vec(message).expect("texts and numbers").into()
+}
+
+/// The peer's local API.
+pub(crate) struct PeerApi {
+    address: ApiAddress,
+    token_file: Option<PathBuf>,
+    /// Once connected, it reconnects by itself.
+    client: OnceCell<Client>,
+}
+
+impl PeerApi {
+    /// Connects at the first request.
+    pub(crate) fn new(address: ApiAddress, token_file: Option<PathBuf>) -> Self {
+        Self { address, token_file, client: OnceCell::new() }
+    }
+
+    pub(crate) async fn client(&self) -> Result<&Client, PeerError> {
+        let connect = || Client::connect(&self.address, self.token_file.as_deref(), CONNECT_TIMEOUT);
+        self.client.get_or_try_init(connect).await.map_err(|failure| match failure {
+            sorcha_cli::Failure::Usage(problem) => PeerError::Unreachable(problem),
+            _ => PeerError::Unreachable(format!("start it, or correct peer.api ({})", self.address)),
+        })
+    }
+
+    /// Publishes a message about a register.
+    pub(crate) async fn send(
+        &self,
+        channel: &Channel,
+        topic: Topic,
+        message: &impl Serialize,
+    ) -> Result<(), PeerError> {
+        self.publish(&channel.label(topic), channel.is_private(), "", to_json(message)).await.map(drop)
+    }
+
+    /// Publishes a body, retrying while the peer is busy. With `is_private` the peer refuses a label that is no private register.
+    ///
+    /// Returns whether the idempotency key was used before, in which case the peer drops the body. An empty key turns that off.
+    pub(crate) async fn publish(
+        &self,
+        label: &str,
+        is_private: bool,
+        key: &str,
+        body: Bytes,
+    ) -> Result<bool, PeerError> {
+        let start = SubmitStart {
+            register: label.to_owned(),
+            idempotency_key: key.to_owned(),
+            body_bytes: body.len() as u64,
+            ..SubmitStart::default()
+        };
+        let mut parts = vec![Part::Start(start)];
+        parts.extend(body.chunks(PART_BYTES).map(|chunk| Part::Body(body.slice_ref(chunk))));
+        parts.push(Part::End(SubmitEnd {}));
+        let parts: Vec<SubmitPart> = parts.into_iter().map(|part| SubmitPart { part: Some(part) }).collect();
+        let (mut node, began) = (self.client().await?.node(), Instant::now());
+        loop {
+            let parts = stream::iter(parts.clone());
+            let answer = async {
+                let answers = if is_private {
+                    node.submit_private_stream(parts).await
+                } else {
+                    node.submit_stream(parts).await
+                };
+                answers?.into_inner().message().await
+            };
+            match answer.await {
+                Err(status)
+                    if status.code() == Code::ResourceExhausted && began.elapsed() < BUSY_WAIT_MAX =>
+                {
+                    tokio::time::sleep(BUSY_PAUSE).await;
+                }
+                answer => return answer?.map(|answer| answer.duplicate).ok_or(PeerError::Ended),
+            }
+        }
+    }
+
+    /// Delivers the messages of these labels, continuing after those that were acknowledged under this cursor.
+    pub(crate) async fn follow(
+        &self,
+        cursor: String,
+        labels: Vec<String>,
+    ) -> Result<Subscription, PeerError> {
+        let open = SubscribeOpen {
+            cursor,
+            start: Start::Earliest.into(),
+            registers: labels,
+            ..SubscribeOpen::default()
+        };
+        Subscription::open(self.client().await?, open).await
+    }
+
+    /// Delivers what this peer received since then from these origins; without any, from all.
+    pub(crate) async fn read_since(
+        &self,
+        from_unix_ms: u64,
+        labels: Vec<String>,
+        origins: Vec<String>,
+    ) -> Result<Subscription, PeerError> {
+        let start = if from_unix_ms == 0 { Start::Earliest } else { Start::Time }.into();
+        let open =
+            SubscribeOpen { start, from_unix_ms, registers: labels, origins, ..SubscribeOpen::default() };
+        Subscription::open(self.client().await?, open).await
+    }
+
+    pub(crate) async fn delete_cursor(&self, name: String) -> Result<(), PeerError> {
+        self.client().await?.node().delete_cursor(DeleteCursorRequest { name }).await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,117 @@
+//! What the bridge knows of its peer: identity, other peers, bans and private registers. Sorcha's calls are answered from it.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use sorcha_client::Client;
+use sorcha_proto::v1::{
+    BanEntry, GetStatusRequest, ListBansRequest, ListPeersRequest, ListRegistersRequest, PeerInfo,
+    RegisterInfo,
+};
+use tonic::Code;
+
+use super::channel::{Channel, Topic, peer_uri, register_in};
+use super::error::PeerError;
+
+/// A peer that has not caught up so long after its start is probably offline.
+const CATCH_UP_WAIT_MS: u64 = 10_000;
+
+/// The private registers of one Sorcha register.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct PrivateShare {
+    /// Whether this peer is a member now.
+    pub(crate) is_member: bool,
+    /// SPIFFE URIs of the replicas that may submit, and of those that may only read.
+    pub(crate) writers: BTreeSet<String>,
+    pub(crate) readers: BTreeSet<String>,
+    /// Whether this peer is linked to another member.
+    pub(crate) is_linked: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PeerView {
+    /// Of this bridge's peer; empty until it has answered.
+    pub(crate) uri: String,
+    /// Why the rest is out of date.
+    pub(crate) error: Option<String>,
+    /// Whether the peer has got back what it had published before a restore, or has no peer to get it from.
+    pub(crate) is_caught_up: bool,
+    /// As `is_caught_up`, or that takes too long to wait for.
+    pub(crate) is_settled: bool,
+    /// Retention has removed what was published before.
+    pub(crate) floor_unix_ms: u64,
+    pub(crate) peers: Vec<PeerInfo>,
+    pub(crate) bans: Vec<BanEntry>,
+    pub(crate) shares: BTreeMap<Channel, PrivateShare>,
+}
+
+impl PeerView {
+    pub(crate) async fn read(client: &Client) -> Result<Self, PeerError> {
+        let mut node = client.node();
+        let status = node.get_status(GetStatusRequest {}).await?.into_inner();
+        let registers = match node.list_registers(ListRegistersRequest::default()).await {
+            // Release 780105f has no private registers.
+            Err(status) if status.code() == Code::Unimplemented => Vec::new(),
+            answer => answer?.into_inner().registers,
+        };
+        let is_caught_up = status.caught_up || status.peers_known == 0 && status.bootstrap.is_empty();
+        Ok(Self {
+            error: None,
+            is_caught_up,
+            is_settled: is_caught_up || status.uptime_ms > CATCH_UP_WAIT_MS,
+            floor_unix_ms: status.floor_unix_ms,
+            peers: node.list_peers(ListPeersRequest {}).await?.into_inner().peers,
+            // An application's token may not list them.
+            bans: node
+                .list_bans(ListBansRequest {})
+                .await
+                .map(|bans| bans.into_inner().bans)
+                .unwrap_or_default(),
+            shares: find_shares(&registers),
+            uri: status.uri,
+        })
+    }
+
+    /// What remains true while the peer does not answer.
+    pub(crate) fn outdated(&self, error: &PeerError) -> Self {
+        let peers = self.peers.iter().map(|peer| PeerInfo { linked: false, ..peer.clone() }).collect();
+        Self { error: Some(error.to_string()), is_caught_up: false, is_settled: false, peers, ..self.clone() }
+    }
+
+    pub(crate) fn has_links(&self) -> bool {
+        self.peers.iter().any(|peer| peer.linked)
+    }
+
+    /// Whether this peer may read a private register, and not submit to it.
+    pub(crate) fn is_reader(&self, channel: &Channel) -> bool {
+        self.shares.get(channel).is_some_and(|share| share.readers.contains(&self.uri))
+    }
+
+    /// A peer by its name or URI. One of the own organisation goes before a partner's of the same name.
+    pub(crate) fn peer(&self, name_or_uri: &str) -> Option<&PeerInfo> {
+        let uri = peer_uri(name_or_uri, &self.uri);
+        let own = self.peers.iter().find(|peer| peer.uri == uri);
+        own.or_else(|| self.peers.iter().find(|peer| peer.name == name_or_uri))
+    }
+}
+
+/// Whether only the home, or the operator of its network, decides about a private register. Any peer could create one of the same name.
+pub(super) fn is_controlled_by(register: &RegisterInfo, home: &str) -> bool {
+    let operator = peer_uri("operator", home);
+    register.owners.iter().chain([&register.founder]).all(|owner| owner == home || *owner == operator)
+}
+
+fn find_shares(registers: &[RegisterInfo]) -> BTreeMap<Channel, PrivateShare> {
+    let by_name: HashMap<&str, &RegisterInfo> = registers.iter().map(|it| (it.name.as_str(), it)).collect();
+    let share = |dockets: &RegisterInfo| {
+        let [home] = dockets.writers.as_slice() else { return None };
+        let channel = Channel::private(register_in(&dockets.name)?, home);
+        let find = |topic| by_name.get(channel.label(topic).as_str()).filter(|it| is_controlled_by(it, home));
+        find(Topic::Dockets).filter(|found| found.name == dockets.name).and(find(Topic::Notes))?;
+        let submitters = find(Topic::Submissions).filter(|it| it.is_member).map_or(&[][..], |it| &it.writers);
+        let replicas = dockets.members.iter().filter(|member| *member != home).cloned();
+        let (writers, readers) = replicas.partition(|member| submitters.contains(member));
+        let is_linked = !dockets.linked.is_empty();
+        Some((channel, PrivateShare { is_member: dockets.is_member, writers, readers, is_linked }))
+    };
+    registers.iter().filter_map(share).collect()
+}

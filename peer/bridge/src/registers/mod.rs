@@ -1,0 +1,7 @@
+//! Which Sorcha registers this bridge shares and copies, and how each is doing.
+
+pub(crate) mod offers;
+pub(crate) mod plan;
+pub(crate) mod shared;
+pub(crate) mod status;
+pub(crate) mod submissions;

@@ -1,0 +1,219 @@
+//! Decides what the bridge does with each register, from its settings, the user's choices, and the offers of other bridges.
+//!
+//! In doubt nothing is public: a register that was private becomes public only by a command.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use sorcha_config::{BRIDGE_REGISTERS_MAX, RegisterHome};
+
+use crate::config::Sharing;
+use crate::installation::docket::sha256;
+use crate::installation::services::{Register, SYSTEM_REGISTER};
+use crate::network::channel::{Channel, peer_name, peer_uri};
+use crate::network::messages::Choice;
+use crate::network::notes::Notes;
+use crate::network::view::PeerView;
+
+/// The role of this installation for a register.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Role {
+    /// Its validator seals the register.
+    Home,
+    /// It holds a copy.
+    #[default]
+    Replica,
+}
+
+/// Whether messages about a register are exchanged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Activity {
+    Active(Channel),
+    /// For what this sentence says.
+    Waiting(String),
+    Unsubscribed,
+    /// Until a person has done what this sentence says.
+    Failed(String),
+}
+
+/// What the bridge does with one register. Its tasks restart when this changes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) id: String,
+    pub(crate) role: Role,
+    /// SPIFFE URI of the home's peer.
+    pub(crate) home: String,
+    pub(crate) activity: Activity,
+    /// It is shared only because Sorcha marks it as advertised.
+    pub(crate) is_advertised: bool,
+    /// The tenant id for a new replica; `None`: that of the home.
+    pub(crate) organisation: Option<String>,
+}
+
+impl Assignment {
+    fn new(id: &str, role: Role, home: &str, activity: Activity) -> Self {
+        Self {
+            id: id.to_owned(),
+            role,
+            home: home.to_owned(),
+            activity,
+            is_advertised: false,
+            organisation: None,
+        }
+    }
+
+    pub(crate) fn channel(&self) -> Option<&Channel> {
+        match &self.activity {
+            Activity::Active(channel) => Some(channel),
+            _ => None,
+        }
+    }
+}
+
+/// What is known before the peer has answered: the registers of the settings, without their roles.
+pub(crate) fn provisional(settings: &Sharing) -> Vec<Assignment> {
+    let waiting = || Activity::Waiting("the bridge's peer has not answered yet".to_owned());
+    let others = settings.public.iter().chain(&settings.subscriptions);
+    let others = others.map(|it| Assignment::new(&it.id, Role::Replica, &it.peer, waiting()));
+    let own = settings.members().map(|it| Assignment::new(&it.id, Role::Home, "", waiting()));
+    let mut seen = BTreeSet::new();
+    own.chain(others).filter(|assignment| seen.insert(assignment.id.clone())).collect()
+}
+
+/// All that a plan depends on.
+pub(crate) struct Planner<'a> {
+    pub(crate) settings: &'a Sharing,
+    pub(crate) view: &'a PeerView,
+    pub(crate) notes: &'a Notes,
+    /// Of the Register Service, by id.
+    pub(crate) records: &'a BTreeMap<String, Register>,
+}
+
+impl Planner<'_> {
+    /// In the order of the settings, then by id. Advertised registers come last, so that the limit falls on new ones.
+    pub(crate) fn plan(&self) -> Vec<Assignment> {
+        let stated = provisional(self.settings).into_iter().map(|assignment| assignment.id);
+        let own_notes = self.notes.all().filter(|entry| entry.origin == self.view.uri);
+        let advertised =
+            self.records.values().filter(|record| record.advertise).map(|record| record.id.clone());
+        let mut seen = BTreeSet::new();
+        let ids = stated.chain(own_notes.map(|entry| entry.note.register.clone())).chain(advertised);
+        let mut plan: Vec<Assignment> =
+            ids.filter(|id| seen.insert(id.clone())).filter_map(|id| self.assign(&id)).collect();
+        plan.sort_by_key(|assignment| assignment.is_advertised);
+        for role in [Role::Home, Role::Replica] {
+            let active = plan
+                .iter_mut()
+                .filter(|assignment| assignment.role == role && assignment.channel().is_some());
+            active
+                .skip(BRIDGE_REGISTERS_MAX)
+                .for_each(|assignment| assignment.activity = Activity::Failed(over_limit(role)));
+        }
+        plan
+    }
+
+    /// The home of a register that the settings copy.
+    pub(crate) fn stated_home(&self, id: &str) -> Option<String> {
+        let homes =
+            self.homes_in(&self.settings.subscriptions, id).chain(self.homes_in(&self.settings.public, id));
+        homes.into_iter().find(|home| *home != self.view.uri)
+    }
+
+    /// Whether the setting `registers` shares a register of this installation.
+    pub(crate) fn is_stated_public(&self, id: &str) -> bool {
+        self.homes_in(&self.settings.public, id).any(|home| home == self.view.uri)
+    }
+
+    fn homes_in(&self, list: &[RegisterHome], id: &str) -> impl Iterator<Item = String> {
+        list.iter().filter(move |it| it.id == id).map(|it| peer_uri(&it.peer, &self.view.uri))
+    }
+
+    fn assign(&self, id: &str) -> Option<Assignment> {
+        let own = &self.view.uri;
+        let at_home = |activity| Some(Assignment::new(id, Role::Home, own, activity));
+        let (private, choice) = (Channel::private(id, own), self.notes.choice(id));
+        let has_private = self.view.shares.contains_key(&private);
+        if self.settings.members().any(|member| member.id == id) {
+            let waiting =
+                || Activity::Waiting("the peer has not created its private registers yet".to_owned());
+            return at_home(if has_private { Activity::Active(private) } else { waiting() });
+        }
+        if let Some(home) = self.stated_home(id) {
+            let is_public = self.homes_in(&self.settings.subscriptions, id).next().is_none();
+            return Some(self.assign_replica(id, &home, is_public));
+        }
+        match choice {
+            Some((entry, Choice::Share)) => at_home(Activity::Active(entry.channel.clone())),
+            _ if self.is_stated_public(id) && has_private => at_home(Activity::Failed(
+                "`registers` would make this private register public: remove it there, or run `sorcha-bridge share --public`"
+                    .to_owned(),
+            )),
+            _ if self.is_stated_public(id) => at_home(Activity::Active(Channel::open(id))),
+            Some((entry, Choice::Subscribe { home, .. })) => Some(self.assign_replica(id, home, !entry.channel.is_private())),
+            Some((_, Choice::Unsubscribe { home })) => {
+                self.records.contains_key(id).then(|| self.assign_replica(id, home, false))
+            }
+            None if !has_private && self.is_advertised(id) => {
+                at_home(Activity::Active(Channel::open(id))).map(|it| Assignment { is_advertised: true, ..it })
+            }
+            _ => None,
+        }
+    }
+
+    /// A peer with a new disk does not know that a register is private until it has caught up.
+    fn is_advertised(&self, id: &str) -> bool {
+        let is_shared = self.is_offered(&Channel::open(id), &self.view.uri) == Some(true);
+        let is_marked = self.records.get(id).is_some_and(|record| record.advertise);
+        self.settings.is_advertised_shared
+            && id != SYSTEM_REGISTER
+            && is_marked
+            && (is_shared || self.view.is_caught_up)
+    }
+
+    /// `None`: the home has never offered the register on this channel.
+    fn is_offered(&self, channel: &Channel, home: &str) -> Option<bool> {
+        self.notes.head(channel, home).map(|(entry, _)| !entry.note.is_ended)
+    }
+
+    /// `is_public`: the open labels are used also without an offer, which a home of release aae4963 never makes.
+    fn assign_replica(&self, id: &str, home: &str, is_public: bool) -> Assignment {
+        let (open, private) = (Channel::open(id), Channel::private(id, home));
+        let is_member = self.view.shares.get(&private).map(|share| share.is_member);
+        let name = peer_name(home, &self.view.uri);
+        let choice = self.notes.choice(id).map(|(_, choice)| choice);
+        let time_of = |id: &str| self.notes.choice(id).map(|(entry, _)| entry.note.unix_ms);
+        let activity = match (is_member, self.is_offered(&private, home), self.is_offered(&open, home)) {
+            _ if matches!(choice, Some(Choice::Unsubscribe { home: left }) if left == home) => {
+                Activity::Unsubscribed
+            }
+            (Some(false), ..) if time_of(&pseudonym(id)) > time_of(id) => Activity::Unsubscribed,
+            (Some(true), Some(true), _) | (Some(true), None, Some(false) | None) => Activity::Active(private),
+            (.., Some(true)) => Activity::Active(open),
+            (None, _, None) if is_public => Activity::Active(open),
+            (None, _, None) => {
+                Activity::Waiting(format!("{name} has not offered this register to this peer"))
+            }
+            _ => Activity::Failed(format!(
+                "{name} no longer shares this register with this peer: ask its administrator, or unsubscribe"
+            )),
+        };
+        let chosen = match choice {
+            Some(Choice::Subscribe { organisation, .. }) => organisation.clone(),
+            _ => None,
+        };
+        let organisation = chosen.or_else(|| self.settings.organisation.clone());
+        Assignment { organisation, ..Assignment::new(id, Role::Replica, home, activity) }
+    }
+}
+
+/// The id under which a removed member stores that it has unsubscribed.
+pub(crate) fn pseudonym(id: &str) -> String {
+    sha256(format!("unsubscribed {id}"))[..32].to_owned()
+}
+
+pub(crate) fn over_limit(role: Role) -> String {
+    let (does, remedy) =
+        if role == Role::Home { ("shares", "unshare") } else { ("copies", "unsubscribe from") };
+    format!("a bridge {does} at most {BRIDGE_REGISTERS_MAX} registers: {remedy} another one first")
+}

@@ -1,0 +1,68 @@
+//! Checks the rights of a request, and reads and answers it as Sorcha's services do.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use http::{HeaderMap, HeaderValue, StatusCode};
+use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
+
+use crate::bridge::Bridge;
+use crate::commands::refusal::Refusal;
+use crate::installation::callers::{Caller, Right};
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let mut response = (self.status, Json(json!({ "error": self.message }))).into_response();
+        if self.status == StatusCode::UNAUTHORIZED {
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        response
+    }
+}
+
+fn credentials<'a>(headers: &'a HeaderMap, wanted_scheme: &str) -> Option<&'a str> {
+    let (scheme, credentials) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case(wanted_scheme).then(|| credentials.trim())
+}
+
+/// The caller of a request with a Sorcha token that has this right.
+pub(super) async fn demand(bridge: &Bridge, headers: &HeaderMap, right: Right) -> Result<Caller, Refusal> {
+    let invalid = || {
+        Refusal::new(StatusCode::UNAUTHORIZED, "the request needs a valid token of this Sorcha installation")
+    };
+    let token = credentials(headers, "Bearer").ok_or_else(invalid)?;
+    let caller = bridge.callers.identify(&bridge.services, token).await;
+    let caller = caller.map_err(|error| Refusal::unavailable(error.to_string()))?.ok_or_else(invalid)?;
+    if caller.has(right, &bridge.config.services.client_id) {
+        return Ok(caller);
+    }
+    let needed = match right {
+        Right::Administer => "a user in the role Administrator",
+        Right::Submit => "a service, or a user in the role Administrator",
+        Right::SignedIn | Right::ManagePeers => "a service, or a user of an organisation",
+    };
+    Err(Refusal::new(StatusCode::FORBIDDEN, format!("the token is not that of {needed}")))
+}
+
+/// An administrator has such a token, or knows the bridge's client secret, as the password of basic authentication (RFC 7617).
+pub(super) async fn demand_administrator(bridge: &Bridge, headers: &HeaderMap) -> Result<(), Refusal> {
+    let Some(encoded) = credentials(headers, "Basic") else {
+        return demand(bridge, headers, Right::Administer).await.map(drop);
+    };
+    let decoded = STANDARD.decode(encoded).unwrap_or_default();
+    let password = decoded.splitn(2, |byte| *byte == b':').nth(1).unwrap_or_default();
+    // Hashed, so that the time of the comparison says nothing about the secret.
+    if Sha256::digest(password) == Sha256::digest(&bridge.config.services.client_secret) {
+        return Ok(());
+    }
+    Err(Refusal::new(StatusCode::UNAUTHORIZED, "the secret is not the services.clientSecret of this bridge"))
+}
+
+/// The fields of a JSON object, with names in lower case because .NET reads them in any case. Empty if the body is not an object.
+pub(super) fn fields_of(body: &[u8]) -> Map<String, Value> {
+    let fields: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
+    fields.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect()
+}

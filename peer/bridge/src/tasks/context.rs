@@ -1,0 +1,114 @@
+//! What the tasks of one register work with, and their errors.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures::{Stream, StreamExt as _, stream};
+use sorcha_cli::text::now_unix_ms;
+
+use crate::bridge::Bridge;
+use crate::installation::docket::{Docket, DocketError};
+use crate::installation::http_client::ServiceError;
+use crate::installation::services::{Register, is_plain_id};
+use crate::network::channel::{Channel, Topic};
+use crate::network::error::PeerError;
+use crate::network::messages::DocketMessage;
+use crate::registers::shared::SharedRegister;
+
+/// Dockets that are read ahead. Each has at most 30 MB.
+const READ_AHEAD: usize = 4;
+
+/// Why a task of a register cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TaskError {
+    #[error(transparent)]
+    Service(#[from] ServiceError),
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error("{0}. It is not published: restore the register from a backup")]
+    Damaged(DocketError),
+    #[error("docket {0} is missing: restore the register from a backup")]
+    NoDocket(u64),
+    #[error("the Register Service confirmed docket {0}, but did not store it")]
+    NotStored(u64),
+    #[error("the Register Service stored something else than it was given: {0}. Look at its database")]
+    Altered(DocketError),
+    #[error(
+        "the Register Service makes a first docket of its own for every register: set its ServiceClients__ValidatorService__Address to this bridge"
+    )]
+    OtherValidator,
+    #[error("the register has changed while dockets were written: it is read again")]
+    Moved,
+    /// Only a person, or a change of the register, can end this.
+    #[error("{0}")]
+    Stuck(String),
+}
+
+#[derive(Clone)]
+pub(crate) struct RegisterContext {
+    pub(super) bridge: Arc<Bridge>,
+    pub(super) register: Arc<SharedRegister>,
+    pub(super) channel: Channel,
+}
+
+impl RegisterContext {
+    pub(super) fn id(&self) -> &str {
+        self.register.id()
+    }
+
+    /// SPIFFE URI of the home's peer.
+    pub(super) fn home(&self) -> &str {
+        &self.register.assignment.home
+    }
+
+    /// Reads the record of the register.
+    pub(super) async fn record(&self) -> Result<Option<Register>, ServiceError> {
+        let record = self.bridge.services.register(self.id()).await?;
+        self.register.set_record(record.as_ref());
+        Ok(record)
+    }
+
+    /// The number of the docket that has a transaction. An id that the Register Service cannot be asked for is looked for in the dockets
+    /// of the last `within_ms`.
+    pub(super) async fn sealed_in(&self, id: &str, within_ms: u64) -> Result<Option<u64>, TaskError> {
+        if is_plain_id(id) {
+            return Ok(self.bridge.services.sealed_in(self.id(), id).await?);
+        }
+        let (labels, origins) = (vec![self.channel.label(Topic::Dockets)], vec![self.home().to_owned()]);
+        let mut messages = self.bridge.peer.read_since(now_unix_ms() - within_ms, labels, origins).await?;
+        while let Some(message) = messages.next().await? {
+            let docket = message.parse().map(|message: DocketMessage| message.docket);
+            if let Some(docket) =
+                docket.filter(|docket| docket.transaction_ids.iter().any(|other| other == id))
+            {
+                return Ok(Some(docket.number));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The hash of the last of so many dockets of this installation; empty for none.
+    pub(super) async fn hash_at(&self, height: u64) -> Result<Option<String>, ServiceError> {
+        match height.checked_sub(1) {
+            Some(number) => self.bridge.services.docket_hash(self.id(), number).await,
+            None => Ok(Some(String::new())),
+        }
+    }
+
+    /// Reads these dockets of this installation, and checks each against its hashes and the one before it. `previous_hash`: of the docket
+    /// before the first, if it is known. A docket whose Merkle root is empty is verified only in part.
+    pub(super) fn read_dockets(
+        &self,
+        numbers: Range<u64>,
+        mut previous_hash: Option<String>,
+    ) -> impl Stream<Item = Result<Docket, TaskError>> + Send + Unpin {
+        let read =
+            move |number| async move { (number, self.bridge.services.docket(self.id(), number).await) };
+        stream::iter(numbers).map(read).buffered(READ_AHEAD).map(move |(number, docket)| {
+            let mut docket = docket?.ok_or(TaskError::NoDocket(number))?;
+            let root = docket.verify(self.id(), previous_hash.as_deref()).map_err(TaskError::Damaged)?;
+            (docket.merkle_root, previous_hash) = (root.unwrap_or_default(), Some(docket.hash.clone()));
+            Ok(docket)
+        })
+    }
+}

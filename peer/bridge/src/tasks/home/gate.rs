@@ -1,0 +1,26 @@
+//! Keeps transactions from the validator, and dockets from replicas, while a home lacks what it has published.
+
+use crate::bridge::Bridge;
+use crate::installation::http_client::ServiceError;
+use crate::registers::shared::{Gate, PublishedHead, SharedRegister};
+
+/// Waits until the Register Service has the last published docket. It asks, because a restore may not have been noticed yet.
+pub(crate) async fn await_open(
+    bridge: &Bridge,
+    register: &SharedRegister,
+) -> Result<PublishedHead, ServiceError> {
+    let mut gates = register.gate.subscribe();
+    loop {
+        let gate = gates.borrow_and_update().clone();
+        if let Gate::Open(head, _) = &gate {
+            let Some(number) = head.height.checked_sub(1) else { return Ok(head.clone()) };
+            if bridge.services.docket_hash(register.id(), number).await?.as_ref() == Some(&head.hash) {
+                return Ok(head.clone());
+            }
+            register.gate.send_if_modified(|now| *now == gate && std::mem::replace(now, Gate::Held) == gate);
+            register.changed.notify_one();
+        }
+        // The sender is in `register`.
+        drop(gates.changed().await);
+    }
+}

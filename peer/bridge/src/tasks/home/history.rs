@@ -1,0 +1,90 @@
+//! What a home has published of a register, according to its own peer. The peer's signatures show it also after a restore of Sorcha.
+
+use sorcha_cli::text::now_unix_ms;
+
+use crate::network::channel::Topic;
+use crate::network::error::PeerError;
+use crate::network::messages::{DocketMessage, Withdrawal};
+use crate::network::subscription::Subscription;
+use crate::registers::shared::PublishedHead;
+use crate::tasks::context::RegisterContext;
+
+/// A search begins so much earlier than the last one ended: the clocks of bridge and peer may differ.
+const OVERLAP_MS: u64 = 10_000;
+/// The latest withdrawals that a note carries.
+const WITHDRAWALS_MAX: usize = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) head: PublishedHead,
+    pub(super) withdrawals: Vec<Withdrawal>,
+    /// `head` includes all that the peer had received by then; `None` before the first search.
+    searched_unix_ms: Option<u64>,
+}
+
+impl History {
+    pub(super) fn is_searched(&self) -> bool {
+        self.searched_unix_ms.is_some()
+    }
+
+    /// Raises the head to the last docket that the peer holds. The home's own note spares reading all of them.
+    pub(super) async fn search(&mut self, context: &RegisterContext) -> Result<(), PeerError> {
+        let since = self.searched_unix_ms.unwrap_or_else(|| {
+            let notes = context.bridge.notes.borrow();
+            let Some((entry, note)) = notes.head(&context.channel, context.home()) else { return 0 };
+            self.head = PublishedHead { height: note.height, hash: note.hash.clone() };
+            self.withdrawals.clone_from(&note.withdrawals);
+            entry.note.unix_ms
+        });
+        let began = now_unix_ms();
+        let mut dockets = self.read(context, since.saturating_sub(OVERLAP_MS)).await?;
+        while let Some((DocketMessage { docket, .. }, _)) = dockets.next().await? {
+            if docket.number.saturating_add(1) >= self.head.height {
+                self.head = PublishedHead { height: docket.number.saturating_add(1), hash: docket.hash };
+            }
+        }
+        self.searched_unix_ms = Some(began);
+        Ok(())
+    }
+
+    /// The published dockets that the peer has received since then.
+    pub(super) async fn read(
+        &self,
+        context: &RegisterContext,
+        since_unix_ms: u64,
+    ) -> Result<PublishedDockets, PeerError> {
+        let (labels, origins) =
+            (vec![context.channel.label(Topic::Dockets)], vec![context.home().to_owned()]);
+        let messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
+        Ok(PublishedDockets { messages, withdrawals: self.withdrawals.clone() })
+    }
+
+    /// Gives up what was published after this head.
+    pub(super) fn withdraw_after(&mut self, head: PublishedHead) {
+        self.withdrawals.drain(..self.withdrawals.len().saturating_sub(WITHDRAWALS_MAX - 1));
+        self.withdrawals.push(Withdrawal { first: head.height, unix_ms: now_unix_ms() });
+        self.head = head;
+    }
+}
+
+pub(super) struct PublishedDockets {
+    messages: Subscription,
+    withdrawals: Vec<Withdrawal>,
+}
+
+impl PublishedDockets {
+    /// The next one that the peer holds, with its size.
+    pub(super) async fn next(&mut self) -> Result<Option<(DocketMessage, usize)>, PeerError> {
+        while let Some(message) = self.messages.next().await? {
+            let Some(docket) = message.parse::<DocketMessage>() else { continue };
+            if !self
+                .withdrawals
+                .iter()
+                .any(|it| it.covers(docket.docket.number, message.header.published_unix_ms))
+            {
+                return Ok(Some((docket, message.body.len())));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,57 @@
+//! The tasks for a register (ledger) whose home is this Sorcha installation: its validator seals the register's transactions into dockets
+//! (numbered blocks). Sorcha's Register Service and the peer hold all state, so a bridge that is killed loses nothing.
+
+mod attempts;
+mod blueprints;
+pub(super) mod gate;
+mod history;
+mod publisher;
+mod recovery;
+mod requests;
+mod submissions;
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+
+use super::backoff::Backoff;
+use super::context::RegisterContext;
+use crate::bridge::Bridge;
+use crate::network::channel::Channel;
+use crate::registers::shared::SharedRegister;
+use blueprints::BlueprintKeeper;
+use publisher::Publisher;
+use submissions::Submitter;
+
+pub(super) fn start(
+    tasks: &mut JoinSet<()>,
+    bridge: &Arc<Bridge>,
+    register: &Arc<SharedRegister>,
+    channel: &Channel,
+) {
+    let context = RegisterContext {
+        bridge: Arc::clone(bridge),
+        register: Arc::clone(register),
+        channel: channel.clone(),
+    };
+    let blueprints = Arc::new(BlueprintKeeper::new(context.clone()));
+    tasks.spawn(Publisher::new(context.clone(), Arc::clone(&blueprints)).run());
+    tasks.spawn(Arc::clone(&blueprints).run());
+    let (submitter, mut backoff) = (Submitter::new(context.clone(), blueprints), Backoff::new(bridge));
+    let register = Arc::clone(register);
+    tasks.spawn(async move {
+        loop {
+            let Err(error) = submitter.run().await;
+            register.set_error("submissions", &error);
+            backoff.wait().await;
+        }
+    });
+    let mut backoff = Backoff::new(bridge);
+    tasks.spawn(async move {
+        loop {
+            let Err(error) = requests::answer(&context).await;
+            context.register.set_error("requests", &error);
+            backoff.wait().await;
+        }
+    });
+}

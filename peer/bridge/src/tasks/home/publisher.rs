@@ -1,0 +1,295 @@
+//! Publishes each docket of a home once it is sealed, and the home's note. It opens the gate only while the register has all that was
+//! published.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use tokio::time::{Instant, sleep};
+
+use super::blueprints::BlueprintKeeper;
+use super::history::History;
+use super::recovery;
+use crate::installation::services::Register;
+use crate::network::channel::Topic;
+use crate::network::error::PeerError;
+use crate::network::messages::{DocketMessage, Fork, Head, NoteContent};
+use crate::registers::shared::{Gate, PublishedHead, Repair};
+use crate::registers::status::describe_fork;
+use crate::tasks::backoff::Backoff;
+use crate::tasks::context::{RegisterContext, TaskError};
+
+/// How often the notes of replicas are looked at.
+const TICK: Duration = Duration::from_millis(250);
+/// The validator announces a docket before it writes it. The record is then polled for so long, at a tenth of the time since, or the
+/// shortest interval.
+const ANNOUNCED_WAIT: Duration = Duration::from_secs(5);
+const ANNOUNCED_POLL_MIN: Duration = Duration::from_millis(10);
+/// Characters of a text in a note.
+const TEXT_CHARS_MAX: usize = 600;
+
+pub(super) struct Publisher {
+    context: RegisterContext,
+    blueprints: Arc<BlueprintKeeper>,
+    history: History,
+    /// Where the register differs from what was published, and its docket's hash there.
+    fork: Option<(Fork, Option<String>)>,
+    /// Why nothing is published; empty: there is no problem.
+    problem: String,
+    noted: Option<(Instant, Head)>,
+    /// When a replica's claim last caused a search.
+    searched_at: Option<Instant>,
+}
+
+impl Publisher {
+    pub(super) fn new(context: RegisterContext, blueprints: Arc<BlueprintKeeper>) -> Self {
+        let (history, problem) = (History::default(), String::new());
+        Self { context, blueprints, history, fork: None, problem, noted: None, searched_at: None }
+    }
+
+    pub(super) async fn run(mut self) {
+        let RegisterContext { bridge, register, .. } = self.context.clone();
+        // A peer that was restored too gets its dockets back from other peers first.
+        drop(bridge.view.subscribe().wait_for(|view| view.is_settled).await);
+        let mut backoff = Backoff::new(&bridge);
+        loop {
+            let result = self.reconcile().await;
+            match &result {
+                Ok(()) => register.clear_error("dockets"),
+                Err(error) => register.set_error("dockets", error),
+            }
+            // Replicas notice an outage by the missing heartbeats.
+            let lasting = result.as_ref().err().filter(|error| {
+                !matches!(
+                    error,
+                    TaskError::Peer(PeerError::Unreachable(_) | PeerError::Ended) | TaskError::Moved
+                )
+            });
+            self.problem = lasting.map(|error| cut(&error.to_string())).unwrap_or_default();
+            register.observed.lock().fork = self.fork.as_ref().map(|(fork, _)| *fork);
+            self.publish_note().await;
+            if matches!(result, Ok(()) | Err(TaskError::Stuck(_))) {
+                backoff.reset();
+                self.await_change().await;
+            } else {
+                tokio::select! {
+                    () = backoff.wait() => {}
+                    () = register.changed.notified() => {}
+                }
+            }
+        }
+    }
+
+    async fn await_change(&mut self) {
+        let register = Arc::clone(&self.context.register);
+        loop {
+            tokio::select! {
+                () = register.changed.notified() => return,
+                () = register.announced.notified() => return self.await_announced().await,
+                () = sleep(TICK) => self.publish_note().await,
+            }
+            if self.is_doubted()
+                && self.searched_at.is_none_or(|at| at.elapsed() > self.context.bridge.config.heartbeat)
+            {
+                self.searched_at = Some(Instant::now());
+                register.request_repair(Repair::Search);
+            }
+        }
+    }
+
+    async fn await_announced(&self) {
+        let began = Instant::now();
+        while began.elapsed() < ANNOUNCED_WAIT
+            && self
+                .context
+                .record()
+                .await
+                .is_ok_and(|it| it.is_some_and(|it| it.height == self.history.head.height))
+        {
+            sleep((began.elapsed() / 10).max(ANNOUNCED_POLL_MIN)).await;
+        }
+    }
+
+    /// Whether a replica reports dockets that this home does not know to have published. Any peer can claim that, so it only causes a search.
+    fn is_doubted(&self) -> bool {
+        let notes = self.context.bridge.notes.borrow();
+        let mut reports = notes.progress(&self.context.channel, self.context.home());
+        reports.any(|(_, progress)| progress.height > self.history.head.height)
+    }
+
+    /// Makes the register and what is published agree.
+    async fn reconcile(&mut self) -> Result<(), TaskError> {
+        let (context, repair) = (self.context.clone(), self.context.register.take_repair());
+        if repair.is_some() || !self.history.is_searched() {
+            self.history.search(&context).await?;
+        }
+        let mut record = context.record().await?;
+        if let (Some(record), Some(Repair::Keep)) = (&record, &repair) {
+            self.keep(record).await?;
+        }
+        let (head, is_recovered) =
+            (self.history.head.clone(), matches!(repair, Some(Repair::Recover { .. })));
+        if is_recovered || !self.has_published(record.as_ref()).await? {
+            self.hold(record.as_ref());
+            if record.is_some() || is_recovered {
+                self.write_back(repair).await?;
+                record = context.record().await?;
+            }
+        }
+        let Some(record) = record else {
+            let id = context.id();
+            return Err(TaskError::Stuck(if head.height == 0 {
+                "this installation does not have the register: correct its id or its home, or unshare it"
+                    .to_owned()
+            } else {
+                format!(
+                    "this installation does not have the register any more: restore it, run `sorcha-bridge recover {id}`, or unshare it"
+                )
+            }));
+        };
+        if record.height < head.height {
+            return Err(TaskError::Stuck(format!(
+                "the register has {} of {} published dockets, and the peer no longer has the others: run `sorcha-bridge recover {} --from COPY`, or with --keep if no copy has them",
+                record.height,
+                head.height,
+                context.id()
+            )));
+        }
+        self.fork = None;
+        if head.height == 0
+            && context.register.assignment.is_advertised
+            && context.bridge.services.is_copy(&record).await?
+        {
+            return Err(TaskError::Stuck(
+                "it is marked as advertised, but is a copy: subscribe to it, or unshare it".to_owned(),
+            ));
+        }
+        self.publish_dockets(record).await
+    }
+
+    async fn has_published(&self, record: Option<&Register>) -> Result<bool, TaskError> {
+        let PublishedHead { height, hash } = &self.history.head;
+        Ok(record.map_or(0, |record| record.height) >= *height
+            && self.context.hash_at(*height).await?.as_ref() == Some(hash))
+    }
+
+    fn hold(&self, record: Option<&Register>) {
+        self.context.register.gate.send_replace(Gate::Held);
+        let mut observed = self.context.register.observed.lock();
+        (observed.head, observed.next) =
+            (Some(self.history.head.height), record.map_or(0, |record| record.height));
+    }
+
+    async fn write_back(&mut self, repair: Option<Repair>) -> Result<(), TaskError> {
+        let is_known_fork = match &self.fork {
+            Some((fork, hash)) => self.context.hash_at(fork.at + 1).await? == *hash,
+            None => false,
+        };
+        if !is_known_fork {
+            self.fork = None;
+            tracing::warn!(
+                register = self.context.id(),
+                "the register lacks published dockets: they are written back"
+            );
+            let mut fork = recovery::write_back(&self.context, &self.history).await?;
+            if let (None, Some(Repair::Recover { from: Some(replica) })) = (fork, repair) {
+                recovery::recall(&self.context, &replica).await?;
+                fork = recovery::write_back(&self.context, &self.history).await?;
+            }
+            if let Some(fork) = fork {
+                self.fork = Some((fork, self.context.hash_at(fork.at + 1).await?));
+            }
+        }
+        self.fork
+            .as_ref()
+            .map_or(Ok(()), |(fork, _)| Err(TaskError::Stuck(describe_fork(*fork, "what it has published"))))
+    }
+
+    /// Withdraws the published dockets that the register lacks. The note says so before any other docket is published under their numbers.
+    async fn keep(&mut self, record: &Register) -> Result<(), TaskError> {
+        let height = self
+            .fork
+            .take()
+            .map_or(record.height.min(self.history.head.height), |(fork, _)| fork.common_height());
+        let hash =
+            self.context.hash_at(height).await?.ok_or(TaskError::NoDocket(height.saturating_sub(1)))?;
+        self.history.withdraw_after(PublishedHead { height, hash });
+        self.problem.clear();
+        Ok(self.context.bridge.publish_note(&self.context.channel, NoteContent::Head(self.note())).await?)
+    }
+
+    /// Of a register that is shared for the first time, only the newest docket is published. Replicas ask for the others.
+    async fn publish_dockets(&mut self, record: Register) -> Result<(), TaskError> {
+        let (context, head) = (self.context.clone(), self.history.head.clone());
+        let RegisterContext { bridge, register, channel } = &context;
+        let is_first = head.height == 0;
+        let first = if is_first { record.height.saturating_sub(1) } else { head.height };
+        {
+            let mut observed = register.observed.lock();
+            (observed.head, observed.next) = (Some(record.height), first);
+        }
+        let mut dockets = context.read_dockets(first..record.height, (!is_first).then(|| head.hash.clone()));
+        register.gate.send_if_modified(|gate| {
+            let is_new = !matches!(gate, Gate::Open(open, _) if *open == head);
+            if is_new {
+                *gate = Gate::Open(head, None);
+            }
+            is_new
+        });
+        while let Some(docket) = dockets.next().await {
+            let message = DocketMessage { register: record.clone(), docket: docket? };
+            let docket = &message.docket;
+            self.blueprints.add_new(docket).await;
+            bridge.peer.send(channel, Topic::Dockets, &message).await?;
+            self.history.head = PublishedHead { height: docket.number + 1, hash: docket.hash.clone() };
+            register.add_docket(docket.number, docket.transactions.len(), docket.merkle_root.is_empty());
+            let ids = Arc::new(docket.transaction_ids.iter().cloned().collect());
+            register.gate.send_replace(Gate::Open(self.history.head.clone(), Some(ids)));
+        }
+        Ok(())
+    }
+
+    fn note(&self) -> Head {
+        let RegisterContext { bridge, register, .. } = &self.context;
+        let observed = register.observed.lock();
+        let has_heartbeat = !bridge.is_heartbeat_refused.load(Ordering::Relaxed);
+        Head {
+            name: cut(&observed.name),
+            description: observed.record.as_ref().and_then(|record| record.description.as_deref()).map(cut),
+            height: self.history.head.height,
+            hash: self.history.head.hash.clone(),
+            problem: self.problem.clone(),
+            fork: self.fork.as_ref().map(|(fork, _)| *fork),
+            withdrawals: self.history.withdrawals.clone(),
+            heartbeat_ms: if has_heartbeat { bridge.config.heartbeat.as_millis() as u64 } else { 0 },
+            adds_blueprints: bridge.blueprints.is_some(),
+        }
+    }
+
+    /// Publishes the note if it has changed: for a new docket alone, at most four times in a heartbeat.
+    async fn publish_note(&mut self) {
+        let (RegisterContext { bridge, register, channel }, note) = (&self.context, self.note());
+        let is_due = self.noted.as_ref().is_none_or(|(at, last)| {
+            let is_only_higher =
+                Head { height: last.height, hash: last.hash.clone(), ..note.clone() } == *last;
+            *last != note && (!is_only_higher || at.elapsed() > bridge.config.heartbeat / 4)
+        });
+        // Before the search, the note would replace the only record of what was published. Without dockets it would offer a failure.
+        if !is_due || !self.history.is_searched() || note.height == 0 && !note.problem.is_empty() {
+            return;
+        }
+        let published = bridge.publish_note(channel, NoteContent::Head(note.clone())).await;
+        let is_refused = matches!(published, Err(PeerError::Refused(_)));
+        let published = register
+            .warn_of("notes", published.map_err(|error| format!("copies are not told its head: {error}")));
+        // A peer that does not allow the label would refuse it again.
+        if published.is_some() || is_refused {
+            self.noted = Some((Instant::now(), note));
+        }
+    }
+}
+
+fn cut(text: &str) -> String {
+    text.chars().take(TEXT_CHARS_MAX).collect()
+}

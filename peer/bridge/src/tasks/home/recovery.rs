@@ -1,0 +1,94 @@
+//! Writes dockets back to a home that was restored from a backup: those that its own peer has signed, or those of a named replica.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use sorcha_cli::text::now_unix_ms;
+
+use super::history::History;
+use crate::network::channel::{Topic, peer_name};
+use crate::network::messages::{DocketMessage, Fork, Recall};
+use crate::tasks::context::{RegisterContext, TaskError};
+use crate::tasks::writer::{DocketWriter, Rejection};
+
+/// The beginning of a fork is looked for among so many of the last dockets.
+const FORK_SEARCH_MAX: u64 = 10_000;
+/// How long a replica may take for each recalled docket.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Writes the published dockets that the register lacks, as far as the peer holds them. Returns the fork if the register has others.
+pub(super) async fn write_back(
+    context: &RegisterContext,
+    history: &History,
+) -> Result<Option<Fork>, TaskError> {
+    let mut writer = DocketWriter::open(context).await?;
+    let (head, compared_height) = (&history.head, writer.next.min(history.head.height));
+    let compared = compared_height.saturating_sub(FORK_SEARCH_MAX)..=compared_height;
+    // By the height at which each is the last docket's.
+    let mut hashes = BTreeMap::from([(0, String::new()), (head.height, head.hash.clone())]);
+    let (mut dockets, mut differs_at) = (history.read(context, 0).await?, None);
+    while let Some((message, bytes)) = dockets.next().await? {
+        let docket = &message.docket;
+        if compared.contains(&docket.number) {
+            hashes.insert(docket.number, docket.previous_hash.clone().unwrap_or_default());
+        }
+        if differs_at.is_none()
+            && let Some(Rejection::Differs(number)) = writer.add(message, bytes).await?
+        {
+            differs_at = Some(number);
+        }
+    }
+    let mut fork = differs_at.map(|at| Fork { at, is_exact: false });
+    let mut height = differs_at.unwrap_or(writer.next.min(head.height));
+    while let Some(published) = hashes.get(&height) {
+        if height == 0 || context.hash_at(height).await?.as_ref() == Some(published) {
+            return Ok(fork.map(|fork| Fork { is_exact: true, ..fork }));
+        }
+        height -= 1;
+        fork = Some(Fork { at: height, is_exact: false });
+    }
+    Ok(fork)
+}
+
+/// Has a replica (SPIFFE URI) send the dockets that the register lacks, and writes them.
+pub(super) async fn recall(context: &RegisterContext, replica: &str) -> Result<(), TaskError> {
+    let RegisterContext { bridge, channel, .. } = context;
+    let mut writer = DocketWriter::open(context).await?;
+    let reported = bridge
+        .notes
+        .borrow()
+        .progress(channel, context.home())
+        .find(|it| it.0.origin == replica)
+        .map(|it| it.1.height);
+    let mut height = reported.unwrap_or_default().max(writer.next + 1);
+    let (labels, origins) = (vec![channel.label(Topic::Requests)], vec![replica.to_owned()]);
+    let mut messages = bridge.peer.read_since(now_unix_ms() - 1_000, labels, origins).await?;
+    bridge
+        .peer
+        .send(channel, Topic::Outcomes, &Recall { recall_from: replica.to_owned(), first: writer.next })
+        .await?;
+    let failure = |problem: String| {
+        TaskError::Stuck(format!("the copy at {} {problem}", peer_name(replica, context.home())))
+    };
+    while writer.next < height {
+        let Ok(message) = tokio::time::timeout(RECALL_TIMEOUT, messages.next()).await else {
+            return Err(failure(format!(
+                "has not sent docket {}: see its status, and repeat the command",
+                writer.next
+            )));
+        };
+        let Some((Some(docket), bytes)) = message?.map(|it| (it.parse::<DocketMessage>(), it.body.len()))
+        else {
+            continue;
+        };
+        height = docket.register.height;
+        match writer.add(docket, bytes).await? {
+            Some(Rejection::Differs(number)) => {
+                return Err(failure(format!("has another docket {number} than this home")));
+            }
+            Some(Rejection::Invalid(error)) => return Err(failure(format!("is damaged: {error}"))),
+            None => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,275 @@
+//! Gives the transactions of replicas to the home's validator, until each is sealed or refused.
+//!
+//! They are jobs of the peer's work queue, and are sent in its order. One that waits keeps its lease without holding the others up. A job is
+//! done only when its docket is published, so that neither a kill nor a restore loses it.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use http::StatusCode;
+use parking_lot::Mutex;
+use sorcha_cli::text::now_unix_ms;
+use tokio::task::JoinSet;
+use tokio::time::{Duration, Instant, timeout, timeout_at};
+
+use super::attempts::{ACCEPTANCES_MAX, AttemptTable};
+use super::blueprints::BlueprintKeeper;
+use super::gate::await_open;
+use crate::installation::http_client::{Answer, HttpError, ServiceError};
+use crate::installation::submitted::{AGE_MAX_MS, AMBIGUOUS, Submitted};
+use crate::network::channel::Topic;
+use crate::network::messages::{Outcome, Stage};
+use crate::network::peer_api::{key_of, to_json};
+use crate::network::subscription::Message;
+use crate::network::work_queue::{JobResult, WorkQueue};
+use crate::registers::shared::Gate;
+use crate::tasks::context::{RegisterContext, TaskError};
+
+/// Beyond the wait for its docket: the requests of one attempt may each take a minute.
+const LEASE_MARGIN: Duration = Duration::from_secs(300);
+/// A job is given back if the gate stays closed for so long.
+const GATE_WAIT: Duration = Duration::from_secs(30);
+/// Characters of a reason that a replica is told.
+const REASON_CHARS_MAX: usize = 1_000;
+
+/// What follows an attempt.
+enum Step {
+    Finish(JobResult),
+    /// Until that transaction is published, which it was not at this height. The job is then done if it is its own.
+    Await {
+        transaction: String,
+        is_own: bool,
+        height: u64,
+        until: Instant,
+    },
+}
+
+#[derive(Clone)]
+pub(super) struct Submitter {
+    context: RegisterContext,
+    blueprints: Arc<BlueprintKeeper>,
+    attempts: Arc<Mutex<AttemptTable>>,
+}
+
+impl Submitter {
+    pub(super) fn new(context: RegisterContext, blueprints: Arc<BlueprintKeeper>) -> Self {
+        Self { context, blueprints, attempts: Arc::default() }
+    }
+
+    pub(super) async fn run(&self) -> Result<Infallible, TaskError> {
+        let RegisterContext { bridge, register, channel } = &self.context;
+        let (client, within) = (bridge.peer.client().await?.clone(), bridge.config.sealed_within);
+        let (cursor, label) = (channel.cursor("submissions"), channel.label(Topic::Submissions));
+        let queue = WorkQueue::open(client, cursor, label, within + LEASE_MARGIN, within / 60).await;
+        let mut jobs = JoinSet::new();
+        loop {
+            let mut taken = std::pin::pin!(queue.take());
+            let (lease, message) = loop {
+                tokio::select! {
+                    taken = &mut taken => break taken?,
+                    Some(finished) = jobs.join_next() => finished.unwrap_or(Ok(()))?,
+                    () = tokio::time::sleep(Duration::from_secs(1)) => register.clear_error("submissions"),
+                }
+            };
+            let step = self.attempt(&message, lease.is_last_attempt()).await?;
+            register.clear_error("submissions");
+            let (submitter, queue) = (self.clone(), queue.clone());
+            jobs.spawn(async move {
+                Ok::<_, TaskError>(queue.finish(lease, submitter.complete(step).await?).await?)
+            });
+        }
+    }
+
+    async fn attempt(&self, message: &Message, is_last: bool) -> Result<Step, TaskError> {
+        let RegisterContext { bridge, register, .. } = &self.context;
+        let Some(submitted) =
+            Submitted::parse(&message.body).filter(|it| it.register_id.eq_ignore_ascii_case(register.id()))
+        else {
+            tracing::warn!(
+                from = message.header.origin,
+                "what a replica submitted is no transaction of this register"
+            );
+            return Ok(Step::Finish(JobResult::Done));
+        };
+        if self.is_for_another_home(&message.header.origin) {
+            return Ok(Step::Finish(JobResult::Done));
+        }
+        let id = &submitted.transaction_id;
+        if submitted.is_ambiguous() || submitted.is_genesis() {
+            let reason = if submitted.is_ambiguous() { AMBIGUOUS } else { "the register exists already" };
+            return self.refuse(message, id, reason).await;
+        }
+        // If this was published before, an earlier bridge process may have given the transaction to the validator.
+        let is_repeated = self.publish_stage(message, id, Stage::Arrived, "", "Arrived").await?;
+        let quiet = if is_repeated { bridge.config.sealed_within } else { Duration::ZERO };
+        let (attempts, is_new) = self.attempts.lock().enter(id, Instant::now() + quiet);
+        let Ok(head) = timeout(GATE_WAIT, await_open(bridge, register)).await else {
+            return Ok(Step::Finish(JobResult::Returned));
+        };
+        let (height, later) = (head?.height, Instant::now() + bridge.config.sealed_within);
+        let await_own = |until| Ok(Step::Await { transaction: id.clone(), is_own: true, height, until });
+        // The validator would list a repeated id in a second docket.
+        match self.context.sealed_in(id, 2 * AGE_MAX_MS).await? {
+            Some(_) if is_new && !is_repeated => {
+                return self.refuse(message, id, "a transaction with this id is sealed already").await;
+            }
+            Some(number) if number < height => return Ok(self.finish(id)),
+            Some(_) => return await_own(later),
+            None if Instant::now() < attempts.quiet_until => return await_own(attempts.quiet_until),
+            None => {}
+        }
+        if attempts.acceptances > 0 && submitted.is_too_old(now_unix_ms()) {
+            let reason = "validators do not seal a transaction that has expired or is older than an hour: submit it again";
+            return self.refuse(message, id, reason).await;
+        }
+        if attempts.acceptances >= ACCEPTANCES_MAX {
+            let reason = format!(
+                "the home's validator accepted it {ACCEPTANCES_MAX} times, but did not seal it: its log says why. Submit it again when that is fixed"
+            );
+            return self.refuse(message, id, &reason).await;
+        }
+        if let Some(before) =
+            submitted.previous_transaction_id.as_ref().filter(|it| self.attempts.lock().is_preceded(id, it))
+            && !self.is_published(before, height).await?
+        {
+            return Ok(Step::Await { transaction: before.clone(), is_own: false, height, until: later });
+        }
+        if let Some(blueprint) = &submitted.blueprint_id
+            && !self.blueprints.ensure(blueprint).await
+            && attempts.arrived.elapsed() < bridge.config.sealed_within / 3
+        {
+            // The validator would drop it, and the action would fail before it is sent again.
+            return Ok(Step::Finish(JobResult::Failed("Redis does not answer".to_owned())));
+        }
+        let answer = bridge.services.submit(message.body.clone()).await;
+        let until = Instant::now() + bridge.config.sealed_within;
+        match answer {
+            Ok(answer) if answer.status == StatusCode::OK => {
+                self.attempts.lock().note_sent(id, true, until);
+                self.publish_stage(
+                    message,
+                    id,
+                    Stage::Accepted,
+                    "",
+                    &format!("Accepted {}", attempts.acceptances),
+                )
+                .await?;
+                await_own(until)
+            }
+            Ok(answer) if self.is_refusal(&submitted, &answer) || is_last => {
+                self.refuse(message, id, &answer.reason()).await
+            }
+            Ok(answer) => {
+                let reason = format!("the validator answered {}: {}", answer.status, answer.reason());
+                self.publish_stage(message, id, Stage::Arrived, &reason, answer.status.as_str()).await?;
+                // 409 means that its pool has the transaction already, or is full.
+                if !matches!(
+                    answer.status,
+                    StatusCode::CONFLICT | StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT
+                ) {
+                    return Ok(Step::Finish(JobResult::Failed(reason)));
+                }
+                self.attempts.lock().note_sent(id, false, until);
+                await_own(until)
+            }
+            Err(ServiceError::Http(HttpError::Uncertain(..))) => {
+                self.attempts.lock().note_sent(id, false, until);
+                await_own(until)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Two peers may claim one public register, and then read the same submissions.
+    fn is_for_another_home(&self, replica: &str) -> bool {
+        let RegisterContext { bridge, channel, .. } = &self.context;
+        bridge.notes.borrow().home_of(channel, replica).is_some_and(|home| home != self.context.home())
+    }
+
+    /// Whether another attempt would get the same answer because of the transaction.
+    fn is_refusal(&self, submitted: &Submitted, answer: &Answer) -> bool {
+        match answer.status {
+            StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY => {
+                true
+            }
+            StatusCode::CONFLICT => submitted.is_too_old(now_unix_ms()),
+            StatusCode::INTERNAL_SERVER_ERROR => {
+                let accepted = self.context.bridge.services.accepted();
+                !submitted.has_readable_signatures
+                    || self.attempts.lock().note_failure(&submitted.transaction_id, accepted)
+            }
+            _ => false,
+        }
+    }
+
+    async fn complete(&self, step: Step) -> Result<JobResult, TaskError> {
+        let (transaction, is_own, height, until) = match step {
+            Step::Finish(result) => return Ok(result),
+            Step::Await { transaction, is_own, height, until } => (transaction, is_own, height, until),
+        };
+        match timeout_at(until, self.await_published(&transaction, height)).await {
+            Ok(Ok(())) if is_own => {
+                self.attempts.lock().remove(&transaction);
+                Ok(JobResult::Done)
+            }
+            Ok(Err(error)) => Err(error),
+            _ => Ok(JobResult::Returned),
+        }
+    }
+
+    /// `searched`: the height up to which the transaction is in no docket.
+    async fn await_published(&self, id: &str, mut searched: u64) -> Result<(), TaskError> {
+        let mut gates = self.context.register.gate.subscribe();
+        loop {
+            let gate = gates.borrow_and_update().clone();
+            if let Gate::Open(head, ids) = gate {
+                let is_published = match ids {
+                    _ if head.height == searched => false,
+                    Some(ids) if head.height == searched + 1 || ids.contains(id) => ids.contains(id),
+                    _ => self.is_published(id, head.height).await?,
+                };
+                if is_published {
+                    return Ok(());
+                }
+                searched = head.height;
+            }
+            drop(gates.changed().await);
+        }
+    }
+
+    async fn is_published(&self, id: &str, height: u64) -> Result<bool, TaskError> {
+        Ok(self.context.sealed_in(id, 2 * AGE_MAX_MS).await?.is_some_and(|number| number < height))
+    }
+
+    fn finish(&self, id: &str) -> Step {
+        self.attempts.lock().remove(id);
+        Step::Finish(JobResult::Done)
+    }
+
+    async fn refuse(&self, message: &Message, id: &str, reason: &str) -> Result<Step, TaskError> {
+        self.publish_stage(message, id, Stage::Refused, reason, "Refused").await?;
+        Ok(self.finish(id))
+    }
+
+    /// Tells the replica the stage of the submission in `message`, once for each `occasion`. Returns whether it was told before.
+    async fn publish_stage(
+        &self,
+        message: &Message,
+        id: &str,
+        stage: Stage,
+        reason: &str,
+        occasion: &str,
+    ) -> Result<bool, TaskError> {
+        let RegisterContext { bridge, channel, .. } = &self.context;
+        let outcome = Outcome {
+            transaction_id: id.to_owned(),
+            stage,
+            reason: reason.chars().take(REASON_CHARS_MAX).collect(),
+        };
+        let key = key_of(&["outcome", &hex::encode(&message.header.id), occasion]);
+        Ok(bridge
+            .peer
+            .publish(&channel.label(Topic::Outcomes), channel.is_private(), &key, to_json(&outcome))
+            .await?)
+    }
+}

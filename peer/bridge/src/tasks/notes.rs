@@ -1,0 +1,188 @@
+//! Exchanges notes and heartbeats with other bridges.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use sorcha_cli::text::now_unix_ms;
+use tokio::time::sleep;
+
+use super::backoff::Backoff;
+use crate::bridge::Bridge;
+use crate::network::channel::{Channel, HEARTBEATS, OPEN_NOTES, Topic};
+use crate::network::error::PeerError;
+use crate::network::messages::{Heartbeat, Note, NoteContent};
+use crate::network::notes::NoteEntry;
+use crate::network::peer_api::to_json;
+use crate::network::subscription::{Message, Subscription};
+use crate::network::view::PeerView;
+use crate::registers::plan::Role;
+
+const DAY_MS: u64 = 24 * 3_600_000;
+/// A bridge publishes its notes again at this age, so that readers need only the last days.
+const REFRESH_AFTER_MS: u64 = DAY_MS;
+const REFRESH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const READ_BACK_MS: u64 = 4 * DAY_MS;
+/// Heartbeats are read from so long ago, to say since when a home is silent.
+const HEARTBEATS_READ_BACK_MS: u64 = 3_600_000;
+/// Labels in the filter of one subscription (node.proto), and in all of them: several times what 128 registers need.
+const FILTER_LABELS_MAX: usize = 64;
+const LABELS_MAX: usize = 1_024;
+/// A larger body is no note.
+const NOTE_BYTES_MAX: usize = 16 << 10;
+
+/// The private channels of a view, by the label of their notes.
+fn private_channels(view: &PeerView) -> BTreeMap<String, Channel> {
+    view.shares
+        .keys()
+        .take(LABELS_MAX)
+        .map(|channel| (channel.label(Topic::Notes), channel.clone()))
+        .collect()
+}
+
+/// Keeps the table of notes up to date.
+pub(super) async fn read_notes(bridge: Arc<Bridge>) {
+    let (mut views, mut backoff) = (bridge.view.subscribe(), Backoff::new(&bridge));
+    // The sender is in `bridge`, so the waits do not fail.
+    while views.wait_for(|view| !view.uri.is_empty()).await.is_ok() {
+        let view = bridge.view();
+        let has_other_shares =
+            async { drop(views.wait_for(|new| !new.shares.keys().eq(view.shares.keys())).await) };
+        tokio::select! {
+            () = has_other_shares => {}
+            Err(error) = follow_notes(&bridge, &view) => {
+                if matches!(error, PeerError::Refused(_)) {
+                    tracing::warn!("notes cannot be read: {error}");
+                }
+                backoff.wait().await;
+            }
+        }
+    }
+}
+
+async fn follow_notes(bridge: &Bridge, view: &PeerView) -> Result<Infallible, PeerError> {
+    let (channels, now) = (private_channels(view), now_unix_ms());
+    let insert = |message: Message| {
+        let Some(note) =
+            Some(&message).filter(|it| it.body.len() <= NOTE_BYTES_MAX).and_then(Message::parse::<Note>)
+        else {
+            return;
+        };
+        let channel =
+            channels.get(&message.header.register).cloned().unwrap_or_else(|| Channel::open(&note.register));
+        let entry = NoteEntry::received(channel, &message.header, note);
+        bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
+    };
+    let labels: Vec<String> = channels.keys().cloned().collect();
+    let mut subscriptions = Vec::new();
+    for labels in labels.chunks(FILTER_LABELS_MAX) {
+        subscriptions.push(read_stored(bridge, now - READ_BACK_MS, labels, &insert).await?);
+    }
+    let open = [OPEN_NOTES.to_owned()];
+    let labels = match read_stored(bridge, now - READ_BACK_MS, &open, &insert).await {
+        // An application's token may be limited to the labels of its registers.
+        Err(PeerError::Refused(_)) if !bridge.config.sharing.public.is_empty() => labels,
+        opened => {
+            subscriptions.push(opened?);
+            [labels, open.into()].concat()
+        }
+    };
+    let is_refreshed =
+        |entry: &NoteEntry| entry.origin == view.uri && entry.published_unix_ms + 2 * DAY_MS > now;
+    let is_complete = {
+        let notes = bridge.notes.borrow();
+        notes.is_loaded || notes.all().any(is_refreshed)
+    };
+    if !is_complete {
+        // The bridge has not run for days, so its choices may be older.
+        for labels in labels.chunks(FILTER_LABELS_MAX) {
+            read_stored(bridge, 0, labels, &insert).await?;
+        }
+    }
+    bridge.notes.send_modify(|notes| notes.is_loaded = true);
+    let next = async |mut subscription: Subscription| Some((subscription.next().await, subscription));
+    let mut messages =
+        stream::select_all(subscriptions.into_iter().map(|it| Box::pin(stream::unfold(it, next))));
+    while let Some(message) = messages.next().await {
+        message?.map(insert);
+    }
+    std::future::pending().await
+}
+
+/// Handles what the peer holds, and returns the subscription for what comes later.
+async fn read_stored(
+    bridge: &Bridge,
+    since_unix_ms: u64,
+    labels: &[String],
+    handle: &(impl Fn(Message) + Sync),
+) -> Result<Subscription, PeerError> {
+    let mut subscription = bridge.peer.read_since(since_unix_ms, labels.to_vec(), Vec::new()).await?;
+    while let Some(message) = subscription.next().await? {
+        handle(message);
+    }
+    Ok(subscription)
+}
+
+/// Publishes this bridge's notes again before retention removes them, or readers no longer look so far back.
+pub(super) async fn refresh_notes(bridge: Arc<Bridge>) {
+    loop {
+        sleep(REFRESH_CHECK_INTERVAL).await;
+        let (view, now) = (bridge.view(), now_unix_ms());
+        let is_due = |entry: &&NoteEntry| {
+            let retained_ms =
+                if entry.channel.is_private() { u64::MAX } else { now.saturating_sub(view.floor_unix_ms) };
+            let is_needed = !entry.note.is_ended || matches!(entry.note.content, NoteContent::Head(_));
+            let may_write = view.shares.get(&entry.channel).is_none_or(|share| share.is_member);
+            let age_ms = now.saturating_sub(entry.published_unix_ms);
+            entry.origin == view.uri
+                && is_needed
+                && may_write
+                && age_ms > REFRESH_AFTER_MS.min(retained_ms / 2)
+        };
+        let due: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_due).cloned().collect();
+        for entry in due {
+            if let Err(error) = bridge.publish_again(&entry.channel, entry.note).await {
+                tracing::debug!("a note was not published again: {error}");
+            }
+        }
+    }
+}
+
+pub(super) async fn read_heartbeats(bridge: Arc<Bridge>) {
+    let follow = async || -> Result<Infallible, PeerError> {
+        let since = now_unix_ms() - HEARTBEATS_READ_BACK_MS;
+        let mut heartbeats = bridge.peer.read_since(since, vec![HEARTBEATS.to_owned()], Vec::new()).await?;
+        loop {
+            if let Some(Message { header, .. }) = heartbeats.next().await? {
+                bridge.heartbeats.lock().insert(header.origin, header.received_unix_ms);
+            }
+        }
+    };
+    let mut backoff = Backoff::new(&bridge);
+    loop {
+        let Err(error) = follow().await;
+        tracing::debug!("heartbeats cannot be read: {error}");
+        backoff.wait().await;
+    }
+}
+
+/// Sends one heartbeat for all registers of this home. It sends none that could not leave, or while it cannot see new dockets.
+pub(super) async fn send_heartbeats(bridge: Arc<Bridge>) {
+    let (interval, mut views) = (bridge.config.heartbeat, bridge.view.subscribe());
+    let heartbeat = to_json(&Heartbeat { interval_ms: interval.as_millis() as u64 });
+    loop {
+        let is_home = bridge.registers.read().iter().any(|register| {
+            register.assignment.role == Role::Home && register.observed.lock().head.is_some()
+        });
+        if is_home && bridge.view().has_links() && bridge.records.borrow().error.is_none() {
+            let sent = bridge.peer.publish(HEARTBEATS, false, "", heartbeat.clone()).await;
+            bridge.is_heartbeat_refused.store(matches!(sent, Err(PeerError::Refused(_))), Ordering::Relaxed);
+            sleep(interval).await;
+        } else {
+            drop(tokio::time::timeout(interval, views.changed()).await);
+        }
+    }
+}

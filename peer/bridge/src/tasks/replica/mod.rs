@@ -1,0 +1,43 @@
+//! The tasks of a replica: this installation's copy of a Sorcha register (ledger) that another installation, the home, writes.
+
+mod follower;
+mod tracking;
+
+use std::sync::Arc;
+
+use tokio::task::JoinSet;
+
+use super::backoff::Backoff;
+use super::context::{RegisterContext, TaskError};
+use crate::bridge::Bridge;
+use crate::network::channel::Channel;
+use crate::registers::shared::SharedRegister;
+pub(super) use follower::CURSOR;
+use follower::Follower;
+
+pub(super) fn start(
+    tasks: &mut JoinSet<()>,
+    bridge: &Arc<Bridge>,
+    register: &Arc<SharedRegister>,
+    channel: &Channel,
+) {
+    let context = RegisterContext {
+        bridge: Arc::clone(bridge),
+        register: Arc::clone(register),
+        channel: channel.clone(),
+    };
+    tasks.spawn(async move {
+        let (register, mut backoff) = (&context.register, Backoff::new(&context.bridge));
+        while let Err(error) = tracking::read_back(&context).await {
+            register.set_error("dockets", &error);
+            backoff.wait().await;
+        }
+        loop {
+            let Err(error) = Follower::run(&context).await;
+            if !matches!(error, TaskError::Moved) {
+                register.set_error("dockets", &error);
+            }
+            backoff.wait().await;
+        }
+    });
+}

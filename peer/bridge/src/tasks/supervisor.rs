@@ -1,0 +1,173 @@
+//! Makes the running tasks, the private registers and this bridge's offers match the plan.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use sorcha_config::RegisterHome;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+
+use super::{home, replica};
+use crate::bridge::Bridge;
+use crate::network::channel::{Channel, peer_uri};
+use crate::network::error::PeerError;
+use crate::network::members::set_members;
+use crate::network::messages::{Note, NoteContent};
+use crate::network::notes::NoteEntry;
+use crate::registers::plan::{Assignment, Role};
+use crate::registers::shared::SharedRegister;
+
+pub(crate) struct Supervisor {
+    pub(crate) bridge: Arc<Bridge>,
+    /// By register.
+    tasks: Mutex<HashMap<String, JoinSet<()>>>,
+    /// Held while a command or the settings change what is shared.
+    pub(crate) changing: Mutex<()>,
+}
+
+impl Supervisor {
+    pub(crate) fn new(bridge: Arc<Bridge>) -> Self {
+        Self { bridge, tasks: Mutex::default(), changing: Mutex::default() }
+    }
+
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut views, mut notes) = (self.bridge.view.subscribe(), self.bridge.notes.subscribe());
+        drop(notes.wait_for(|notes| notes.is_loaded).await);
+        loop {
+            let changing = self.changing.lock().await;
+            self.reconcile().await;
+            self.apply_stated_members().await;
+            drop(changing);
+            // The view changes every second, which also brings the latest notes and records in.
+            drop(views.changed().await);
+        }
+    }
+
+    /// Starts and stops tasks as the plan says now. The caller holds `changing`.
+    pub(crate) async fn reconcile(&self) {
+        let (bridge, mut tasks) = (&self.bridge, self.tasks.lock().await);
+        let plan = bridge.plan();
+        let before = bridge.registers.read().clone();
+        let (kept, ended): (Vec<_>, Vec<_>) =
+            before.into_iter().partition(|it| plan.contains(&it.assignment));
+        for register in &ended {
+            if let Some(mut running) = tasks.remove(register.id()) {
+                running.shutdown().await;
+            }
+        }
+        let registers = plan.into_iter().map(|assignment| {
+            kept.iter().find(|it| it.assignment == assignment).cloned().unwrap_or_else(|| {
+                let register = Arc::new(SharedRegister::new(assignment));
+                if let Some(before) = ended.iter().find(|before| before.id() == register.id()) {
+                    take_over(before, &register);
+                }
+                tasks.insert(register.id().to_owned(), start(bridge, &register));
+                register
+            })
+        });
+        let registers: Vec<_> = registers.collect();
+        *bridge.registers.write() = registers;
+        bridge.is_planned.send_replace(true);
+        for register in ended {
+            self.delete_cursor(&register.assignment).await;
+        }
+        self.end_notes().await;
+    }
+
+    /// A cursor that nothing reads falls behind, and would raise the peer's alert.
+    async fn delete_cursor(&self, ended: &Assignment) {
+        let Some(channel) = ended.channel().filter(|_| ended.role == Role::Replica) else { return };
+        if self.bridge.register(&ended.id).is_none_or(|now| now.assignment.channel() != Some(channel)) {
+            drop(self.bridge.peer.delete_cursor(channel.cursor(replica::CURSOR)).await);
+        }
+    }
+
+    /// Withdraws this bridge's offers and reports for what it no longer shares or copies.
+    async fn end_notes(&self) {
+        let (bridge, view) = (&self.bridge, self.bridge.view());
+        if !view.is_settled || bridge.records.borrow().by_id.is_none() {
+            return;
+        }
+        let registers = bridge.registers.read().clone();
+        let is_outdated = |entry: &&NoteEntry| {
+            let role = match entry.note.content {
+                NoteContent::Choice(_) => return false,
+                NoteContent::Head(_) => Role::Home,
+                NoteContent::Progress(_) => Role::Replica,
+            };
+            let is_active = || {
+                registers
+                    .iter()
+                    .any(|it| it.assignment.role == role && it.assignment.channel() == Some(&entry.channel))
+            };
+            let may_write = view.shares.get(&entry.channel).is_none_or(|share| share.is_member);
+            entry.origin == view.uri && !entry.note.is_ended && may_write && !is_active()
+        };
+        let outdated: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_outdated).cloned().collect();
+        for NoteEntry { channel, note, .. } in outdated {
+            // It keeps its time, up to which the dockets were searched.
+            let ended = Note { is_ended: true, unix_ms: note.unix_ms + 1, ..note };
+            if let Err(error) = bridge.publish_again(&channel, ended).await {
+                tracing::debug!("a note was not ended: {error}");
+            }
+        }
+    }
+
+    /// Gives the registers of `share.with` and `share.readers` these members.
+    async fn apply_stated_members(&self) {
+        let (settings, view) = (&self.bridge.config.sharing, self.bridge.view());
+        // A peer with a new disk would create its private registers a second time.
+        if !view.is_caught_up {
+            return;
+        }
+        for id in settings.members().map(|member| &member.id).collect::<BTreeSet<_>>() {
+            let uris = |list: &[RegisterHome]| -> BTreeSet<String> {
+                let of_register = list.iter().filter(|member| member.id == *id);
+                of_register
+                    .map(|member| peer_uri(&member.peer, &view.uri))
+                    .filter(|uri| *uri != view.uri)
+                    .collect()
+            };
+            let (writers, share) =
+                (uris(&settings.writers), view.shares.get(&Channel::private(id, &view.uri)));
+            let readers = &uris(&settings.readers) - &writers;
+            let Some(register) = self.bridge.register(id) else { continue };
+            let apply = async {
+                if share.is_none_or(|share| share.writers != writers || share.readers != readers) {
+                    set_members(self.bridge.peer.client().await?, id, &view.uri, &writers, &readers).await?;
+                }
+                Ok::<_, PeerError>(())
+            };
+            match apply.await {
+                Ok(()) => register.clear_error("members"),
+                Err(error) => register.set_error("members", &format!("its members cannot be set: {error}")),
+            }
+        }
+    }
+}
+
+/// Keeps what a register's new state could not find out by itself while it is inactive.
+fn take_over(before: &SharedRegister, register: &SharedRegister) {
+    let observed = before.observed.lock().clone();
+    register.set_record(observed.record.as_ref());
+    register.observed.lock().next = observed.next;
+    if register.assignment.role == Role::Replica && register.assignment.channel().is_none() {
+        let mut submissions = std::mem::take(&mut *before.submissions.lock());
+        submissions.refuse_all(
+            "the register is no longer copied, so it is not known whether the home has sealed it",
+        );
+        *register.submissions.lock() = submissions;
+    }
+}
+
+fn start(bridge: &Arc<Bridge>, register: &Arc<SharedRegister>) -> JoinSet<()> {
+    let Assignment { id, home, role, activity, .. } = &register.assignment;
+    tracing::info!(register = id, home, ?role, ?activity, "shared");
+    let mut tasks = JoinSet::new();
+    match (register.assignment.channel(), role) {
+        (Some(channel), Role::Home) => home::start(&mut tasks, bridge, register, channel),
+        (Some(channel), Role::Replica) => replica::start(&mut tasks, bridge, register, channel),
+        (None, _) => {}
+    }
+    tasks
+}

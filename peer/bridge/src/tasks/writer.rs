@@ -1,0 +1,163 @@
+//! Writes dockets to the Register Service, each once and in order, and reads each back. A replica does that with the home's dockets, and a
+//! restored home with its own.
+//!
+//! The Register Service holds the only durable state: after any crash or loss, writing continues after the latest docket stored there.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::context::{RegisterContext, TaskError};
+use super::parked::ParkedDockets;
+use crate::installation::docket::{Docket, DocketError};
+use crate::installation::services::Register;
+use crate::network::messages::DocketMessage;
+
+/// Attempts to write a docket before the error is shown, and the pause between them.
+const WRITES_MAX: u32 = 3;
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+
+/// Why the next docket was not written.
+#[derive(Debug)]
+pub(super) enum Rejection {
+    /// It does not match its own hashes.
+    Invalid(DocketError),
+    /// The docket of this number here is not the one of the chain that is being written.
+    Differs(u64),
+}
+
+pub(super) struct DocketWriter {
+    context: RegisterContext,
+    pub(super) has_record: bool,
+    /// Number of the next docket, and hash of the one before it.
+    pub(super) next: u64,
+    pub(super) previous_hash: String,
+    /// Dockets that arrived early.
+    parked: ParkedDockets,
+}
+
+impl DocketWriter {
+    /// Finds out what the Register Service holds.
+    pub(super) async fn open(context: &RegisterContext) -> Result<Self, TaskError> {
+        let (id, services) = (context.id(), &context.bridge.services);
+        let _writing = context.register.writing.lock().await;
+        let height = context.record().await?.map(|record| record.height);
+        let mut next = height.unwrap_or_default();
+        // The height is too low if the Register Service ended between storing a docket and raising the height.
+        while height.is_some() && services.docket_hash(id, next).await?.is_some() {
+            next += 1;
+        }
+        // Writing the latest docket again sets the height. A validator that is just writing it does that itself.
+        if height.is_some_and(|height| next > height) && context.record().await?.map(|it| it.height) == height
+        {
+            let latest = services.docket(id, next - 1).await?.ok_or(TaskError::NotStored(next - 1))?;
+            services.write_docket(id, &latest).await?;
+        }
+        let previous_hash = context.hash_at(next).await?.unwrap_or_default();
+        Ok(Self {
+            context: context.clone(),
+            has_record: height.is_some(),
+            next,
+            previous_hash,
+            parked: ParkedDockets::default(),
+        })
+    }
+
+    /// Whether dockets wait for earlier ones.
+    pub(super) fn has_parked(&self) -> bool {
+        !self.parked.is_empty()
+    }
+
+    pub(super) fn drop_parked(&mut self) {
+        self.parked = ParkedDockets::default();
+    }
+
+    /// Takes a docket that has `bytes` as a message, and writes all that are next.
+    pub(super) async fn add(
+        &mut self,
+        message: DocketMessage,
+        bytes: usize,
+    ) -> Result<Option<Rejection>, TaskError> {
+        let context = self.context.clone();
+        let _writing = context.register.writing.lock().await;
+        if !self.has_record {
+            self.create_record(message.register).await?;
+        }
+        self.parked.add(message.docket, bytes, self.next);
+        while let Some(docket) = self.parked.take(self.next) {
+            if let Some(rejection) = self.write(&docket).await? {
+                if matches!(rejection, Rejection::Differs(_)) {
+                    self.drop_parked();
+                }
+                return Ok(Some(rejection));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn create_record(&mut self, at_home: Register) -> Result<(), TaskError> {
+        let (register, services) = (&self.context.register, &self.context.bridge.services);
+        let tenant_id = register.assignment.organisation.clone().unwrap_or(at_home.tenant_id);
+        let record = Register { id: register.id().to_owned(), tenant_id, ..at_home };
+        register.awaits_genesis.store(true, Ordering::Relaxed);
+        let created = services.create_register(&record).await;
+        let has_missed_genesis = register.awaits_genesis.swap(false, Ordering::Relaxed);
+        created?;
+        if has_missed_genesis {
+            // The genesis transaction went to a real validator, not to this bridge. That validator would seal a first docket of its own
+            // within seconds, and the home's dockets would no longer fit.
+            services.delete_register(&record).await?;
+            return Err(TaskError::OtherValidator);
+        }
+        self.has_record = self.context.record().await?.is_some();
+        Ok(())
+    }
+
+    async fn write(&mut self, docket: &Docket) -> Result<Option<Rejection>, TaskError> {
+        let (register, services, number) =
+            (&self.context.register, &self.context.bridge.services, docket.number);
+        let root = match docket.verify(register.id(), None) {
+            Ok(root) => root,
+            Err(error) => return Ok(Some(Rejection::Invalid(error))),
+        };
+        if docket.previous_hash.as_deref().unwrap_or_default() != self.previous_hash {
+            return Ok(Some(Rejection::Differs(number.saturating_sub(1))));
+        }
+        // The Register Service accepts a gap, and a docket that it has would lower the height.
+        if self.context.record().await?.is_none_or(|record| record.height != number) {
+            return Err(TaskError::Moved);
+        }
+        for attempt in 1..=WRITES_MAX {
+            // The status is not reliable: it may be 201 for a docket that was dropped, and 500 for one that was stored.
+            let written = services.write_docket(register.id(), docket).await;
+            match services.docket(register.id(), number).await? {
+                Some(stored) if stored.hash != docket.hash => return Ok(Some(Rejection::Differs(number))),
+                Some(stored) => {
+                    stored.verify(register.id(), None).map_err(TaskError::Altered)?;
+                    // The height is set last, so a write that failed may have stored the docket without it.
+                    if written.is_ok()
+                        || self.context.record().await?.is_some_and(|record| record.height > number)
+                    {
+                        self.note_written(docket, root.is_none());
+                        return Ok(None);
+                    }
+                }
+                None => written?,
+            }
+            tokio::time::sleep(WRITE_PAUSE * attempt).await;
+        }
+        Err(TaskError::NotStored(number))
+    }
+
+    fn note_written(&mut self, docket: &Docket, is_partly_verified: bool) {
+        let register = &self.context.register;
+        let mut submissions = register.submissions.lock();
+        docket.transaction_ids.iter().for_each(|id| submissions.remove(id));
+        drop(submissions);
+        register.add_docket(docket.number, docket.transaction_ids.len(), is_partly_verified);
+        (self.next, self.previous_hash) = (docket.number + 1, docket.hash.clone());
+        // Otherwise a restore to the state before this docket would look like no change.
+        if let Some(record) = &mut register.observed.lock().record {
+            record.height = self.next;
+        }
+    }
+}
