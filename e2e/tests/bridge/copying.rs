@@ -124,7 +124,9 @@ fn a_register_with_its_own_validator_is_not_spoilt() -> anyhow::Result<()> {
     skip_without_redis!();
     let mut sites = site::prepare(["home", "copy"])?;
     sites[0].create(REGISTER, "Orders", 2);
-    sites.iter_mut().for_each(|site| site.bridge.set("REGISTERS", format!("{REGISTER}=home")));
+    for site in &mut sites {
+        site.bridge.set("REGISTERS", format!("{REGISTER}=home"));
+    }
     let installation = &sites[1].installation;
     installation.registers.set_validator(&installation.validator.server.address);
     // Sorcha's validator takes 10 s, in which the bridge removes the record.

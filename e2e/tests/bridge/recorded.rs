@@ -117,7 +117,7 @@ fn load(installation: &Installation) -> anyhow::Result<Vec<Value>> {
     for register in recorded.values() {
         let id = text(&register["record"]["id"]);
         service.with_store(|store| {
-            store.create(&submission::change(register["record"].clone(), &json!({ "registerId": id })))
+            store.create(&submission::change(register["record"].clone(), &json!({ "registerId": id })));
         });
         service.update(id, "createdAt", register["record"]["createdAt"].clone());
         for entry in items(&register["dockets"]) {
@@ -194,7 +194,9 @@ fn the_recorded_registers_are_copied_exactly() -> anyhow::Result<()> {
     let recorded = load(&sites[0].installation)?;
     let listed: Vec<String> =
         recorded.iter().map(|register| format!("{}=home", text(&register["record"]["id"]))).collect();
-    sites.iter_mut().for_each(|site| site.bridge.set("REGISTERS", listed.join(",")));
+    for site in &mut sites {
+        site.bridge.set("REGISTERS", listed.join(","));
+    }
     site::launch(&mut sites)?;
     let [home, copy] = &sites;
     for record in recorded.iter().map(|register| &register["record"]) {

@@ -108,26 +108,26 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let mut sites = site::prepare(["home", "copy"])?;
-    // The first dockets are published an hour ago, by the peers' clock.
+    // The first dockets are published an hour ago, by the peers' clock, and take more than the peers keep.
     clock.set(-3600)?;
     clock.certify(&sites.each_ref().map(|site| &site.peer.solo))?;
     for site in &mut sites {
         site.peer.program.clone_from(&clock.program);
-        site.peer.settings += "retention: {age: 10m}\n";
+        site.peer.settings += "retention: {bytes: 1Mi}\n";
         site.bridge.set("REGISTERS", format!("{REGISTER}=home"));
     }
     sites[0].create(REGISTER, "Orders", 3);
     let backup = sites[0].installation.registers.backup();
-    sites[0].seal(REGISTER, 4);
+    sites[0].installation.validator.seal(REGISTER, 20, 100);
     site::launch(&mut sites)?;
     let [home, copy] = &mut sites;
-    copy.await_height(REGISTER, 7)?;
+    copy.await_height(REGISTER, 23)?;
     home.bridge.process.kill();
     copy.bridge.process.kill();
     clock.set(0)?;
     for site in [&*home, &*copy] {
-        wait::until("retention removes everything", SOON, || {
-            site.peer.status().filter(|status| status["transactions"] == 0)
+        wait::until("retention removes dockets", SOON, || {
+            site.peer.status().filter(|status| status["expired"].as_u64() > Some(8))
         })?;
     }
     home.installation.registers.restore(&backup);
@@ -141,7 +141,7 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
         register["state"] != "current"
     })?;
     ensure_throughout(A_WHILE, || {
-        ensure!(home.height(REGISTER) == 3, "dockets were taken from a copy that the user has not named");
+        ensure!(home.height(REGISTER) < 23, "dockets were taken from a copy that the user has not named");
         Ok(())
     })?;
     home.bridge.cli(&["recover", REGISTER, "--from", "copy"])?;
@@ -149,15 +149,16 @@ fn dockets_that_retention_has_removed_are_recovered_from_a_named_copy() -> anyho
 }
 
 #[test]
-fn a_home_whose_peers_have_lost_a_private_registers_dockets_recovers_them_from_a_named_copy()
--> anyhow::Result<()> {
+fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> anyhow::Result<()> {
     skip_without_redis!();
     let folder = tempfile::tempdir()?;
     let clock = Clock::make(folder.path())?;
     let mut sites = site::prepare(["home", "copy"])?;
     clock.set(-3600)?;
     clock.certify(&sites.each_ref().map(|site| &site.peer.solo))?;
-    sites.iter_mut().for_each(|site| site.peer.program.clone_from(&clock.program));
+    for site in &mut sites {
+        site.peer.program.clone_from(&clock.program);
+    }
     sites[0].create(REGISTER, "Orders", 3);
     let backup = sites[0].installation.registers.backup();
     sites[0].seal(REGISTER, 2);
@@ -171,7 +172,10 @@ fn a_home_whose_peers_have_lost_a_private_registers_dockets_recovers_them_from_a
     let mut names = items(&listed["registers"]).iter().map(|register| text(&register["name"]));
     let dockets = names.find(|name| name.ends_with(".dockets")).with_context(|| listed.to_string())?;
     clock.set(0)?;
-    home.peer.solo.cli(&["register", "set", dockets, "--retention-age", "10m"])?.ok()?;
+    // What has expired is removed at once when the retention is lifted, and otherwise only after the clock was stable for a while.
+    for age in ["10m", "none"] {
+        home.peer.solo.cli(&["register", "set", dockets, "--retention-age", age])?.ok()?;
+    }
     wait::until("retention removes the dockets", SOON, || {
         let (_, known) = sorcha_e2e::plain::ask(&home.peer.solo.api(), &format!("/v1/registers/{dockets}"))?;
         (serde_json::from_str::<Value>(&known).ok()?["transactions"] == 0).then_some(())
@@ -282,7 +286,10 @@ fn to_keep_the_homes_side_of_a_fork_a_copy_is_saved_before_it_is_made_again() ->
     skip_without_redis!();
     for (sharing, sealed) in [(Sharing::Listed, 1), (Sharing::Private, 3)] {
         let [home, copy] = &mut site::start_sharing(sharing, ["home", "copy"])?;
-        fork(home, &back_up_and_seal(home, copy)?, &[(REGISTER, sealed)])?;
+        let (backup, given_up) = (home.installation.registers.backup(), submission::valid(REGISTER));
+        copy.await_sealed(REGISTER, &copy.submit(&given_up)?)?;
+        back_up_and_seal(home, copy)?;
+        fork(home, &backup, &[(REGISTER, sealed)])?;
         [&*home, &*copy].into_iter().try_for_each(|site| await_fork(site, REGISTER, 3))?;
         let before = copy.installation.registers.content(REGISTER);
         let refused = copy.bridge.try_cli(&["recopy", REGISTER])?;
@@ -299,12 +306,15 @@ fn to_keep_the_homes_side_of_a_fork_a_copy_is_saved_before_it_is_made_again() ->
         ensure_saved(home, 3)?;
         ensure_saved(copy, 3)?;
         home.bridge.cli(&["recover", REGISTER, "--keep"])?;
-        copy.bridge.cli(&["recopy", REGISTER])?;
+        // It refuses until the copy has heard that the home needs it no more.
+        wait::until("recopy is accepted", SOON, || copy.bridge.cli(&["recopy", REGISTER]).ok())
+            .with_context(|| format!("{:?}", copy.bridge.try_cli(&["recopy", REGISTER])))?;
         copy.await_copy_of(home, REGISTER)?;
         // The peers still hold the other side's dockets.
         home.bridge.start()?;
         copy.bridge.start()?;
-        copy.submit_and_await(REGISTER)?;
+        copy.await_sealed(REGISTER, &copy.submit(&given_up)?)
+            .context("a saved transaction is submitted again")?;
         copy.await_copy_of(home, REGISTER)?;
         ensure!(home.height(REGISTER) == 4 + sealed as u64);
         home.bridge.await_register(REGISTER, "the fork is over", |register| {

@@ -2,12 +2,13 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use sorcha_e2e::{store_files, wait};
 
 use crate::installation::docket::{items, text, unique};
 use crate::installation::redis::skip_without_redis;
 use crate::installation::submission::{self, valid};
 use crate::site::{self, Sharing, Site, ensure_throughout};
-use crate::{A_WHILE, REGISTER};
+use crate::{A_WHILE, REGISTER, SOON};
 
 /// Each installation has its own register of this id.
 const SYSTEM_REGISTER: &str = "aebf26362e079087571ac0932d4db973";
@@ -35,8 +36,7 @@ fn ensure_excluded(home: &Site, member: Option<&Site>, excluded: &Site) -> anyho
     let hash = hash.context("the home has the register")?;
     std::thread::sleep(A_WHILE);
     ensure!(excluded.height(REGISTER) == before, "{} has got a docket", excluded.name);
-    let is_stored =
-        |site: &Site| sorcha_e2e::store_files::find_in_log(&site.peer.solo.state(), &hash).is_ok();
+    let is_stored = |site: &Site| store_files::find_in_log(&site.peer.solo.state(), &hash).is_ok();
     ensure!(
         member.is_none_or(is_stored) && !is_stored(excluded),
         "the peer of {} has the docket",
@@ -48,11 +48,9 @@ fn ensure_excluded(home: &Site, member: Option<&Site>, excluded: &Site) -> anyho
 /// Publishes a submission on the register's open label, past the bridge, and checks that the home's validator does not get it.
 fn ensure_open_label_ignored(home: &Site, sender: &Site, member: &Site) -> anyhow::Result<()> {
     let (body, label) = (valid(REGISTER), format!("sorcha/{REGISTER}/submissions"));
-    let held = |site: &Site| {
-        sorcha_e2e::store_files::find_in_log(&site.peer.solo.state(), submission::id(&body)).ok()
-    };
+    let held = |site: &Site| store_files::find_in_log(&site.peer.solo.state(), submission::id(&body)).ok();
     sender.peer.solo.cli(&["submit", "--register", &label, "--text", &body.to_string()])?.ok()?;
-    sorcha_e2e::wait::until("the home's peer has it", crate::SOON, || held(home))?;
+    wait::until("the home's peer has it", SOON, || held(home))?;
     member.submit_and_await(REGISTER)?;
     ensure!(
         home.installation.validator.times_submitted(submission::id(&body)) == 0,
@@ -130,7 +128,7 @@ fn a_public_register_is_made_private_from_now_on() -> anyhow::Result<()> {
     for sharing in [Sharing::Public, Sharing::Listed] {
         let [home, berlin, outsider] = &mut site::start_sharing(sharing, ["home", "berlin", "outsider"])?;
         ensure!(home.bridge.register(REGISTER)["sharing"] == "public");
-        ensure!(home.bridge.cli(&["status"])?.contains("public"), "status does not say who can read it");
+        ensure!(home.bridge.cli(&["status"])?.contains("every peer"), "status does not say who can read it");
         outsider.submit_and_await(REGISTER)?;
         home.bridge.cli(&["share", REGISTER, "--with", "berlin"])?;
         ensure_excluded(home, Some(berlin), outsider).with_context(|| format!("{sharing:?}"))?;
@@ -147,6 +145,37 @@ fn a_public_register_is_made_private_from_now_on() -> anyhow::Result<()> {
         }
         ensure_open_label_ignored(home, outsider, berlin)?;
         ensure!([&*home, &*berlin].iter().all(|site| site.bridge.register(REGISTER)["sharing"] == "private"));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_submission_that_crosses_a_change_of_the_sharing_is_sealed_or_shown_as_refused() -> anyhow::Result<()> {
+    skip_without_redis!();
+    // Each with whether the copy may still submit afterwards.
+    let changes = [
+        (Sharing::Public, &["share", REGISTER, "--with", "copy"][..], true),
+        (Sharing::Public, &["unshare", REGISTER], false),
+        (Sharing::Private, &["share", REGISTER, "--readers", "copy"], false),
+        (Sharing::Private, &["unshare", REGISTER, "copy"], false),
+    ];
+    for (sharing, args, may_submit) in changes {
+        let [home, copy] = &site::start_sharing(sharing, ["home", "copy"])?;
+        copy.peer.set_cut(true);
+        let body = valid(REGISTER);
+        let id = copy.submit(&body)?;
+        home.bridge.cli(args)?;
+        copy.peer.set_cut(false);
+        let is_sealed = || copy.installation.registers.times_sealed(REGISTER, &id) == 1;
+        wait::until("it is sealed or refused", SOON, || {
+            (is_sealed() || copy.bridge.submission(REGISTER, &id)["state"] == "refused").then_some(())
+        })
+        .with_context(|| format!("{args:?}: {}", copy.bridge.register(REGISTER)))?;
+        if may_submit {
+            copy.await_sealed(REGISTER, &copy.submit(&body)?)?;
+        }
+        let times = home.installation.registers.times_sealed(REGISTER, &id);
+        ensure!(times == usize::from(may_submit), "{args:?}: it is sealed {times} times");
     }
     Ok(())
 }
@@ -216,7 +245,7 @@ fn settings_state_the_same_choices_and_no_command_changes_them() -> anyhow::Resu
         [&["unshare", REGISTER][..], &["unshare", REGISTER, "berlin"], &["share", REGISTER, "--public"]]
     {
         let output = home.bridge.try_cli(args)?;
-        ensure!(output.code == Some(4) && output.err.contains("share."), "{args:?}: {output:?}");
+        ensure!(output.code == Some(4) && output.err.contains("setting"), "{args:?}: {output:?}");
     }
 
     home.bridge.set("SHARE_WITH", format!("{REGISTER}=berlin"));

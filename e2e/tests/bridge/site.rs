@@ -140,7 +140,9 @@ pub(crate) fn launch_sharing(sharing: Sharing, sites: &mut [Site]) -> anyhow::Re
     sites[0].create(REGISTER, "Orders", 3);
     if sharing == Sharing::Listed {
         let listed = format!("{REGISTER}={}", sites[0].name);
-        sites.iter_mut().for_each(|site| site.bridge.set("REGISTERS", &listed));
+        for site in &mut *sites {
+            site.bridge.set("REGISTERS", &listed);
+        }
     }
     launch(sites)?;
     let (home, copies) = sites.split_first().context("there is a home")?;

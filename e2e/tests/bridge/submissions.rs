@@ -82,9 +82,7 @@ fn a_submission_at_a_copy_is_sealed_once_at_the_home_or_refused_with_the_reason(
 fn a_submission_at_which_the_validator_fails_is_refused_with_its_detail_and_others_pass() -> anyhow::Result<()>
 {
     skip_without_redis!();
-    let mut sites = site::prepare(["home", "copy", "other"])?;
-    site::launch_sharing(Sharing::Private, &mut sites)?;
-    let [home, copy, other] = &mut sites;
+    let [home, copy, other] = &mut site::start_sharing(Sharing::Listed, ["home", "copy", "other"])?;
     let signed = |key: &str, signature: &str| {
         changed(
             REGISTER,
@@ -150,7 +148,7 @@ fn nothing_is_refused_while_the_validator_fails_for_all() -> anyhow::Result<()> 
 #[test]
 fn a_forgotten_transaction_is_sent_again_a_bounded_number_of_times() -> anyhow::Result<()> {
     skip_without_redis!();
-    let [home, copy] = &start(Sharing::Public, "1s")?;
+    let [home, copy] = &start(Sharing::Listed, "1s")?;
     let validator = &home.installation.validator;
     for times in [1, 2] {
         validator.forget_next(times);
@@ -188,7 +186,7 @@ fn a_forgotten_transaction_is_sent_again_a_bounded_number_of_times() -> anyhow::
 fn only_transactions_that_depend_on_an_unsealed_one_wait_for_it() -> anyhow::Result<()> {
     skip_without_redis!();
     // Longer than the test waits for the independent one.
-    let [home, copy] = &mut start(Sharing::Private, "10m")?;
+    let [home, copy] = &mut start(Sharing::Private, "2m")?;
     home.installation.validator.forget_next(1);
     let mut ids = vec![copy.submit(&valid(REGISTER))?];
     copy.bridge.await_submission(REGISTER, &ids[0], "accepted")?;

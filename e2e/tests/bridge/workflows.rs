@@ -6,10 +6,10 @@ use sorcha_e2e::wait;
 
 use crate::installation::blueprint::{blueprint, publication};
 use crate::installation::docket::{items, text, unique};
-use crate::installation::redis::skip_without_redis;
+use crate::installation::redis::{blueprint_key, skip_without_redis};
 use crate::installation::submission;
 use crate::site::{self, Sharing, Site};
-use crate::{REGISTER, SOON};
+use crate::{A_WHILE, REGISTER, SOON};
 
 /// What a site's validator knows under a blueprint's id.
 fn known(site: &Site, blueprint: &Value) -> Option<String> {
@@ -56,7 +56,7 @@ fn a_workflow_completes_at_a_copy_also_after_redis_was_emptied() -> anyhow::Resu
         home.installation.redis.stop();
         let follower = json!({ "blueprintId": ping_pong["id"], "previousTransactionId": instance.previous });
         instance.previous = copy.submit(&submission::changed(REGISTER, &follower))?;
-        std::thread::sleep(crate::A_WHILE / 2);
+        std::thread::sleep(A_WHILE / 2);
         home.installation.redis.restart()?;
         service.await_docket(&instance).context("after an outage of Redis")?;
 
@@ -122,10 +122,7 @@ fn a_known_blueprint_is_never_replaced_and_only_a_sealed_blueprint_becomes_known
     ];
     for is_bridge_restarted in [false, true] {
         if is_bridge_restarted {
-            home.installation
-                .redis
-                .client()
-                .run(&["DEL", &crate::installation::redis::blueprint_key(text(&last["id"]))])?;
+            home.installation.redis.client().run(&["DEL", &blueprint_key(text(&last["id"]))])?;
             home.bridge.start()?;
         } else {
             submissions

@@ -87,7 +87,7 @@ impl RegisterService {
     /// Adds a register that this installation seals, without dockets and not advertised.
     pub(crate) fn create(&self, id: &str, name: &str) {
         self.with_store(|store| {
-            store.create(&json!({ "registerId": id, "name": name, "tenantId": ORGANISATION }))
+            store.create(&json!({ "registerId": id, "name": name, "tenantId": ORGANISATION }));
         });
     }
 
