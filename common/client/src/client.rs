@@ -53,8 +53,19 @@ impl Client {
         token_file: Option<&Path>,
         timeout: Duration,
     ) -> Result<Self, Failure> {
+        Self::connect_with(address, token_file, timeout, |endpoint| endpoint).await
+    }
+
+    /// As [`Self::connect`], with other settings of HTTP/2.
+    pub async fn connect_with(
+        address: &ApiAddress,
+        token_file: Option<&Path>,
+        timeout: Duration,
+        configure: fn(Endpoint) -> Endpoint,
+    ) -> Result<Self, Failure> {
         let token = Token::read(token_file)?;
-        let connecting = progress::shown("connecting", tokio::time::timeout(timeout, channel(address)));
+        let connecting =
+            progress::shown("connecting", tokio::time::timeout(timeout, channel(address, configure)));
         let channel = connecting.await.map_err(|_| {
             Failure::TimedOut(format!("{address} did not answer within {timeout:?}: try a longer --timeout"))
         })??;
@@ -179,7 +190,7 @@ async fn connect(to: ApiAddress) -> std::io::Result<TokioIo<Connected>> {
     Ok(TokioIo::new(stream))
 }
 
-async fn channel(address: &ApiAddress) -> Result<Channel, Failure> {
+async fn channel(address: &ApiAddress, configure: fn(Endpoint) -> Endpoint) -> Result<Channel, Failure> {
     let host = match address {
         ApiAddress::Tcp(to) => to,
         ApiAddress::Unix(_) => "localhost",
@@ -188,7 +199,7 @@ async fn channel(address: &ApiAddress) -> Result<Channel, Failure> {
         .map_err(|_| Failure::Usage(format!("'{host}' is not an address: write HOST:PORT")))?;
     let to = address.clone();
     let connector = tower::service_fn(move |_: Uri| connect(to.clone()));
-    endpoint.connect_with_connector(connector).await.map_err(|error| {
+    configure(endpoint).connect_with_connector(connector).await.map_err(|error| {
         if is_unresolved(&error) {
             return Failure::Unreachable(format!("the host of {address} has no address: look at its spelling"));
         }

@@ -24,7 +24,7 @@ use crate::network::view::PeerView;
 use crate::registers::offers::{self, Offer};
 use crate::registers::plan::{Activity, Assignment, Planner, Role, provisional};
 use crate::registers::shared::SharedRegister;
-use crate::registers::status::{RegisterStatus, Surroundings};
+use crate::registers::status::{RegisterStatus, StatusInputs};
 
 /// A peer that takes longer to answer counts as down.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -169,9 +169,9 @@ impl Bridge {
         self.with_planner(|planner| planner.plan())
     }
 
-    fn with_surroundings<T>(&self, work: impl FnOnce(&Surroundings<'_>) -> T) -> T {
+    fn with_status_inputs<T>(&self, work: impl FnOnce(&StatusInputs<'_>) -> T) -> T {
         let (view, service_error) = (self.view(), self.records.borrow().error.clone());
-        work(&Surroundings {
+        work(&StatusInputs {
             config: &self.config,
             view: &view,
             notes: &self.notes.borrow(),
@@ -182,7 +182,7 @@ impl Bridge {
     }
 
     pub(crate) fn status(&self, register: &SharedRegister) -> RegisterStatus {
-        self.with_surroundings(|surroundings| surroundings.describe(register))
+        self.with_status_inputs(|inputs| inputs.describe(register))
     }
 
     pub(crate) fn statuses(&self) -> Vec<RegisterStatus> {

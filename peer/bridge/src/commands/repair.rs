@@ -118,7 +118,12 @@ pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Res
     let register = find(bridge, id, Role::Replica).or_else(|_| find(bridge, id, Role::Home))?;
     let record = read_record(bridge, id).await?;
     let (mut dockets, mut bytes) = (Vec::new(), 0);
-    for number in request.next.unwrap_or_else(|| common_height(bridge, &register))..record.height {
+    let first = request.next.unwrap_or_else(|| common_height(bridge, &register));
+    if request.next.is_none() {
+        let mut observed = register.observed.lock();
+        (observed.saved_from, observed.saved_record) = (first, None);
+    }
+    for number in first..record.height {
         if bytes > PAGE_BYTES {
             return Ok(SavedPage { dockets, next: Some(number) });
         }
@@ -128,7 +133,7 @@ pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Res
             dockets.push(docket);
         }
     }
-    register.observed.lock().saved = Some((record.height, record.updated_at));
+    register.observed.lock().saved_record = Some(record);
     Ok(SavedPage { dockets, next: None })
 }
 
@@ -140,8 +145,10 @@ async fn read_record(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
 /// Fails unless deleting a copy loses nothing: its home has all of it, or the rest was saved. Returns its record.
 pub(crate) async fn check_deletable(bridge: &Bridge, id: &str) -> Result<Register, Refusal> {
     let (register, record) = (find(bridge, id, Role::Replica)?, read_record(bridge, id).await?);
-    let is_saved = register.observed.lock().saved == Some((record.height, record.updated_at.clone()));
-    if is_saved || record.height <= common_height(bridge, &register) {
+    let (common, observed) = (common_height(bridge, &register), register.observed.lock().clone());
+    if record.height <= common
+        || observed.saved_from <= common && observed.saved_record.as_ref() == Some(&record)
+    {
         return Ok(record);
     }
     Err(Refusal::conflict(format!(
@@ -154,7 +161,7 @@ pub(crate) async fn delete_copy(bridge: &Bridge, record: &Register) -> Result<()
     let register = find(bridge, &record.id, Role::Replica)?;
     let _writing = register.writing.lock().await;
     bridge.services.delete_register(record).await?;
-    register.observed.lock().saved = None;
+    register.observed.lock().saved_record = None;
     register.changed.notify_one();
     Ok(())
 }

@@ -117,6 +117,12 @@ pub(crate) async fn unsubscribe(supervisor: &Supervisor, id: &str) -> Result<boo
         (_, None) => (Channel::open(id), home),
     };
     bridge.publish_note(&channel, NoteContent::Choice(Choice::Unsubscribe { home })).await?;
+    // The plan keeps the register only if it exists here, and the list may be older than the copy.
+    if let Ok(Some(record)) = bridge.services.register(id).await {
+        bridge
+            .records
+            .send_modify(|records| drop(records.by_id.get_or_insert_default().insert(id.to_owned(), record)));
+    }
     supervisor.reconcile().await;
     Ok(true)
 }

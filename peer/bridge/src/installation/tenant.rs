@@ -16,7 +16,7 @@ const TOKEN_RENEWED_BEFORE: Duration = Duration::from_secs(300);
 const REQUEST_INTERVAL_MIN: Duration = Duration::from_secs(2);
 
 /// The result of the last request for a token.
-struct Requested {
+struct TokenRequest {
     at: Instant,
     /// The `Authorization` header, and when to renew it.
     result: Result<(HeaderValue, Instant), ServiceError>,
@@ -26,7 +26,7 @@ struct Requested {
 pub(crate) struct TokenClient {
     pub(super) http: HttpClient,
     pub(super) config: Services,
-    requested: Mutex<Option<Requested>>,
+    requested: Mutex<Option<TokenRequest>>,
 }
 
 impl TokenClient {
@@ -65,7 +65,7 @@ impl TokenClient {
 
     async fn token(&self, refused: Option<&HeaderValue>) -> Result<HeaderValue, ServiceError> {
         let mut requested = self.requested.lock().await;
-        let is_usable = |last: &&Requested| {
+        let is_usable = |last: &&TokenRequest| {
             let is_good =
                 |(token, renewal): &(_, Instant)| Some(token) != refused && Instant::now() < *renewal;
             last.at.elapsed() < REQUEST_INTERVAL_MIN || last.result.as_ref().is_ok_and(is_good)
@@ -74,7 +74,7 @@ impl TokenClient {
             return last.result.clone().map(|(token, _)| token);
         }
         let result = self.request_token().await;
-        *requested = Some(Requested { at: Instant::now(), result: result.clone() });
+        *requested = Some(TokenRequest { at: Instant::now(), result: result.clone() });
         result.map(|(token, _)| token)
     }
 

@@ -40,6 +40,10 @@ pub(crate) struct NoteEntry {
 }
 
 impl NoteEntry {
+    pub(crate) fn is_choice(&self) -> bool {
+        NoteKind::of(&self.note.content) == NoteKind::Choice
+    }
+
     pub(crate) fn received(channel: Channel, header: &Transaction, note: Note) -> Self {
         let (published_unix_ms, received_unix_ms) = (header.published_unix_ms, header.received_unix_ms);
         Self { channel, origin: header.origin.clone(), note, published_unix_ms, received_unix_ms }

@@ -16,6 +16,7 @@ use sorcha_proto::v1::{DeleteCursorRequest, SubmitEnd, SubmitPart, SubmitStart, 
 use sorcha_text::api_address::ApiAddress;
 use tokio::sync::OnceCell;
 use tonic::Code;
+use tonic::transport::Endpoint;
 
 use super::channel::{Channel, Topic};
 use super::error::PeerError;
@@ -25,6 +26,10 @@ use crate::installation::docket::sha256;
 /// The largest part of a body in `SubmitStream` (node.proto).
 const PART_BYTES: usize = 1 << 20;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A task may wait for an answer while it does not read its subscription. So the windows of all streams must fit into that of the
+/// connection (RFC 9113 § 6.9), or unread subscriptions would block every answer.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 /// How long a busy peer is waited for, and the pause between attempts.
 const BUSY_WAIT_MAX: Duration = Duration::from_secs(10);
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
@@ -53,7 +58,13 @@ impl PeerApi {
     }
 
     pub(crate) async fn client(&self) -> Result<&Client, PeerError> {
-        let connect = || Client::connect(&self.address, self.token_file.as_deref(), CONNECT_TIMEOUT);
+        let windows = |endpoint: Endpoint| {
+            endpoint
+                .initial_stream_window_size(STREAM_WINDOW_BYTES)
+                .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        };
+        let connect =
+            || Client::connect_with(&self.address, self.token_file.as_deref(), CONNECT_TIMEOUT, windows);
         self.client.get_or_try_init(connect).await.map_err(|failure| match failure {
             sorcha_cli::Failure::Usage(problem) => PeerError::Unreachable(problem),
             _ => PeerError::Unreachable(format!("start it, or correct peer.api ({})", self.address)),

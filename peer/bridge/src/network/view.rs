@@ -15,6 +15,9 @@ use super::error::PeerError;
 /// A peer that has not caught up so long after its start is probably offline.
 const CATCH_UP_WAIT_MS: u64 = 10_000;
 
+/// With fewer members, each member of a private register links to every other (docs/internals/registers.md).
+const FULLY_LINKED_BELOW: usize = 24;
+
 /// The private registers of one Sorcha register.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PrivateShare {
@@ -23,8 +26,10 @@ pub(crate) struct PrivateShare {
     /// SPIFFE URIs of the replicas that may submit, and of those that may only read.
     pub(crate) writers: BTreeSet<String>,
     pub(crate) readers: BTreeSet<String>,
-    /// Whether this peer is linked to another member.
+    /// Whether what the home publishes reaches this peer.
     pub(crate) is_linked: bool,
+    /// Whether this peer has got all dockets that another member held, since its start.
+    pub(crate) is_caught_up: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -81,6 +86,11 @@ impl PeerView {
         self.peers.iter().any(|peer| peer.linked)
     }
 
+    /// Whether the peer has got back what it had published on a channel before a restore.
+    pub(crate) fn has_caught_up_on(&self, channel: &Channel) -> bool {
+        self.is_caught_up && self.shares.get(channel).is_none_or(|share| share.is_caught_up)
+    }
+
     /// Whether this peer may read a private register, and not submit to it.
     pub(crate) fn is_reader(&self, channel: &Channel) -> bool {
         self.shares.get(channel).is_some_and(|share| share.readers.contains(&self.uri))
@@ -110,8 +120,18 @@ fn find_shares(registers: &[RegisterInfo]) -> BTreeMap<Channel, PrivateShare> {
         let submitters = find(Topic::Submissions).filter(|it| it.is_member).map_or(&[][..], |it| &it.writers);
         let replicas = dockets.members.iter().filter(|member| *member != home).cloned();
         let (writers, readers) = replicas.partition(|member| submitters.contains(member));
-        let is_linked = !dockets.linked.is_empty();
-        Some((channel, PrivateShare { is_member: dockets.is_member, writers, readers, is_linked }))
+        let is_linked = dockets.linked.contains(home)
+            || dockets.members.len() >= FULLY_LINKED_BELOW && !dockets.linked.is_empty();
+        Some((
+            channel,
+            PrivateShare {
+                is_member: dockets.is_member,
+                writers,
+                readers,
+                is_linked,
+                is_caught_up: dockets.caught_up,
+            },
+        ))
     };
     registers.iter().filter_map(share).collect()
 }

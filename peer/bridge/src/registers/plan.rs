@@ -134,6 +134,8 @@ impl Planner<'_> {
         let at_home = |activity| Some(Assignment::new(id, Role::Home, own, activity));
         let (private, choice) = (Channel::private(id, own), self.notes.choice(id));
         let has_private = self.view.shares.contains_key(&private);
+        let is_marked_private = self.is_marked_private(id);
+        let was_private = has_private || is_marked_private;
         if self.settings.members().any(|member| member.id == id) {
             let waiting =
                 || Activity::Waiting("the peer has not created its private registers yet".to_owned());
@@ -144,8 +146,10 @@ impl Planner<'_> {
             return Some(self.assign_replica(id, &home, is_public));
         }
         match choice {
-            Some((entry, Choice::Share)) => at_home(Activity::Active(entry.channel.clone())),
-            _ if self.is_stated_public(id) && has_private => at_home(Activity::Failed(
+            Some((entry, Choice::Share)) if entry.channel.is_private() || !is_marked_private => {
+                at_home(Activity::Active(entry.channel.clone()))
+            }
+            _ if self.is_stated_public(id) && was_private => at_home(Activity::Failed(
                 "`registers` would make this private register public: remove it there, or run `sorcha-bridge share --public`"
                     .to_owned(),
             )),
@@ -154,16 +158,34 @@ impl Planner<'_> {
             Some((_, Choice::Unsubscribe { home })) => {
                 self.records.contains_key(id).then(|| self.assign_replica(id, home, false))
             }
-            None if !has_private && self.is_advertised(id) => {
+            None if !was_private && self.is_advertised(id) => {
                 at_home(Activity::Active(Channel::open(id))).map(|it| Assignment { is_advertised: true, ..it })
             }
             _ => None,
         }
     }
 
-    /// A peer with a new disk does not know that a register is private until it has caught up.
+    /// Whether an open note says that the register was made private since it was last made public. A peer with a new disk gets that
+    /// note back from any peer, and its private registers only from their members.
+    fn is_marked_private(&self, id: &str) -> bool {
+        let made_public = self.notes.about(id).find(|entry| !entry.channel.is_private() && entry.is_choice());
+        self.choice_time(&pseudonym(id)) > made_public.map(|entry| entry.note.unix_ms)
+    }
+
+    /// Whether a private register lacks that note, although something would make it public without its private registers.
+    pub(crate) fn lacks_private_mark(&self, id: &str) -> bool {
+        let was_public = self.notes.about(id).any(|entry| !entry.channel.is_private() && entry.is_choice());
+        (was_public || self.settings.is_advertised_shared || self.is_stated_public(id))
+            && !self.is_marked_private(id)
+    }
+
+    fn choice_time(&self, id: &str) -> Option<u64> {
+        self.notes.choice(id).map(|(entry, _)| entry.note.unix_ms)
+    }
+
+    /// Until the peer has caught up, it may lack the notes that keep a register from being shared.
     fn is_advertised(&self, id: &str) -> bool {
-        let is_shared = self.is_offered(&Channel::open(id), &self.view.uri) == Some(true);
+        let is_shared = self.offering(&Channel::open(id), &self.view.uri) == Offering::Current;
         let is_marked = self.records.get(id).is_some_and(|record| record.advertise);
         self.settings.is_advertised_shared
             && id != SYSTEM_REGISTER
@@ -171,32 +193,41 @@ impl Planner<'_> {
             && (is_shared || self.view.is_caught_up)
     }
 
-    /// `None`: the home has never offered the register on this channel.
-    fn is_offered(&self, channel: &Channel, home: &str) -> Option<bool> {
-        self.notes.head(channel, home).map(|(entry, _)| !entry.note.is_ended)
+    fn offering(&self, channel: &Channel, home: &str) -> Offering {
+        match self.notes.head(channel, home) {
+            Some((entry, _)) if entry.note.is_ended => Offering::Ended,
+            Some(_) => Offering::Current,
+            None => Offering::Unknown,
+        }
     }
 
     /// `is_public`: the open labels are used also without an offer, which a home of release aae4963 never makes.
     fn assign_replica(&self, id: &str, home: &str, is_public: bool) -> Assignment {
         let (open, private) = (Channel::open(id), Channel::private(id, home));
-        let is_member = self.view.shares.get(&private).map(|share| share.is_member);
-        let name = peer_name(home, &self.view.uri);
-        let choice = self.notes.choice(id).map(|(_, choice)| choice);
-        let time_of = |id: &str| self.notes.choice(id).map(|(entry, _)| entry.note.unix_ms);
-        let activity = match (is_member, self.is_offered(&private, home), self.is_offered(&open, home)) {
-            _ if matches!(choice, Some(Choice::Unsubscribe { home: left }) if left == home) => {
-                Activity::Unsubscribed
-            }
-            (Some(false), ..) if time_of(&pseudonym(id)) > time_of(id) => Activity::Unsubscribed,
-            (Some(true), Some(true), _) | (Some(true), None, Some(false) | None) => Activity::Active(private),
-            (.., Some(true)) => Activity::Active(open),
-            (None, _, None) if is_public => Activity::Active(open),
-            (None, _, None) => {
-                Activity::Waiting(format!("{name} has not offered this register to this peer"))
-            }
-            _ => Activity::Failed(format!(
+        let (open_offer, private_offer) = (self.offering(&open, home), self.offering(&private, home));
+        let share = self.view.shares.get(&private);
+        let (is_member, is_removed) =
+            (share.is_some_and(|it| it.is_member), share.is_some_and(|it| !it.is_member));
+        let (name, choice) =
+            (peer_name(home, &self.view.uri), self.notes.choice(id).map(|(_, choice)| choice));
+        let is_unsubscribed = matches!(choice, Some(Choice::Unsubscribe { home: left }) if left == home)
+            || is_removed && self.choice_time(&pseudonym(id)) > self.choice_time(id);
+        let activity = if is_unsubscribed {
+            Activity::Unsubscribed
+        } else if is_member && private_offer == Offering::Current {
+            Activity::Active(private)
+        } else if open_offer == Offering::Current {
+            Activity::Active(open)
+        } else if is_member && private_offer == Offering::Unknown {
+            Activity::Active(private)
+        } else if share.is_some() || open_offer == Offering::Ended {
+            Activity::Failed(format!(
                 "{name} no longer shares this register with this peer: ask its administrator, or unsubscribe"
-            )),
+            ))
+        } else if is_public {
+            Activity::Active(open)
+        } else {
+            Activity::Waiting(format!("{name} has not offered this register to this peer"))
         };
         let chosen = match choice {
             Some(Choice::Subscribe { organisation, .. }) => organisation.clone(),
@@ -207,9 +238,18 @@ impl Planner<'_> {
     }
 }
 
-/// The id under which a removed member stores that it has unsubscribed.
+/// What a home has last said of a register on one channel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Offering {
+    Unknown,
+    Current,
+    Ended,
+}
+
+/// The id under which a bridge stores a choice about a private register in the open: a home that it is private, and a removed member that
+/// it has unsubscribed.
 pub(crate) fn pseudonym(id: &str) -> String {
-    sha256(format!("unsubscribed {id}"))[..32].to_owned()
+    sha256(format!("pseudonym {id}"))[..32].to_owned()
 }
 
 pub(crate) fn over_limit(role: Role) -> String {

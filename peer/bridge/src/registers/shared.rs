@@ -46,7 +46,7 @@ pub(crate) enum Repair {
 
 /// What changes while dockets pass.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Observed {
+pub(crate) struct Observations {
     /// The record as a task last read it. The task is woken when the Register Service lists another.
     pub(crate) record: Option<Register>,
     pub(crate) name: String,
@@ -67,8 +67,11 @@ pub(crate) struct Observed {
     /// The current error or warning of each part, by the part's name.
     pub(crate) errors: BTreeMap<&'static str, String>,
     pub(crate) warnings: BTreeMap<&'static str, String>,
-    /// The height and `updatedAt` of the record when `save` last finished.
-    pub(crate) saved: Option<(u64, Option<String>)>,
+    /// A home has a problem that its note does not state.
+    pub(crate) is_note_outdated: bool,
+    /// The first docket of the last `save`, and the record when that finished.
+    pub(crate) saved_from: u64,
+    pub(crate) saved_record: Option<Register>,
 }
 
 /// The state of one register, shared by its tasks and the servers.
@@ -80,12 +83,14 @@ pub(crate) struct SharedRegister {
     /// Wakes a home's publisher: the validator is about to write a docket.
     pub(crate) announced: Notify,
     pub(crate) gate: watch::Sender<Gate>,
+    /// Whether a home has looked for its published dockets since its peer has caught up.
+    pub(crate) is_history_complete: watch::Sender<bool>,
     repair: Mutex<Option<Repair>>,
     /// Held while the bridge creates, writes or deletes the register.
     pub(crate) writing: tokio::sync::Mutex<()>,
     /// Whether the bridge is creating the register, and has not got the genesis transaction of that yet.
     pub(crate) awaits_genesis: AtomicBool,
-    pub(crate) observed: Mutex<Observed>,
+    pub(crate) observed: Mutex<Observations>,
     pub(crate) submissions: Mutex<Submissions>,
 }
 
@@ -96,6 +101,7 @@ impl SharedRegister {
             changed: Notify::new(),
             announced: Notify::new(),
             gate: watch::Sender::default(),
+            is_history_complete: watch::Sender::default(),
             repair: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
             awaits_genesis: AtomicBool::new(false),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use sorcha_cli::text::second;
 
 use super::plan::{Activity, Role};
-use super::shared::{Gate, Observed, SharedRegister};
+use super::shared::{Gate, Observations, SharedRegister};
 use super::submissions::SubmissionStatus;
 use crate::config::Config;
 use crate::network::channel::{Channel, peer_name};
@@ -126,7 +126,7 @@ pub(crate) enum CopyState {
 }
 
 /// What the status of every register depends on.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct StatusInputs<'a> {
     pub(crate) config: &'a Config,
     pub(crate) view: &'a PeerView,
     pub(crate) notes: &'a Notes,
@@ -137,7 +137,7 @@ pub(crate) struct Surroundings<'a> {
     pub(crate) now_unix_ms: u64,
 }
 
-impl Surroundings<'_> {
+impl StatusInputs<'_> {
     pub(crate) fn describe(&self, register: &SharedRegister) -> RegisterStatus {
         let (assignment, observed) = (&register.assignment, register.observed.lock().clone());
         let share = assignment.channel().and_then(|channel| self.view.shares.get(channel));
@@ -216,14 +216,10 @@ impl Surroundings<'_> {
         copies.collect()
     }
 
-    fn describe_home(&self, channel: &Channel, observed: &Observed, status: &mut RegisterStatus) {
+    fn describe_home(&self, channel: &Channel, observed: &Observations, status: &mut RegisterStatus) {
         if self.config.redis.is_none() {
             let advice = "set services.redis, so that the validator learns their blueprints";
             status.warnings.push(format!("workflows at copies will fail: {advice}"));
-        }
-        if channel.is_private() && self.config.sharing.public.iter().any(|listed| listed.id == status.id) {
-            let advice = "remove it there, or a peer that has lost its disk may publish it";
-            status.warnings.push(format!("this private register is still in `registers`: {advice}"));
         }
         let Some(head) = observed.head else { return };
         status.copies = self.copies(channel, head.max(observed.next));
@@ -240,16 +236,22 @@ impl Surroundings<'_> {
         status.error = match copy.fork {
             Some(fork) => describe_fork(fork, &format!("the copy at {name}")),
             None => format!(
-                "the copy at {name} has {} dockets, and this home {head}: if the home was restored, run `sorcha-bridge recover {} --from {name}`",
+                "the copy at {name} reports {} dockets, and this home has {head}: if the home was restored and you trust that copy, run `sorcha-bridge recover {} --from {name}`",
                 copy.dockets, status.id
             ),
         };
     }
 
-    fn describe_replica(&self, channel: &Channel, observed: &Observed, status: &mut RegisterStatus) {
+    fn describe_replica(&self, channel: &Channel, observed: &Observations, status: &mut RegisterStatus) {
         let (name, note) = (peer_name(&status.home, &self.view.uri), self.notes.head(channel, &status.home));
         let (heard_unix_ms, is_heard) = self.hearing(channel, &status.home, observed);
         status.home_heard_unix_ms = heard_unix_ms;
+        // The note counts also while the task that writes dockets hangs.
+        status.behind =
+            status.behind.max(note.map_or(0, |(_, head)| head.height.saturating_sub(observed.next)));
+        if status.behind > 0 && status.state == State::Current {
+            status.state = State::Behind;
+        }
         if !is_heard && heard_unix_ms > 0 {
             status.state = State::Unheard;
             status
@@ -288,7 +290,7 @@ impl Surroundings<'_> {
     }
 
     /// When a home was last heard, and whether that is recent enough.
-    fn hearing(&self, channel: &Channel, home: &str, observed: &Observed) -> (u64, bool) {
+    fn hearing(&self, channel: &Channel, home: &str, observed: &Observations) -> (u64, bool) {
         let Some((entry, head)) = self.notes.head(channel, home).filter(|(_, head)| head.heartbeat_ms > 0)
         else {
             // Without heartbeats, only the home's peer can be watched. In a large network it may have no link to this one.

@@ -111,17 +111,18 @@ async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Res
     if !is_register_id(id) || is_known && !bridge.offers().iter().any(|offer| offer.id == id) {
         return Ok(());
     }
+    let is_subscribed = bridge.config.sharing.subscriptions.iter().any(|listed| listed.id == id);
+    let is_listed =
+        !submitted.is_genesis() && bridge.register(id).is_some_and(|it| it.assignment.role == Role::Replica);
     let is_copy = async {
-        match bridge.services.register(id).await {
-            Ok(Some(record)) if record.height > 0 => bridge.services.is_copy(&record).await.unwrap_or(false),
-            // The settings name it, and it is not here yet.
-            _ => {
-                !submitted.is_genesis()
-                    && bridge.register(id).is_some_and(|it| it.assignment.role == Role::Replica)
-            }
-        }
+        let record = bridge.services.register(id).await.ok()?.filter(|record| record.height > 0)?;
+        bridge.services.is_copy(&record).await.ok()
     };
-    match (timeout(PLAN_WAIT, is_copy).await.unwrap_or(false), is_known) {
+    // In doubt the settings decide: `registers` does not say which side this is until the peer has told its name.
+    match (
+        is_listed && is_subscribed || timeout(PLAN_WAIT, is_copy).await.ok().flatten().unwrap_or(is_listed),
+        is_known,
+    ) {
         (false, _) => Ok(()),
         (true, false) => Err(Refusal::unavailable(format!(
             "register {id} is a copy, and the bridge's peer is down or offline"

@@ -1,6 +1,6 @@
 //! Exchanges notes and heartbeats with other bridges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,6 +26,8 @@ const DAY_MS: u64 = 24 * 3_600_000;
 const REFRESH_AFTER_MS: u64 = DAY_MS;
 const REFRESH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const READ_BACK_MS: u64 = 4 * DAY_MS;
+/// Subscriptions are opened again from so long before the last note, because one of them may have been behind.
+const OVERLAP_MS: u64 = 60_000;
 /// Heartbeats are read from so long ago, to say since when a home is silent.
 const HEARTBEATS_READ_BACK_MS: u64 = 3_600_000;
 /// Labels in the filter of one subscription (node.proto), and in all of them: several times what 128 registers need.
@@ -46,6 +48,8 @@ fn private_channels(view: &PeerView) -> BTreeMap<String, Channel> {
 /// Keeps the table of notes up to date.
 pub(super) async fn read_notes(bridge: Arc<Bridge>) {
     let (mut views, mut backoff) = (bridge.view.subscribe(), Backoff::new(&bridge));
+    let mut reader =
+        NoteReader { bridge: &bridge, loaded: BTreeSet::new(), read_until_unix_ms: now_unix_ms() };
     // The sender is in `bridge`, so the waits do not fail.
     while views.wait_for(|view| !view.uri.is_empty()).await.is_ok() {
         let view = bridge.view();
@@ -53,7 +57,7 @@ pub(super) async fn read_notes(bridge: Arc<Bridge>) {
             async { drop(views.wait_for(|new| !new.shares.keys().eq(view.shares.keys())).await) };
         tokio::select! {
             () = has_other_shares => {}
-            Err(error) = follow_notes(&bridge, &view) => {
+            Err(error) = reader.follow(&view) => {
                 if matches!(error, PeerError::Refused(_)) {
                     tracing::warn!("notes cannot be read: {error}");
                 }
@@ -63,90 +67,110 @@ pub(super) async fn read_notes(bridge: Arc<Bridge>) {
     }
 }
 
-async fn follow_notes(bridge: &Bridge, view: &PeerView) -> Result<Infallible, PeerError> {
-    let (channels, now) = (private_channels(view), now_unix_ms());
-    let insert = |message: Message| {
-        let Some(note) =
-            Some(&message).filter(|it| it.body.len() <= NOTE_BYTES_MAX).and_then(Message::parse::<Note>)
-        else {
-            return;
-        };
-        let channel =
-            channels.get(&message.header.register).cloned().unwrap_or_else(|| Channel::open(&note.register));
-        let entry = NoteEntry::received(channel, &message.header, note);
-        bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
-    };
-    let labels: Vec<String> = channels.keys().cloned().collect();
-    let mut subscriptions = Vec::new();
-    for labels in labels.chunks(FILTER_LABELS_MAX) {
-        subscriptions.push(read_stored(bridge, now - READ_BACK_MS, labels, &insert).await?);
-    }
-    let open = [OPEN_NOTES.to_owned()];
-    let labels = match read_stored(bridge, now - READ_BACK_MS, &open, &insert).await {
-        // An application's token may be limited to the labels of its registers.
-        Err(PeerError::Refused(_)) if !bridge.config.sharing.public.is_empty() => labels,
-        opened => {
-            subscriptions.push(opened?);
-            [labels, open.into()].concat()
-        }
-    };
-    let is_refreshed =
-        |entry: &NoteEntry| entry.origin == view.uri && entry.published_unix_ms + 2 * DAY_MS > now;
-    let is_complete = {
-        let notes = bridge.notes.borrow();
-        notes.is_loaded || notes.all().any(is_refreshed)
-    };
-    if !is_complete {
-        // The bridge has not run for days, so its choices may be older.
-        for labels in labels.chunks(FILTER_LABELS_MAX) {
-            read_stored(bridge, 0, labels, &insert).await?;
-        }
-    }
-    bridge.notes.send_modify(|notes| notes.is_loaded = true);
-    let next = async |mut subscription: Subscription| Some((subscription.next().await, subscription));
-    let mut messages =
-        stream::select_all(subscriptions.into_iter().map(|it| Box::pin(stream::unfold(it, next))));
-    while let Some(message) = messages.next().await {
-        message?.map(insert);
-    }
-    std::future::pending().await
+struct NoteReader<'a> {
+    bridge: &'a Bridge,
+    /// The labels whose earlier notes have been read, and until when.
+    loaded: BTreeSet<String>,
+    read_until_unix_ms: u64,
 }
 
-/// Handles what the peer holds, and returns the subscription for what comes later.
+impl NoteReader<'_> {
+    async fn follow(&mut self, view: &PeerView) -> Result<Infallible, PeerError> {
+        let (bridge, channels, now) = (self.bridge, private_channels(view), now_unix_ms());
+        let insert = |message: Message| {
+            let is_small = message.body.len() <= NOTE_BYTES_MAX;
+            let Some(note) = is_small.then(|| message.parse::<Note>()).flatten() else { return };
+            let channel = channels
+                .get(&message.header.register)
+                .cloned()
+                .unwrap_or_else(|| Channel::open(&note.register));
+            let entry = NoteEntry::received(channel, &message.header, note);
+            bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
+        };
+        let mut labels: Vec<String> = channels.keys().cloned().collect();
+        match bridge.peer.read_since(now, vec![OPEN_NOTES.to_owned()], Vec::new()).await {
+            // The peer does not hold the label, or the bridge's token does not cover it.
+            Err(PeerError::Refused(reason)) => {
+                tracing::warn!("offers of public registers cannot be read: {reason}")
+            }
+            opened => labels.push(opened.map(|_| OPEN_NOTES.to_owned())?),
+        }
+        let new: Vec<String> = labels.iter().filter(|label| !self.loaded.contains(*label)).cloned().collect();
+        read_stored(bridge, now - READ_BACK_MS, &new, None, &insert).await?;
+        // Older choices count if they could not be published again: the bridge has not run for days, or was removed from the register.
+        let is_fresh =
+            |entry: &NoteEntry| entry.origin == view.uri && entry.published_unix_ms + 2 * DAY_MS > now;
+        let has_run = {
+            let notes = bridge.notes.borrow();
+            notes.is_loaded || notes.all().any(is_fresh)
+        };
+        let is_removed =
+            |label: &String| channels.get(label).is_some_and(|channel| !view.shares[channel].is_member);
+        let older: Vec<String> = new.iter().filter(|label| !has_run || is_removed(label)).cloned().collect();
+        read_stored(bridge, 0, &older, Some(&view.uri), &insert).await?;
+        let since = self.read_until_unix_ms - OVERLAP_MS;
+        let subscriptions = read_stored(bridge, since, &labels, None, &insert).await?;
+        (self.read_until_unix_ms, self.loaded) = (now, labels.into_iter().collect());
+        // Before any new note, which would make the next start take the bridge for one that has run.
+        publish_due_notes(bridge).await;
+        bridge.notes.send_modify(|notes| notes.is_loaded = true);
+        let next = async |mut subscription: Subscription| Some((subscription.next().await, subscription));
+        let mut messages =
+            stream::select_all(subscriptions.into_iter().map(|it| Box::pin(stream::unfold(it, next))));
+        while let Some(message) = messages.next().await {
+            if let Some(message) = message? {
+                self.read_until_unix_ms = self.read_until_unix_ms.max(message.header.received_unix_ms);
+                insert(message);
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+/// Handles what the peer holds, of one origin or of all. Returns the subscriptions for what comes later.
 async fn read_stored(
     bridge: &Bridge,
     since_unix_ms: u64,
     labels: &[String],
+    origin: Option<&String>,
     handle: &(impl Fn(Message) + Sync),
-) -> Result<Subscription, PeerError> {
-    let mut subscription = bridge.peer.read_since(since_unix_ms, labels.to_vec(), Vec::new()).await?;
-    while let Some(message) = subscription.next().await? {
-        handle(message);
+) -> Result<Vec<Subscription>, PeerError> {
+    let mut subscriptions = Vec::new();
+    for labels in labels.chunks(FILTER_LABELS_MAX) {
+        let origins = origin.cloned().into_iter().collect();
+        let mut subscription = bridge.peer.read_since(since_unix_ms, labels.to_vec(), origins).await?;
+        while let Some(message) = subscription.next().await? {
+            handle(message);
+        }
+        subscriptions.push(subscription);
     }
-    Ok(subscription)
+    Ok(subscriptions)
 }
 
-/// Publishes this bridge's notes again before retention removes them, or readers no longer look so far back.
 pub(super) async fn refresh_notes(bridge: Arc<Bridge>) {
     loop {
         sleep(REFRESH_CHECK_INTERVAL).await;
-        let (view, now) = (bridge.view(), now_unix_ms());
-        let is_due = |entry: &&NoteEntry| {
-            let retained_ms =
-                if entry.channel.is_private() { u64::MAX } else { now.saturating_sub(view.floor_unix_ms) };
-            let is_needed = !entry.note.is_ended || matches!(entry.note.content, NoteContent::Head(_));
-            let may_write = view.shares.get(&entry.channel).is_none_or(|share| share.is_member);
-            let age_ms = now.saturating_sub(entry.published_unix_ms);
-            entry.origin == view.uri
-                && is_needed
-                && may_write
-                && age_ms > REFRESH_AFTER_MS.min(retained_ms / 2)
-        };
-        let due: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_due).cloned().collect();
-        for entry in due {
-            if let Err(error) = bridge.publish_again(&entry.channel, entry.note).await {
-                tracing::debug!("a note was not published again: {error}");
-            }
+        if bridge.notes.borrow().is_loaded {
+            publish_due_notes(&bridge).await;
+        }
+    }
+}
+
+/// Publishes this bridge's notes again before retention removes them, or readers no longer look so far back.
+async fn publish_due_notes(bridge: &Bridge) {
+    let (view, now) = (bridge.view(), now_unix_ms());
+    let is_due = |entry: &&NoteEntry| {
+        let retained_ms =
+            if entry.channel.is_private() { u64::MAX } else { now.saturating_sub(view.floor_unix_ms) };
+        let is_needed = !entry.note.is_ended || matches!(entry.note.content, NoteContent::Head(_));
+        let may_write = view.shares.get(&entry.channel).is_none_or(|share| share.is_member);
+        let age_ms = now.saturating_sub(entry.published_unix_ms);
+        entry.origin == view.uri && is_needed && may_write && age_ms > REFRESH_AFTER_MS.min(retained_ms / 2)
+    };
+    let due: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_due).cloned().collect();
+    for entry in due {
+        if let Err(error) = bridge.publish_again(&entry.channel, entry.note).await {
+            tracing::debug!("a note was not published again: {error}");
         }
     }
 }
@@ -177,7 +201,9 @@ pub(super) async fn send_heartbeats(bridge: Arc<Bridge>) {
         let is_home = bridge.registers.read().iter().any(|register| {
             register.assignment.role == Role::Home && register.observed.lock().head.is_some()
         });
-        if is_home && bridge.view().has_links() && bridge.records.borrow().error.is_none() {
+        let is_outdated =
+            bridge.registers.read().iter().any(|register| register.observed.lock().is_note_outdated);
+        if is_home && !is_outdated && bridge.view().has_links() && bridge.records.borrow().error.is_none() {
             let sent = bridge.peer.publish(HEARTBEATS, false, "", heartbeat.clone()).await;
             bridge.is_heartbeat_refused.store(matches!(sent, Err(PeerError::Refused(_))), Ordering::Relaxed);
             sleep(interval).await;

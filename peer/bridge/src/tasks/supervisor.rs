@@ -12,9 +12,9 @@ use crate::bridge::Bridge;
 use crate::network::channel::{Channel, peer_uri};
 use crate::network::error::PeerError;
 use crate::network::members::set_members;
-use crate::network::messages::{Note, NoteContent};
+use crate::network::messages::{Choice, Note, NoteContent};
 use crate::network::notes::NoteEntry;
-use crate::registers::plan::{Assignment, Role};
+use crate::registers::plan::{Assignment, Role, pseudonym};
 use crate::registers::shared::SharedRegister;
 
 pub(crate) struct Supervisor {
@@ -71,7 +71,25 @@ impl Supervisor {
         for register in ended {
             self.delete_cursor(&register.assignment).await;
         }
+        self.mark_private_registers().await;
         self.end_notes().await;
+    }
+
+    /// Keeps earlier choices and settings from making a private register public again.
+    async fn mark_private_registers(&self) {
+        let (bridge, registers) = (&self.bridge, self.bridge.registers.read().clone());
+        let is_private =
+            |it: &Assignment| it.role == Role::Home && it.channel().is_some_and(Channel::is_private);
+        for register in registers.iter().filter(|register| is_private(&register.assignment)) {
+            if bridge.with_planner(|planner| planner.lacks_private_mark(register.id())) {
+                let channel = Channel::open(&pseudonym(register.id()));
+                let marked = bridge.publish_note(&channel, NoteContent::Choice(Choice::Unshare)).await;
+                register.warn_of(
+                    "mark",
+                    marked.map_err(|error| format!("after a lost disk it could become public: {error}")),
+                );
+            }
+        }
     }
 
     /// A cursor that nothing reads falls behind, and would raise the peer's alert.
@@ -104,7 +122,11 @@ impl Supervisor {
             entry.origin == view.uri && !entry.note.is_ended && may_write && !is_active()
         };
         let outdated: Vec<NoteEntry> = bridge.notes.borrow().all().filter(is_outdated).cloned().collect();
-        for NoteEntry { channel, note, .. } in outdated {
+        for NoteEntry { channel, mut note, .. } in outdated {
+            // The note is published again and again, also for a register that has become private.
+            if let NoteContent::Head(head) = &mut note.content {
+                (head.name, head.description) = (String::new(), None);
+            }
             // It keeps its time, up to which the dockets were searched.
             let ended = Note { is_ended: true, unix_ms: note.unix_ms + 1, ..note };
             if let Err(error) = bridge.publish_again(&channel, ended).await {

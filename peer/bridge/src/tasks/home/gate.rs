@@ -17,7 +17,14 @@ pub(crate) async fn await_open(
             if bridge.services.docket_hash(register.id(), number).await?.as_ref() == Some(&head.hash) {
                 return Ok(head.clone());
             }
-            register.gate.send_if_modified(|now| *now == gate && std::mem::replace(now, Gate::Held) == gate);
+            // The publisher may have moved on meanwhile.
+            register.gate.send_if_modified(|current| {
+                let is_unchanged = *current == gate;
+                if is_unchanged {
+                    *current = Gate::Held;
+                }
+                is_unchanged
+            });
             register.changed.notify_one();
         }
         // The sender is in `register`.

@@ -22,10 +22,12 @@ use crate::tasks::context::{RegisterContext, TaskError};
 
 /// How often the notes of replicas are looked at.
 const TICK: Duration = Duration::from_millis(250);
-/// The validator announces a docket before it writes it. The record is then polled for so long, at a tenth of the time since, or the
-/// shortest interval.
+/// The validator announces a docket before it writes it. The record is then polled for so long: first at the shortest interval, and later
+/// at a tenth of the time that has passed.
 const ANNOUNCED_WAIT: Duration = Duration::from_secs(5);
 const ANNOUNCED_POLL_MIN: Duration = Duration::from_millis(10);
+/// A linked peer that has not caught up after so long is not waited for.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(30);
 /// Characters of a text in a note.
 const TEXT_CHARS_MAX: usize = 600;
 
@@ -38,14 +40,28 @@ pub(super) struct Publisher {
     /// Why nothing is published; empty: there is no problem.
     problem: String,
     noted: Option<(Instant, Head)>,
-    /// When a replica's claim last caused a search.
-    searched_at: Option<Instant>,
+    /// When the last note was refused.
+    refused_at: Option<Instant>,
+    /// The time of the latest claim of a replica that has caused a search.
+    searched_claim_unix_ms: u64,
+    /// Since when the peer has had links.
+    linked_since: Option<Instant>,
 }
 
 impl Publisher {
     pub(super) fn new(context: RegisterContext, blueprints: Arc<BlueprintKeeper>) -> Self {
         let (history, problem) = (History::default(), String::new());
-        Self { context, blueprints, history, fork: None, problem, noted: None, searched_at: None }
+        Self {
+            context,
+            blueprints,
+            history,
+            fork: None,
+            problem,
+            noted: None,
+            refused_at: None,
+            searched_claim_unix_ms: 0,
+            linked_since: None,
+        }
     }
 
     pub(super) async fn run(mut self) {
@@ -66,7 +82,7 @@ impl Publisher {
                     TaskError::Peer(PeerError::Unreachable(_) | PeerError::Ended) | TaskError::Moved
                 )
             });
-            self.problem = lasting.map(|error| cut(&error.to_string())).unwrap_or_default();
+            self.problem = lasting.map(|error| shorten(&error.to_string())).unwrap_or_default();
             register.observed.lock().fork = self.fork.as_ref().map(|(fork, _)| *fork);
             self.publish_note().await;
             if matches!(result, Ok(()) | Err(TaskError::Stuck(_))) {
@@ -89,10 +105,14 @@ impl Publisher {
                 () = register.announced.notified() => return self.await_announced().await,
                 () = sleep(TICK) => self.publish_note().await,
             }
-            if self.is_doubted()
-                && self.searched_at.is_none_or(|at| at.elapsed() > self.context.bridge.config.heartbeat)
+            let (is_caught_up, claim_unix_ms) = (self.is_caught_up(), self.latest_claim());
+            if !is_caught_up {
+                register.is_history_complete.send_replace(false);
+            }
+            if claim_unix_ms > self.searched_claim_unix_ms
+                || is_caught_up && !*register.is_history_complete.borrow()
             {
-                self.searched_at = Some(Instant::now());
+                self.searched_claim_unix_ms = claim_unix_ms.max(self.searched_claim_unix_ms);
                 register.request_repair(Repair::Search);
             }
         }
@@ -111,27 +131,46 @@ impl Publisher {
         }
     }
 
-    /// Whether a replica reports dockets that this home does not know to have published. Any peer can claim that, so it only causes a search.
-    fn is_doubted(&self) -> bool {
+    /// When the last report of a replica came that has more dockets than this home knows to have published; 0: there is none. Any peer
+    /// can claim that, so it only causes a search.
+    fn latest_claim(&self) -> u64 {
         let notes = self.context.bridge.notes.borrow();
-        let mut reports = notes.progress(&self.context.channel, self.context.home());
-        reports.any(|(_, progress)| progress.height > self.history.head.height)
+        let reports = notes.progress(&self.context.channel, self.context.home());
+        let claims = reports.filter(|(_, progress)| progress.height > self.history.head.height);
+        claims.map(|(entry, _)| entry.received_unix_ms).max().unwrap_or_default()
+    }
+
+    fn is_caught_up(&mut self) -> bool {
+        let view = self.context.bridge.view();
+        self.linked_since = view.has_links().then(|| self.linked_since.unwrap_or_else(Instant::now));
+        view.has_caught_up_on(&self.context.channel)
+            || self.linked_since.is_some_and(|since| since.elapsed() > CATCH_UP_WAIT)
     }
 
     /// Makes the register and what is published agree.
     async fn reconcile(&mut self) -> Result<(), TaskError> {
         let (context, repair) = (self.context.clone(), self.context.register.take_repair());
         if repair.is_some() || !self.history.is_searched() {
+            let is_caught_up = self.is_caught_up();
             self.history.search(&context).await?;
+            // The gate stays closed until the register is compared with what was found.
+            context.register.gate.send_if_modified(|gate| {
+                let is_outdated = matches!(gate, Gate::Open(open, _) if *open != self.history.head);
+                if is_outdated {
+                    *gate = Gate::Held;
+                }
+                is_outdated
+            });
+            context.register.is_history_complete.send_replace(is_caught_up);
         }
         let mut record = context.record().await?;
         if let (Some(record), Some(Repair::Keep)) = (&record, &repair) {
-            self.keep(record).await?;
+            self.withdraw_lost_dockets(record).await?;
         }
         let (head, is_recovered) =
             (self.history.head.clone(), matches!(repair, Some(Repair::Recover { .. })));
         if is_recovered || !self.has_published(record.as_ref()).await? {
-            self.hold(record.as_ref());
+            self.hold_submissions(record.as_ref());
             if record.is_some() || is_recovered {
                 self.write_back(repair).await?;
                 record = context.record().await?;
@@ -174,7 +213,7 @@ impl Publisher {
             && self.context.hash_at(*height).await?.as_ref() == Some(hash))
     }
 
-    fn hold(&self, record: Option<&Register>) {
+    fn hold_submissions(&self, record: Option<&Register>) {
         self.context.register.gate.send_replace(Gate::Held);
         let mut observed = self.context.register.observed.lock();
         (observed.head, observed.next) =
@@ -207,7 +246,7 @@ impl Publisher {
     }
 
     /// Withdraws the published dockets that the register lacks. The note says so before any other docket is published under their numbers.
-    async fn keep(&mut self, record: &Register) -> Result<(), TaskError> {
+    async fn withdraw_lost_dockets(&mut self, record: &Register) -> Result<(), TaskError> {
         let height = self
             .fork
             .take()
@@ -216,7 +255,11 @@ impl Publisher {
             self.context.hash_at(height).await?.ok_or(TaskError::NoDocket(height.saturating_sub(1)))?;
         self.history.withdraw_after(PublishedHead { height, hash });
         self.problem.clear();
-        Ok(self.context.bridge.publish_note(&self.context.channel, NoteContent::Head(self.note())).await?)
+        Ok(self
+            .context
+            .bridge
+            .publish_note(&self.context.channel, NoteContent::Head(self.build_note()))
+            .await?)
     }
 
     /// Of a register that is shared for the first time, only the newest docket is published. Replicas ask for the others.
@@ -250,13 +293,17 @@ impl Publisher {
         Ok(())
     }
 
-    fn note(&self) -> Head {
+    fn build_note(&self) -> Head {
         let RegisterContext { bridge, register, .. } = &self.context;
         let observed = register.observed.lock();
         let has_heartbeat = !bridge.is_heartbeat_refused.load(Ordering::Relaxed);
         Head {
-            name: cut(&observed.name),
-            description: observed.record.as_ref().and_then(|record| record.description.as_deref()).map(cut),
+            name: shorten(&observed.name),
+            description: observed
+                .record
+                .as_ref()
+                .and_then(|record| record.description.as_deref())
+                .map(shorten),
             height: self.history.head.height,
             hash: self.history.head.hash.clone(),
             problem: self.problem.clone(),
@@ -269,27 +316,36 @@ impl Publisher {
 
     /// Publishes the note if it has changed: for a new docket alone, at most four times in a heartbeat.
     async fn publish_note(&mut self) {
-        let (RegisterContext { bridge, register, channel }, note) = (&self.context, self.note());
+        let (RegisterContext { bridge, register, channel }, note) = (&self.context, self.build_note());
         let is_due = self.noted.as_ref().is_none_or(|(at, last)| {
             let is_only_higher =
                 Head { height: last.height, hash: last.hash.clone(), ..note.clone() } == *last;
             *last != note && (!is_only_higher || at.elapsed() > bridge.config.heartbeat / 4)
         });
-        // Before the search, the note would replace the only record of what was published. Without dockets it would offer a failure.
-        if !is_due || !self.history.is_searched() || note.height == 0 && !note.problem.is_empty() {
-            return;
+        // A register that has never been published is not offered while it fails.
+        let is_offered = bridge.notes.borrow().head(channel, self.context.home()).is_some();
+        let is_due = is_due && (is_offered || note.height > 0 || note.problem.is_empty());
+        let may_retry = self.refused_at.is_none_or(|at| at.elapsed() > bridge.config.heartbeat);
+        // Before the search the head is not known, and the earlier note is the only record of it.
+        if is_due && may_retry && self.history.is_searched() {
+            let published = bridge.publish_note(channel, NoteContent::Head(note.clone())).await;
+            self.refused_at = matches!(published, Err(PeerError::Refused(_))).then(Instant::now);
+            if register
+                .warn_of("notes", published.map_err(|error| format!("copies are not told its head: {error}")))
+                .is_some()
+            {
+                self.noted = Some((Instant::now(), note));
+            }
         }
-        let published = bridge.publish_note(channel, NoteContent::Head(note.clone())).await;
-        let is_refused = matches!(published, Err(PeerError::Refused(_)));
-        let published = register
-            .warn_of("notes", published.map_err(|error| format!("copies are not told its head: {error}")));
-        // A peer that does not allow the label would refuse it again.
-        if published.is_some() || is_refused {
-            self.noted = Some((Instant::now(), note));
-        }
+        let looks_healthy = bridge
+            .notes
+            .borrow()
+            .head(channel, self.context.home())
+            .is_some_and(|(entry, noted)| !entry.note.is_ended && noted.problem.is_empty());
+        register.observed.lock().is_note_outdated = looks_healthy && !self.problem.is_empty();
     }
 }
 
-fn cut(text: &str) -> String {
+fn shorten(text: &str) -> String {
     text.chars().take(TEXT_CHARS_MAX).collect()
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use sorcha_cli::text::now_unix_ms;
 
 use super::history::History;
+use crate::installation::docket::unix_milliseconds;
 use crate::network::channel::{Topic, peer_name};
 use crate::network::messages::{DocketMessage, Fork, Recall};
 use crate::tasks::context::{RegisterContext, TaskError};
@@ -13,6 +14,8 @@ use crate::tasks::writer::{DocketWriter, Rejection};
 
 /// The beginning of a fork is looked for among so many of the last dockets.
 const FORK_SEARCH_MAX: u64 = 10_000;
+/// How much the clocks of the validator and the peer may differ.
+const CLOCK_MARGIN_MS: u64 = 3_600_000;
 /// How long a replica may take for each recalled docket.
 const RECALL_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -22,11 +25,29 @@ pub(super) async fn write_back(
     history: &History,
 ) -> Result<Option<Fork>, TaskError> {
     let mut writer = DocketWriter::open(context).await?;
+    // What the register lacks was published after its last docket was sealed, so older ones need not be read.
+    let last = context.bridge.services.docket(context.id(), writer.next.saturating_sub(1)).await?;
+    let sealed = last.and_then(|docket| u64::try_from(unix_milliseconds(&docket.created_at)?).ok());
+    if let Some(since) = sealed.and_then(|sealed| sealed.checked_sub(CLOCK_MARGIN_MS)) {
+        let fork = write_since(context, history, &mut writer, since).await?;
+        if fork.map_or(writer.next >= history.head.height, |fork| fork.is_exact) {
+            return Ok(fork);
+        }
+    }
+    write_since(context, history, &mut writer, 0).await
+}
+
+async fn write_since(
+    context: &RegisterContext,
+    history: &History,
+    writer: &mut DocketWriter,
+    since_unix_ms: u64,
+) -> Result<Option<Fork>, TaskError> {
     let (head, compared_height) = (&history.head, writer.next.min(history.head.height));
     let compared = compared_height.saturating_sub(FORK_SEARCH_MAX)..=compared_height;
     // By the height at which each is the last docket's.
     let mut hashes = BTreeMap::from([(0, String::new()), (head.height, head.hash.clone())]);
-    let (mut dockets, mut differs_at) = (history.read(context, 0).await?, None);
+    let (mut dockets, mut differs_at) = (history.read(context, since_unix_ms).await?, None);
     while let Some((message, bytes)) = dockets.next().await? {
         let docket = &message.docket;
         if compared.contains(&docket.number) {

@@ -36,7 +36,13 @@ pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, Task
                     next,
                     "dockets are published again"
                 );
-                publish_again(context, next, height).await?;
+                match publish_again(context, next, height).await {
+                    // A retry would publish the dockets before it again. The replica asks for the rest.
+                    Err(error @ (TaskError::Damaged(_) | TaskError::NoDocket(_))) => {
+                        register.set_error("old dockets", &error)
+                    }
+                    published => published.map(|()| register.clear_error("old dockets"))?,
+                }
                 answered = Some((next, now_unix_ms()));
             }
         }

@@ -61,6 +61,8 @@ impl Submitter {
         let (client, within) = (bridge.peer.client().await?.clone(), bridge.config.sealed_within);
         let (cursor, label) = (channel.cursor("submissions"), channel.label(Topic::Submissions));
         let queue = WorkQueue::open(client, cursor, label, within + LEASE_MARGIN, within / 60).await;
+        // A peer that was restored too delivers submissions again whose dockets it has not got back yet.
+        drop(register.is_history_complete.subscribe().wait_for(|is_complete| *is_complete).await);
         let mut jobs = JoinSet::new();
         loop {
             let mut taken = std::pin::pin!(queue.take());
@@ -91,13 +93,11 @@ impl Submitter {
             );
             return Ok(Step::Finish(JobResult::Done));
         };
-        if self.is_for_another_home(&message.header.origin) {
-            return Ok(Step::Finish(JobResult::Done));
-        }
         let id = &submitted.transaction_id;
-        if submitted.is_ambiguous() || submitted.is_genesis() {
-            let reason = if submitted.is_ambiguous() { AMBIGUOUS } else { "the register exists already" };
-            return self.refuse(message, id, reason).await;
+        // Such a message says nothing about another with the same id, so the attempts of that one stay.
+        if let Some(reason) = self.objection(&submitted, &message.header.origin) {
+            self.publish_stage(message, id, Stage::Refused, reason, "Refused").await?;
+            return Ok(Step::Finish(JobResult::Done));
         }
         // If this was published before, an earlier bridge process may have given the transaction to the validator.
         let is_repeated = self.publish_stage(message, id, Stage::Arrived, "", "Arrived").await?;
@@ -180,10 +180,15 @@ impl Submitter {
         }
     }
 
-    /// Two peers may claim one public register, and then read the same submissions.
-    fn is_for_another_home(&self, replica: &str) -> bool {
+    /// Why a submission is not given to the validator at all.
+    fn objection(&self, submitted: &Submitted, replica: &str) -> Option<&'static str> {
         let RegisterContext { bridge, channel, .. } = &self.context;
-        bridge.notes.borrow().home_of(channel, replica).is_some_and(|home| home != self.context.home())
+        // Two peers may claim one public register, and then read the same submissions. A replica heeds only the outcomes of its home.
+        if bridge.notes.borrow().home_of(channel, replica).is_some_and(|home| home != self.context.home()) {
+            return Some("it was submitted while this copy followed another home: submit it again");
+        }
+        let genesis = submitted.is_genesis().then_some("the register exists already");
+        submitted.is_ambiguous().then_some(AMBIGUOUS).or(genesis)
     }
 
     /// Whether another attempt would get the same answer because of the transaction.

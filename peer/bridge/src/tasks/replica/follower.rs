@@ -1,5 +1,4 @@
-//! Follows the home of a replica: has its dockets written, compares its head with the replica's, asks for missing dockets, and reports how
-//! far the replica is.
+//! Follows the home of a replica: has its dockets written, and compares its head with the replica's.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -8,12 +7,12 @@ use futures::StreamExt as _;
 use sorcha_cli::text::now_unix_ms;
 use tokio::time::{Instant, sleep};
 
+use super::reporter::ProgressReporter;
+use super::requester::DocketRequester;
 use super::tracking::apply_outcome;
 use crate::installation::docket::Docket;
 use crate::network::channel::Topic;
-use crate::network::messages::{
-    DocketMessage, DocketRequest, Fork, NoteContent, Progress, Recall, Withdrawal,
-};
+use crate::network::messages::{DocketMessage, Fork, Recall, Withdrawal};
 use crate::network::subscription::Message;
 use crate::tasks::context::{RegisterContext, TaskError};
 use crate::tasks::writer::{DocketWriter, Rejection};
@@ -21,8 +20,6 @@ use crate::tasks::writer::{DocketWriter, Rejection};
 pub(in crate::tasks) const CURSOR: &str = "replica";
 /// How often the home's note is looked at.
 const TICK: Duration = Duration::from_millis(250);
-/// How long missing dockets may take to arrive by themselves.
-const ARRIVE_WITHIN: Duration = Duration::from_secs(1);
 /// A recall that is older was for an earlier run of the home's command.
 const RECALL_AGE_MAX_MS: u64 = 10 * 60_000;
 
@@ -41,17 +38,17 @@ pub(super) struct Follower<'a> {
     context: &'a RegisterContext,
     writer: DocketWriter,
     head: Option<HomeHead>,
+    has_note: bool,
     /// The height and hash of the home that were last compared with the replica.
     compared: Option<(u64, String)>,
     withdrawals: Vec<Withdrawal>,
     fork: Option<Fork>,
     /// Why the next docket of the home was refused.
     refusal: Option<String>,
-    /// The first docket that is wanted, since when, and when the home was asked for it.
-    wanted: Option<(u64, Instant, Option<Instant>)>,
+    requester: DocketRequester,
     /// The peer has reported missing messages, and no later docket would reveal that the newest is among them.
     has_gap: bool,
-    reported: Option<(Instant, Progress)>,
+    reporter: ProgressReporter,
     /// When a new name was last tried.
     renamed_at: Option<Instant>,
 }
@@ -62,13 +59,14 @@ impl<'a> Follower<'a> {
             context,
             writer: DocketWriter::open(context).await?,
             head: None,
+            has_note: false,
             compared: None,
             withdrawals: Vec::new(),
             fork: None,
             refusal: None,
-            wanted: None,
+            requester: DocketRequester::default(),
             has_gap: false,
-            reported: None,
+            reporter: ProgressReporter::default(),
             renamed_at: None,
         };
         follower.follow().await
@@ -100,16 +98,18 @@ impl<'a> Follower<'a> {
             self.compare_head().await?;
             self.show(has_caught_up);
             if has_caught_up {
-                self.ask_for_missing().await?;
+                self.has_gap &=
+                    !self.requester.request(self.context, self.first_wanted(), self.head.is_none()).await?;
                 self.follow_name().await;
             }
-            self.report().await;
+            self.reporter.report(self.context, self.writer.next, self.fork).await;
         }
     }
 
     fn read_note(&mut self) {
         let notes = self.context.bridge.notes.borrow();
         let Some((entry, head)) = notes.head(&self.context.channel, self.context.home()) else { return };
+        self.has_note = true;
         if self.withdrawals != head.withdrawals {
             self.withdrawals.clone_from(&head.withdrawals);
             self.writer.drop_parked();
@@ -219,7 +219,7 @@ impl<'a> Follower<'a> {
             && self.context.hash_at(self.writer.next).await?.as_ref() == Some(&self.writer.previous_hash);
         if !is_unchanged {
             self.writer = DocketWriter::open(self.context).await?;
-            (self.compared, self.fork, self.wanted) = (None, None, None);
+            (self.compared, self.fork, self.requester) = (None, None, DocketRequester::default());
         }
         Ok(())
     }
@@ -253,34 +253,13 @@ impl<'a> Follower<'a> {
             (_, Some(Fork { at, .. })) => Some(at.saturating_sub(2 * next.saturating_sub(at).max(1))),
             // A home of release aae4963 tells its head only with a docket.
             (None, None) => Some(next.saturating_sub(1)),
+            // It may name an earlier height while it publishes dockets again.
+            (Some(head), None) if head.height < next && !self.has_note => Some(next - 1),
             (Some(head), None) => {
                 (head.height > next || self.has_gap || self.refusal.is_some() || self.writer.has_parked())
                     .then_some(next)
             }
         }
-    }
-
-    /// Asks the home for dockets that do not arrive: retention has removed them everywhere, or they were sealed before it shared.
-    async fn ask_for_missing(&mut self) -> Result<(), TaskError> {
-        let (RegisterContext { bridge, channel, .. }, first) = (self.context, self.first_wanted());
-        self.wanted = first
-            .map(|first| self.wanted.filter(|it| it.0 == first).unwrap_or((first, Instant::now(), None)));
-        let Some((next, since, asked_at)) = &mut self.wanted else { return Ok(()) };
-        // A silent home finds the first request when it returns.
-        let is_heard = || {
-            bridge.status(&self.context.register).home_heard_unix_ms
-                + asked_at.map_or(0, |at| at.elapsed().as_millis() as u64)
-                > now_unix_ms()
-        };
-        let is_due = match *asked_at {
-            None => since.elapsed() > ARRIVE_WITHIN || self.head.is_none() || *next == 0,
-            Some(at) => at.elapsed() > (bridge.config.heartbeat * 3 / 2).max(2 * ARRIVE_WITHIN) && is_heard(),
-        };
-        if is_due {
-            bridge.peer.send(channel, Topic::Requests, &DocketRequest { next: *next }).await?;
-            (*asked_at, self.has_gap) = (Some(Instant::now()), false);
-        }
-        Ok(())
     }
 
     async fn follow_name(&mut self) {
@@ -297,25 +276,6 @@ impl<'a> Follower<'a> {
             }
             register
                 .warn_of("name", renamed.map_err(|error| format!("the copy keeps its old name: {error}")));
-        }
-    }
-
-    /// Tells the home how far the replica is: a fork at once, and a new height at most four times in a heartbeat.
-    async fn report(&mut self) {
-        let RegisterContext { bridge, register, channel } = self.context;
-        let progress =
-            Progress { home: self.context.home().to_owned(), height: self.writer.next, fork: self.fork };
-        let is_due = self.reported.as_ref().is_none_or(|(at, last)| {
-            last.fork != progress.fork
-                || last.height != progress.height && at.elapsed() > bridge.config.heartbeat / 4
-        });
-        if is_due {
-            let published = bridge.publish_note(channel, NoteContent::Progress(progress.clone())).await;
-            register.warn_of(
-                "notes",
-                published.map_err(|error| format!("the home is not told how far this copy is: {error}")),
-            );
-            self.reported = Some((Instant::now(), progress));
         }
     }
 

@@ -1,6 +1,8 @@
 //! The tasks of a replica: this installation's copy of a Sorcha register (ledger) that another installation, the home, writes.
 
 mod follower;
+mod reporter;
+mod requester;
 mod tracking;
 
 use std::sync::Arc;

@@ -4,6 +4,7 @@ use sorcha_cli::text::now_unix_ms;
 
 use crate::installation::submitted::Submitted;
 use crate::network::channel::{Channel, Topic};
+use crate::network::error::PeerError;
 use crate::network::subscription::Message;
 use crate::tasks::context::{RegisterContext, TaskError};
 
@@ -27,19 +28,10 @@ pub(super) async fn read_back(context: &RegisterContext) -> Result<(), TaskError
         Channel::private(context.id(), context.home())
     };
     if !former.is_private() || view.shares.contains_key(&former) {
-        let labels = vec![former.label(Topic::Submissions)];
-        let mut messages = bridge.peer.read_since(since, labels, vec![view.uri.clone()]).await?;
-        while let Some(message) = messages.next().await? {
-            if let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(&message.body) {
-                let (mut submissions, at) = (register.submissions.lock(), message.header.published_unix_ms);
-                if submissions.add(&id, at) {
-                    submissions.refuse(
-                        &id,
-                        "the home has changed how it shares the register: submit it again".to_owned(),
-                        at,
-                    );
-                }
-            }
+        match refuse_all_on(context, &former, since).await {
+            // The peer does not hold that label, so nothing was submitted under it.
+            Err(PeerError::Refused(_)) => {}
+            read => read?,
         }
     }
     let labels = channel.labels(&[Topic::Submissions, Topic::Outcomes]);
@@ -56,6 +48,29 @@ pub(super) async fn read_back(context: &RegisterContext) -> Result<(), TaskError
     for id in ids {
         if context.sealed_in(&id, READ_BACK_MS).await?.is_some() {
             register.submissions.lock().remove(&id);
+        }
+    }
+    Ok(())
+}
+
+/// Lists the submissions on a channel that the home no longer reads as refused.
+async fn refuse_all_on(
+    context: &RegisterContext,
+    channel: &Channel,
+    since_unix_ms: u64,
+) -> Result<(), PeerError> {
+    let (labels, origins) =
+        (vec![channel.label(Topic::Submissions)], vec![context.bridge.view().uri.clone()]);
+    let mut messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
+    while let Some(message) = messages.next().await? {
+        let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(&message.body) else { continue };
+        let (mut submissions, at) = (context.register.submissions.lock(), message.header.published_unix_ms);
+        if submissions.add(&id, at) {
+            submissions.refuse(
+                &id,
+                "the home has changed how it shares the register: submit it again".to_owned(),
+                at,
+            );
         }
     }
     Ok(())

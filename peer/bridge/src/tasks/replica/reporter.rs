@@ -1,0 +1,33 @@
+//! Tells the home how far a replica is: a fork at once, and a new height at most four times in a heartbeat.
+
+use std::time::Instant;
+
+use crate::network::messages::{Fork, NoteContent, Progress};
+use crate::tasks::context::RegisterContext;
+
+#[derive(Default)]
+pub(super) struct ProgressReporter {
+    attempted_at: Option<Instant>,
+    /// `None` if the last attempt has failed.
+    reported: Option<Progress>,
+}
+
+impl ProgressReporter {
+    pub(super) async fn report(&mut self, context: &RegisterContext, height: u64, fork: Option<Fork>) {
+        let RegisterContext { bridge, register, channel } = context;
+        let has_paused = self.attempted_at.is_none_or(|at| at.elapsed() > bridge.config.heartbeat / 4);
+        if !self
+            .reported
+            .as_ref()
+            .map_or(has_paused, |last| last.fork != fork || last.height != height && has_paused)
+        {
+            return;
+        }
+        let progress = Progress { home: context.home().to_owned(), height, fork };
+        let published = bridge.publish_note(channel, NoteContent::Progress(progress.clone())).await;
+        let published =
+            published.map_err(|error| format!("the home is not told how far this copy is: {error}"));
+        (self.attempted_at, self.reported) =
+            (Some(Instant::now()), register.warn_of("notes", published).map(|()| progress));
+    }
+}

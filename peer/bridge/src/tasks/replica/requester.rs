@@ -1,0 +1,54 @@
+//! Asks the home for dockets that do not arrive: retention has removed them everywhere, or they were sealed before it shared.
+
+use std::time::{Duration, Instant};
+
+use sorcha_cli::text::now_unix_ms;
+
+use crate::network::channel::Topic;
+use crate::network::error::PeerError;
+use crate::network::messages::DocketRequest;
+use crate::tasks::context::RegisterContext;
+
+/// How long missing dockets may take to arrive by themselves.
+const ARRIVE_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+struct WantedDockets {
+    first: u64,
+    since: Instant,
+    requested_at: Option<Instant>,
+}
+
+#[derive(Default)]
+pub(super) struct DocketRequester {
+    wanted: Option<WantedDockets>,
+}
+
+impl DocketRequester {
+    /// Sends a request for the dockets from `first` on, if one is due, and returns whether it did. `is_urgent`: none can be on their way.
+    pub(super) async fn request(
+        &mut self,
+        context: &RegisterContext,
+        first: Option<u64>,
+        is_urgent: bool,
+    ) -> Result<bool, PeerError> {
+        let RegisterContext { bridge, register, channel } = context;
+        let new = |first| WantedDockets { first, since: Instant::now(), requested_at: None };
+        self.wanted = first
+            .map(|first| self.wanted.filter(|wanted| wanted.first == first).unwrap_or_else(|| new(first)));
+        let Some(wanted) = &mut self.wanted else { return Ok(false) };
+        let is_due = match wanted.requested_at.map(|at| at.elapsed()) {
+            None => is_urgent || wanted.first == 0 || wanted.since.elapsed() > ARRIVE_WITHIN,
+            // A home that has been silent since finds the first request when it returns.
+            Some(waited) => {
+                waited > (bridge.config.heartbeat * 3 / 2).max(2 * ARRIVE_WITHIN)
+                    && bridge.status(register).home_heard_unix_ms + waited.as_millis() as u64 > now_unix_ms()
+            }
+        };
+        if is_due {
+            bridge.peer.send(channel, Topic::Requests, &DocketRequest { next: wanted.first }).await?;
+            wanted.requested_at = Some(Instant::now());
+        }
+        Ok(is_due)
+    }
+}
