@@ -9,7 +9,7 @@ use serde_json::Value;
 use sorcha_e2e::figure;
 
 use crate::REGISTER;
-use crate::installation::docket::text;
+use crate::installation::docket::{text, unique};
 use crate::installation::redis::skip_without_redis;
 use crate::installation::store::Storage;
 use crate::site::{self, Sharing};
@@ -72,6 +72,29 @@ fn nothing_is_lost_or_doubled_when_bridges_peers_and_services_are_killed() -> an
         copy.await_copy_of(home, REGISTER)?;
     }
     Ok(())
+}
+
+#[test]
+fn backlogs_of_several_registers_do_not_block_each_other() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, copy] = &mut site::start(["home", "copy"])?;
+    let ids = [(); 3].map(|()| unique());
+    for id in &ids {
+        home.create(id, "Orders", 1);
+        home.bridge.cli(&["share", id, "--public"])?;
+    }
+    ids.iter().try_for_each(|id| copy.subscribe(id))?;
+    ids.iter().try_for_each(|id| copy.await_copy_of(home, id))?;
+    copy.bridge.process.kill();
+    for id in &ids {
+        // About 4 MB, which is more than a window of HTTP/2.
+        home.installation.validator.seal(id, 40, 100);
+        home.bridge.await_register(id, "all is published", |register| {
+            register["dockets"] == 41 && register["state"] == "current"
+        })?;
+    }
+    copy.bridge.start()?;
+    ids.iter().try_for_each(|id| copy.await_copy_of(home, id))
 }
 
 #[test]

@@ -71,6 +71,42 @@ fn a_restored_home_gets_its_dockets_back_and_a_restored_copy_fills_up() -> anyho
 }
 
 #[test]
+fn a_home_whose_peer_starts_empty_gives_no_old_submission_to_its_validator() -> anyhow::Result<()> {
+    skip_without_redis!();
+    for (sharing, has_bootstrap) in
+        [(Sharing::Listed, true), (Sharing::Listed, false), (Sharing::Private, true)]
+    {
+        let [home, copy] = &mut site::start_sharing(sharing, ["home", "copy"])?;
+        let backup = home.installation.registers.backup();
+        let id = copy.submit(&submission::valid(REGISTER))?;
+        copy.await_sealed(REGISTER, &id)?;
+        home.bridge.process.kill();
+        home.peer.lose_disk()?;
+        home.installation.registers.restore(&backup);
+        if !has_bootstrap {
+            // As the first machine of a network.
+            home.peer.settings = home
+                .peer
+                .settings
+                .lines()
+                .filter(|line| !line.starts_with("bootstrap:"))
+                .collect::<Vec<_>>()
+                .join("\n");
+        }
+        // The bridge starts before the peer has a link, and so before it gets its transactions back.
+        home.peer.set_cut(true);
+        home.peer.start()?;
+        home.bridge.start()?;
+        std::thread::sleep(A_WHILE / 2);
+        home.peer.set_cut(false);
+        await_recovered(home, copy)
+            .with_context(|| format!("{sharing:?}, bootstrap addresses: {has_bootstrap}"))?;
+        ensure!(home.installation.validator.times_submitted(&id) == 1, "{sharing:?}: it was submitted again");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_restored_home_holds_the_submissions_of_that_register_until_its_dockets_are_back() -> anyhow::Result<()> {
     skip_without_redis!();
     let [home, copy] = &mut site::start_sharing(Sharing::Private, ["home", "copy"])?;

@@ -150,6 +150,38 @@ fn a_public_register_is_made_private_from_now_on() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_register_that_was_made_private_does_not_become_public_by_itself() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [home, berlin, outsider] = &mut site::start_sharing(Sharing::Public, ["home", "berlin", "outsider"])?;
+    home.installation.registers.update(REGISTER, "advertise", true);
+    home.bridge.set("SHARE_ADVERTISED", "true");
+    home.bridge.set("SHARE_WITH", format!("{REGISTER}=berlin"));
+    home.bridge.start()?;
+    berlin.bridge.await_register(REGISTER, "it is private", |register| register["sharing"] == "private")?;
+    home.bridge.settings.remove("SHARE_WITH");
+    home.bridge.start()?;
+    ensure_excluded(home, None, outsider).context("the setting was removed")?;
+
+    // With an empty disk, the peer first hears only the outsider, which has the choice to share publicly and not the later one.
+    home.bridge.cli(&["share", REGISTER, "--with", "berlin"])?;
+    berlin.await_copy_of(home, REGISTER)?;
+    home.bridge.process.kill();
+    home.peer.lose_disk()?;
+    for site in [&*home, &*berlin] {
+        site.peer.set_cut(true);
+    }
+    home.peer.start()?;
+    home.bridge.start()?;
+    home.seal(REGISTER, 1);
+    std::thread::sleep(A_WHILE / 2);
+    home.peer.set_cut(false);
+    ensure_excluded(home, None, outsider).context("the peer has lost its disk")?;
+    ensure!(outsider.height(REGISTER) == 3);
+    berlin.peer.set_cut(false);
+    berlin.await_copy_of(home, REGISTER)
+}
+
+#[test]
 fn a_submission_that_crosses_a_change_of_the_sharing_is_sealed_or_shown_as_refused() -> anyhow::Result<()> {
     skip_without_redis!();
     // Each with whether the copy may still submit afterwards.

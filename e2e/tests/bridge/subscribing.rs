@@ -268,3 +268,30 @@ fn the_user_chooses_between_two_homes_and_the_choice_stays() -> anyhow::Result<(
     }
     Ok(())
 }
+
+#[test]
+fn a_submission_that_crosses_a_change_of_the_home_is_sealed_once_or_shown_as_refused() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let [first, second, copy] = &mut site::start(["first", "second", "copy"])?;
+    // The second continues the register, as after a move to another machine.
+    second.installation.registers.restore(&first.installation.registers.backup());
+    for home in [&*first, &*second] {
+        home.bridge.cli(&["share", REGISTER, "--public"])?;
+    }
+    copy.bridge.await_answer("/bridge/available", |offers| items(offers).len() == 2)?;
+    copy.bridge.cli(&["subscribe", REGISTER, "--from", "first"])?;
+    copy.await_copy_of(first, REGISTER)?;
+    copy.peer.set_cut(true);
+    let id = copy.submit(&valid(REGISTER))?;
+    copy.bridge.cli(&["subscribe", REGISTER, "--from", "second"])?;
+    copy.peer.set_cut(false);
+    copy.submit_and_await(REGISTER)?;
+    copy.await_copy_of(second, REGISTER)?;
+    let times_sealed = |site: &Site| site.installation.registers.times_sealed(REGISTER, &id);
+    if times_sealed(copy) == 0 {
+        copy.bridge.await_submission(REGISTER, &id, "refused")?;
+    }
+    std::thread::sleep(A_WHILE / 2);
+    ensure!(times_sealed(first) + times_sealed(second) <= 1, "both homes have sealed it");
+    Ok(())
+}
