@@ -36,11 +36,13 @@ pub(crate) struct PrivateShare {
 pub(crate) struct PeerView {
     /// Of this bridge's peer; empty until it has answered.
     pub(crate) uri: String,
+    /// The number of the peer's current start.
+    pub(crate) incarnation: u64,
     /// Why the rest is out of date.
     pub(crate) error: Option<String>,
-    /// Whether the peer has got back what it had published before a restore, or has no peer to get it from.
+    /// Whether the peer has got back what it had published before a restore.
     pub(crate) is_caught_up: bool,
-    /// As `is_caught_up`, or that takes too long to wait for.
+    /// As `is_caught_up`, or it has no peer to ask, or that takes too long to wait for.
     pub(crate) is_settled: bool,
     /// Retention has removed what was published before.
     pub(crate) floor_unix_ms: u64,
@@ -58,11 +60,14 @@ impl PeerView {
             Err(status) if status.code() == Code::Unimplemented => Vec::new(),
             answer => answer?.into_inner().registers,
         };
-        let is_caught_up = status.caught_up || status.peers_known == 0 && status.bootstrap.is_empty();
+        // A peer that knows no other says that it has caught up, also one that has just lost its disk.
+        let is_caught_up = status.caught_up && status.peers_known > 0;
+        let is_alone = status.peers_known == 0 && status.bootstrap.is_empty();
         Ok(Self {
             error: None,
             is_caught_up,
-            is_settled: is_caught_up || status.uptime_ms > CATCH_UP_WAIT_MS,
+            incarnation: status.incarnation,
+            is_settled: is_caught_up || is_alone || status.uptime_ms > CATCH_UP_WAIT_MS,
             floor_unix_ms: status.floor_unix_ms,
             peers: node.list_peers(ListPeersRequest {}).await?.into_inner().peers,
             // An application's token may not list them.

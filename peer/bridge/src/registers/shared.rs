@@ -83,8 +83,8 @@ pub(crate) struct SharedRegister {
     /// Wakes a home's publisher: the validator is about to write a docket.
     pub(crate) announced: Notify,
     pub(crate) gate: watch::Sender<Gate>,
-    /// Whether a home has looked for its published dockets since its peer has caught up.
-    pub(crate) is_history_complete: watch::Sender<bool>,
+    /// The last start of its peer in which a home has looked for its published dockets after the peer had caught up.
+    pub(crate) searched_incarnation: watch::Sender<u64>,
     repair: Mutex<Option<Repair>>,
     /// Held while the bridge creates, writes or deletes the register.
     pub(crate) writing: tokio::sync::Mutex<()>,
@@ -101,7 +101,7 @@ impl SharedRegister {
             changed: Notify::new(),
             announced: Notify::new(),
             gate: watch::Sender::default(),
-            is_history_complete: watch::Sender::default(),
+            searched_incarnation: watch::Sender::default(),
             repair: Mutex::default(),
             writing: tokio::sync::Mutex::default(),
             awaits_genesis: AtomicBool::new(false),

@@ -221,6 +221,10 @@ impl StatusInputs<'_> {
             let advice = "set services.redis, so that the validator learns their blueprints";
             status.warnings.push(format!("workflows at copies will fail: {advice}"));
         }
+        if channel.is_private() && self.config.sharing.public.iter().any(|listed| listed.id == status.id) {
+            let advice = "remove it there, or a peer that has lost its disk and is offline may publish it";
+            status.warnings.push(format!("this private register is still in `registers`: {advice}"));
+        }
         let Some(head) = observed.head else { return };
         status.copies = self.copies(channel, head.max(observed.next));
         if status.holds_submissions && status.state == State::Current {

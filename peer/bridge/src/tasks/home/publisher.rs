@@ -105,13 +105,10 @@ impl Publisher {
                 () = register.announced.notified() => return self.await_announced().await,
                 () = sleep(TICK) => self.publish_note().await,
             }
-            let (is_caught_up, claim_unix_ms) = (self.is_caught_up(), self.latest_claim());
-            if !is_caught_up {
-                register.is_history_complete.send_replace(false);
-            }
-            if claim_unix_ms > self.searched_claim_unix_ms
-                || is_caught_up && !*register.is_history_complete.borrow()
-            {
+            let (caught_up, claim_unix_ms) = (self.caught_up_incarnation(), self.latest_claim());
+            let has_caught_up =
+                caught_up.is_some_and(|incarnation| incarnation != *register.searched_incarnation.borrow());
+            if has_caught_up || claim_unix_ms > self.searched_claim_unix_ms {
                 self.searched_claim_unix_ms = claim_unix_ms.max(self.searched_claim_unix_ms);
                 register.request_repair(Repair::Search);
             }
@@ -140,18 +137,19 @@ impl Publisher {
         claims.map(|(entry, _)| entry.received_unix_ms).max().unwrap_or_default()
     }
 
-    fn is_caught_up(&mut self) -> bool {
+    /// The number of the peer's start, once it has caught up.
+    fn caught_up_incarnation(&mut self) -> Option<u64> {
         let view = self.context.bridge.view();
         self.linked_since = view.has_links().then(|| self.linked_since.unwrap_or_else(Instant::now));
-        view.has_caught_up_on(&self.context.channel)
-            || self.linked_since.is_some_and(|since| since.elapsed() > CATCH_UP_WAIT)
+        let is_overdue = self.linked_since.is_some_and(|since| since.elapsed() > CATCH_UP_WAIT);
+        (view.has_caught_up_on(&self.context.channel) || is_overdue).then_some(view.incarnation)
     }
 
     /// Makes the register and what is published agree.
     async fn reconcile(&mut self) -> Result<(), TaskError> {
         let (context, repair) = (self.context.clone(), self.context.register.take_repair());
         if repair.is_some() || !self.history.is_searched() {
-            let is_caught_up = self.is_caught_up();
+            let caught_up = self.caught_up_incarnation();
             self.history.search(&context).await?;
             // The gate stays closed until the register is compared with what was found.
             context.register.gate.send_if_modified(|gate| {
@@ -161,7 +159,9 @@ impl Publisher {
                 }
                 is_outdated
             });
-            context.register.is_history_complete.send_replace(is_caught_up);
+            if let Some(incarnation) = caught_up {
+                context.register.searched_incarnation.send_replace(incarnation);
+            }
         }
         let mut record = context.record().await?;
         if let (Some(record), Some(Repair::Keep)) = (&record, &repair) {

@@ -62,7 +62,12 @@ impl Submitter {
         let (cursor, label) = (channel.cursor("submissions"), channel.label(Topic::Submissions));
         let queue = WorkQueue::open(client, cursor, label, within + LEASE_MARGIN, within / 60).await;
         // A peer that was restored too delivers submissions again whose dockets it has not got back yet.
-        drop(register.is_history_complete.subscribe().wait_for(|is_complete| *is_complete).await);
+        bridge.refresh_view().await?;
+        register.clear_error("submissions");
+        let mut searched = register.searched_incarnation.subscribe();
+        while *searched.borrow_and_update() != bridge.view().incarnation {
+            drop(searched.changed().await);
+        }
         let mut jobs = JoinSet::new();
         loop {
             let mut taken = std::pin::pin!(queue.take());
