@@ -8,7 +8,12 @@ services:
     command: [run]
     environment: !override
       SORCHA_BRIDGE_PEER_API: unix:/run/sorcha/api.sock
-      SORCHA_BRIDGE_REGISTERS: ${SORCHA_BRIDGE_REGISTERS:-}
+      # Passed on if they are set in the shell or in .env.
+      SORCHA_BRIDGE_REGISTERS:
+      SORCHA_BRIDGE_SHARE_WITH:
+      SORCHA_BRIDGE_SHARE_READERS:
+      SORCHA_BRIDGE_SHARE_ADVERTISED:
+      SORCHA_BRIDGE_SUBSCRIBE:
       SORCHA_BRIDGE_SERVICES_CLIENT_SECRET: ${SORCHA_BRIDGE_SERVICES_CLIENT_SECRET:-peer-service-secret}
       SORCHA_BRIDGE_SERVICES_REDIS: ${SORCHA_BRIDGE_SERVICES_REDIS:-redis:6379}
     ports: !reset []

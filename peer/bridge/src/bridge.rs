@@ -17,12 +17,12 @@ use crate::link_counters::LinkCounters;
 use crate::metrics::Metrics;
 use crate::network::channel::{Channel, Topic};
 use crate::network::error::PeerError;
-use crate::network::messages::{Note, NoteContent};
+use crate::network::messages::{Choice, Note, NoteContent};
 use crate::network::notes::{NoteEntry, Notes};
 use crate::network::peer_api::PeerApi;
 use crate::network::view::PeerView;
 use crate::registers::offers::{self, Offer};
-use crate::registers::plan::{Activity, Assignment, Planner, Role, provisional};
+use crate::registers::plan::{Activity, Assignment, Planner, Role, provisional, pseudonym};
 use crate::registers::shared::SharedRegister;
 use crate::registers::status::{RegisterStatus, StatusInputs};
 
@@ -61,6 +61,8 @@ pub(crate) struct Bridge {
     pub(crate) registers: RwLock<Vec<Arc<SharedRegister>>>,
     /// Whether `registers` includes the user's choices, which are in the peer.
     pub(crate) is_planned: watch::Sender<bool>,
+    /// Whether it also includes the choices that the peer has got back from other peers.
+    pub(crate) is_plan_complete: watch::Sender<bool>,
     /// Registers that the Register Service has announced. Their records decide what is shared.
     pub(crate) advertised: Mutex<BTreeSet<String>>,
     pub(crate) metrics: Metrics,
@@ -85,6 +87,7 @@ impl Bridge {
             recoveries: watch::Sender::default(),
             registers: RwLock::new(registers.collect()),
             is_planned: watch::Sender::default(),
+            is_plan_complete: watch::Sender::default(),
             advertised: Mutex::default(),
             metrics: Metrics::default(),
             started: Instant::now(),
@@ -98,6 +101,12 @@ impl Bridge {
 
     pub(crate) fn view(&self) -> Arc<PeerView> {
         Arc::clone(&self.view.borrow())
+    }
+
+    /// Whether a home may publish. A peer that was restored may lack the choice that has made a public register private.
+    pub(crate) fn may_publish(&self, channel: &Channel) -> bool {
+        let is_stated = self.config.sharing.public.iter().any(|listed| listed.id == channel.register);
+        channel.is_private() || is_stated || *self.is_plan_complete.borrow()
     }
 
     /// Reads the view from the peer now.
@@ -145,6 +154,14 @@ impl Bridge {
         self.peer.send(channel, Topic::Notes, &note).await?;
         self.remember_note(channel, note);
         Ok(())
+    }
+
+    /// Keeps earlier choices and settings from making a private register public again.
+    pub(crate) async fn mark_private(&self, id: &str) -> Result<(), PeerError> {
+        if !self.with_planner(|planner| planner.lacks_private_mark(id)) {
+            return Ok(());
+        }
+        self.publish_note(&Channel::open(&pseudonym(id)), NoteContent::Choice(Choice::Unshare)).await
     }
 
     /// Makes a note of this bridge count now, and not only when the peer delivers it.

@@ -44,6 +44,27 @@ impl Sharing {
     pub(crate) fn members(&self) -> impl Iterator<Item = &RegisterHome> {
         self.writers.iter().chain(&self.readers)
     }
+
+    fn check(&self) -> Result<(), String> {
+        let shared: BTreeSet<&String> = self.members().map(|member| &member.id).collect();
+        if shared.len() > BRIDGE_REGISTERS_MAX {
+            return Err(format!(
+                "share: {} registers are given, and a bridge shares up to {BRIDGE_REGISTERS_MAX}",
+                shared.len()
+            ));
+        }
+        if let Some(RegisterHome { id, peer }) =
+            self.writers.iter().find(|writer| self.readers.contains(writer))
+        {
+            return Err(format!("share: {id}={peer} is in `with` and in `readers`: give it one role"));
+        }
+        match self.subscriptions.iter().find(|copy| shared.contains(&copy.id)) {
+            Some(RegisterHome { id, .. }) => Err(format!(
+                "{id} is in `share` and in `subscribe`: share it at its home, and subscribe at the others"
+            )),
+            None => Ok(()),
+        }
+    }
 }
 
 /// The Sorcha installation, each service as `http://host:port`.
@@ -98,12 +119,7 @@ pub(crate) fn load(file: Option<&Path>, mode: Mode) -> Result<(Config, Vec<Probl
         log_level: values.take("log.level"),
         logs_json: values.take::<String>("log.format") == "json",
     };
-    let shared = config.sharing.members().map(|member| &member.id).collect::<BTreeSet<_>>().len();
-    if shared > BRIDGE_REGISTERS_MAX {
-        return Err(refusal(format!(
-            "share: {shared} registers are given, and a bridge shares up to {BRIDGE_REGISTERS_MAX}"
-        )));
-    }
+    config.sharing.check().map_err(refusal)?;
     Ok((config, warnings))
 }
 
@@ -148,6 +164,19 @@ fn parse_redis_address(text: &str) -> Result<redis::Client, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_that_contradict_each_other_are_refused() {
+        let at = |peer: &str| vec![RegisterHome { id: "0f6d".repeat(8), peer: peer.to_owned() }];
+        let shared = Sharing { writers: at("berlin"), readers: at("auditor"), ..Sharing::default() };
+        assert_eq!(shared.check(), Ok(()));
+        assert!(
+            Sharing { readers: at("berlin"), ..shared.clone() }.check().unwrap_err().contains("one role")
+        );
+        assert!(
+            Sharing { subscriptions: at("paris"), ..shared }.check().unwrap_err().contains("`subscribe`")
+        );
+    }
 
     #[test]
     fn an_address_is_read_as_a_url_or_as_sorcha_writes_it() {

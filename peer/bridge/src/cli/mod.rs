@@ -146,6 +146,8 @@ enum ConfigCommand {
     Check {
         /// Configuration file; none: the environment alone
         file: Option<PathBuf>,
+        #[arg(long, hide = true, conflicts_with = "file")]
+        config: Option<PathBuf>,
     },
     /// Print the reference of all settings as Markdown
     Reference,
@@ -167,8 +169,8 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Remote(command) => {
             tokio::runtime::Runtime::new()?.block_on(call(command, cli.output, console))
         }
-        Command::Config(ConfigCommand::Check { file }) => {
-            let (config, warnings) = config::load(file.as_deref(), Mode::Check)?;
+        Command::Config(ConfigCommand::Check { file, config }) => {
+            let (config, warnings) = config::load(file.or(config).as_deref(), Mode::Check)?;
             for warning in warnings {
                 writeln!(console.err, "{warning}")?;
             }

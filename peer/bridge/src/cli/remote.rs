@@ -118,6 +118,8 @@ impl Target {
                 .try_for_each(|docket| writeln!(console.out, "{}", docket.get().replace(['\r', '\n'], "")))?;
             (request.next, count) = (next, count + dockets.len());
             if next.is_none() {
+                console.out.flush()?;
+                self.post::<SavedPage>("save", &SaveRequest { next: None, written: true }).await?;
                 return Ok(writeln!(console.err, "dockets saved: {count}")?);
             }
         }

@@ -51,10 +51,14 @@ pub(super) async fn show_status(
     }
     let registers: Vec<RegisterStatus> = bridge.get(REGISTERS_PATH).await?;
     if registers.is_empty() {
-        return Ok(writeln!(
-            console.out,
-            "no register is shared: run `sorcha-bridge share`, or `available` and `subscribe`"
-        )?);
+        // The choices are in the peer, which only this route asks.
+        let message = match bridge.get::<Value>(AVAILABLE_PATH).await {
+            Err(Failure::Unreachable(reason)) => format!("what is shared is not known: {reason}"),
+            _ => {
+                "no register is shared: run `sorcha-bridge share`, or `available` and `subscribe`".to_owned()
+            }
+        };
+        return Ok(writeln!(console.out, "{}", escape::text(&message))?);
     }
     let row = |it: &RegisterStatus| {
         let numbers = [it.dockets, it.behind].map(|number| Cell::new(number.to_string()));
@@ -95,7 +99,7 @@ pub(super) async fn show_status(
 fn problem(register: &RegisterStatus) -> String {
     match (register.state, register.warnings.first()) {
         _ if !register.error.is_empty() => register.error.clone(),
-        (State::Unheard, Some(silence)) => silence.clone(),
+        (State::Unheard | State::Waiting, Some(reason)) => reason.clone(),
         _ if !register.refused.is_empty() => format!("refused {}", register.refused),
         _ => String::new(),
     }

@@ -29,6 +29,8 @@ pub(crate) struct RecoverRequest {
 pub(crate) struct SaveRequest {
     /// `next` of the page before.
     pub(crate) next: Option<u64>,
+    /// Asks for no page, but says that the last one is written. Only then do the dockets count as saved.
+    pub(crate) written: bool,
 }
 
 /// Some of the dockets that only this side has.
@@ -61,6 +63,12 @@ pub(crate) async fn recover(
                     "'{name}' has not reported a copy of register {id}: {advice}"
                 )));
             };
+            if copy.dockets <= height && status.forked_at.is_none() {
+                return Err(Refusal::conflict(format!(
+                    "{name} has {} dockets, and this home {height}: there is none to take",
+                    copy.dockets
+                )));
+            }
             if copy.dockets <= height || status.forked_at.is_some() && is_held {
                 return Err(Refusal::conflict(format!(
                     "the {} dockets of {name} do not continue the {height} of this home: see `sorcha-bridge status`",
@@ -78,6 +86,11 @@ pub(crate) async fn recover(
         None if request.keep => {
             let advice = "Each copy that has others needs `sorcha-bridge save` and `recopy`";
             (Repair::Keep, format!("the dockets of this home count from now on. {advice}"))
+        }
+        None if register.observed.lock().fork.is_some() => {
+            return Err(Refusal::conflict(format!(
+                "register {id} has forked, so nothing can be written back: restore this home again, or give --keep"
+            )));
         }
         None => {
             (Repair::Recover { from: None }, "the dockets that the peer holds are written back".to_owned())
@@ -116,12 +129,17 @@ fn common_height(bridge: &Bridge, register: &SharedRegister) -> u64 {
 /// A page of the dockets that the other side may lack.
 pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Result<SavedPage, Refusal> {
     let register = find(bridge, id, Role::Replica).or_else(|_| find(bridge, id, Role::Home))?;
+    if request.written {
+        let mut observed = register.observed.lock();
+        observed.saved_record = observed.sent_record.take();
+        return Ok(SavedPage { dockets: Vec::new(), next: None });
+    }
     let record = read_record(bridge, id).await?;
     let (mut dockets, mut bytes) = (Vec::new(), 0);
     let first = request.next.unwrap_or_else(|| common_height(bridge, &register));
     if request.next.is_none() {
         let mut observed = register.observed.lock();
-        (observed.saved_from, observed.saved_record) = (first, None);
+        (observed.saved_from, observed.sent_record, observed.saved_record) = (first, None, None);
     }
     for number in first..record.height {
         if bytes > PAGE_BYTES {
@@ -133,7 +151,7 @@ pub(crate) async fn save(bridge: &Bridge, id: &str, request: SaveRequest) -> Res
             dockets.push(docket);
         }
     }
-    register.observed.lock().saved_record = Some(record);
+    register.observed.lock().sent_record = Some(record);
     Ok(SavedPage { dockets, next: None })
 }
 

@@ -12,6 +12,7 @@ use crate::network::channel::{Channel, peer_name, peer_uri};
 use crate::network::members::set_members;
 use crate::network::messages::{Choice, NoteContent};
 use crate::network::view::{PeerView, PrivateShare};
+use crate::registers::offers::Offer;
 use crate::registers::plan::{Activity, Role};
 use crate::tasks::supervisor::Supervisor;
 
@@ -60,7 +61,14 @@ pub(crate) async fn share(
             }
     };
     supervisor.reconcile().await;
-    Ok(message)
+    let rivals = bridge.offers().into_iter().filter(|offer| offer.id == id);
+    let warn = |offer: Offer| {
+        format!(
+            "\nwarning: {} offers this register too: if both seal it, it forks",
+            peer_name(&offer.home, &view.uri)
+        )
+    };
+    Ok(message + &rivals.map(warn).collect::<String>())
 }
 
 async fn check_shareable(bridge: &Bridge, id: &str) -> Result<(), Refusal> {
@@ -118,6 +126,7 @@ async fn add_members(
         ..present
     };
     set_members(bridge.peer.client().await?, id, &view.uri, &members.writers, &members.readers).await?;
+    bridge.mark_private(id).await?;
     bridge.refresh_view().await?;
     bridge.publish_note(&Channel::private(id, &view.uri), NoteContent::Choice(Choice::Share)).await?;
     let unknown = (&writers | &readers).into_iter().filter(|uri| view.peer(uri).is_none());
@@ -173,6 +182,9 @@ async fn remove_members(
     let id = &channel.register;
     let mut members = view.shares.get(channel).filter(|_| !peers.is_empty()).cloned().unwrap_or_default();
     for uri in peers.iter().map(|peer| peer_uri(peer.trim(), &view.uri)).collect::<BTreeSet<_>>() {
+        if uri == view.uri {
+            return Err(Refusal::invalid("the home cannot be taken out: name no peer to stop sharing"));
+        }
         if !members.writers.remove(&uri) && !members.readers.remove(&uri) {
             let name = sorcha_text::excerpt(peer_name(&uri, &view.uri));
             return Err(Refusal::not_found(format!(

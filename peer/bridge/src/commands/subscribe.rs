@@ -33,7 +33,7 @@ pub(crate) async fn subscribe(
     let present = bridge.register(id).map(|register| register.assignment.clone());
     if present.as_ref().is_some_and(|present| present.role == Role::Home) {
         return Err(Refusal::conflict(format!(
-            "this installation is the home of register {id}: unshare it first"
+            "this installation is the home of register {id}: subscribe at the others. If another one has become its home, unshare it here first"
         )));
     }
     let (home, channel) = choose_home(bridge, &view, id, request.from.as_deref(), present.as_ref())?;
@@ -87,6 +87,9 @@ fn choose_home(
         ([], _) if homes.is_empty() => Err(Refusal::not_found(format!(
             "no peer offers register {id} to this one: run `sorcha-bridge share` at its home, and see `sorcha-bridge available`"
         ))),
+        ([], Some(_)) => {
+            Err(stated(id, &format!("`subscribe` with another home than {homes}, which offers it")))
+        }
         ([], _) => Err(Refusal::not_found(format!(
             "register {id} is offered only by {homes}: name that with --from"
         ))),

@@ -10,7 +10,7 @@ use tokio::sync::MutexGuard;
 
 use super::refusal::Refusal;
 use crate::bridge::Bridge;
-use crate::network::channel::{is_register_id, peer_uri};
+use crate::network::channel::{is_register_id, peer_name, peer_uri};
 use crate::network::view::PeerView;
 use crate::registers::plan::{Role, over_limit};
 use crate::registers::shared::SharedRegister;
@@ -87,12 +87,16 @@ pub(super) fn resolve_member(view: &PeerView, text: &str) -> Result<String, Refu
 
 /// A register that this bridge has in this role.
 pub(super) fn find(bridge: &Bridge, id: &str, role: Role) -> Result<Arc<SharedRegister>, Refusal> {
-    bridge.register(id).filter(|register| register.assignment.role == role).ok_or_else(|| {
-        let what = if role == Role::Home { "shared from" } else { "copied at" };
-        Refusal::not_found(format!(
-            "register {id} is not {what} this installation: see `sorcha-bridge status`"
-        ))
-    })
+    let what = if role == Role::Home { "shared from" } else { "copied at" };
+    let advice = match bridge.register(id) {
+        Some(register) if register.assignment.role == role => return Ok(register),
+        Some(copy) if role == Role::Home => {
+            format!("run this at its home {}", peer_name(&copy.assignment.home, &bridge.view().uri))
+        }
+        Some(_) => "this is its home, so run this at a copy".to_owned(),
+        None => "see `sorcha-bridge status`".to_owned(),
+    };
+    Err(Refusal::not_found(format!("register {id} is not {what} this installation: {advice}")))
 }
 
 /// Fails if a register would be one too many in this role.

@@ -20,7 +20,11 @@ impl From<Status> for PeerError {
         let message = status.message().to_owned();
         match status.code() {
             Code::Aborted => Self::SecondBridge,
+            Code::Unavailable if std::error::Error::source(&status).is_some() => {
+                Self::Unreachable(format!("start it ({message})"))
+            }
             Code::Unavailable => Self::Unreachable(message),
+            Code::Unimplemented => Self::Refused("it is too old for private sharing: upgrade it".to_owned()),
             // Only the status of a broken connection has a source.
             _ if std::error::Error::source(&status).is_some() => Self::Ended,
             _ => Self::Refused(message),

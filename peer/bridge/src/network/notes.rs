@@ -55,6 +55,8 @@ impl NoteEntry {
 pub(crate) struct Notes {
     /// Whether all notes that the peer held at the start have been read.
     pub(crate) is_loaded: bool,
+    /// Whether they have been read again since the peer caught up, so that they include those of a lost disk.
+    pub(crate) is_complete: bool,
     entries: BTreeMap<(Channel, String, NoteKind), NoteEntry>,
     open_counts: HashMap<String, usize>,
 }

@@ -190,7 +190,7 @@ impl Planner<'_> {
         self.settings.is_advertised_shared
             && id != SYSTEM_REGISTER
             && is_marked
-            && (is_shared || self.view.is_caught_up)
+            && (is_shared || self.notes.is_complete)
     }
 
     fn offering(&self, channel: &Channel, home: &str) -> Offering {

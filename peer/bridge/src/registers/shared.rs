@@ -69,8 +69,9 @@ pub(crate) struct Observations {
     pub(crate) warnings: BTreeMap<&'static str, String>,
     /// A home has a problem that its note does not state.
     pub(crate) is_note_outdated: bool,
-    /// The first docket of the last `save`, and the record when that finished.
+    /// The first docket of the last `save`, the record when its last page was sent, and that record once the page was written.
     pub(crate) saved_from: u64,
+    pub(crate) sent_record: Option<Register>,
     pub(crate) saved_record: Option<Register>,
 }
 

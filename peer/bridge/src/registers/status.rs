@@ -173,7 +173,7 @@ impl StatusInputs<'_> {
             (Activity::Active(channel), Role::Replica) => {
                 self.describe_replica(channel, &observed, &mut status);
             }
-            (Activity::Waiting(reason), _) => status.warnings.push(reason.clone()),
+            (Activity::Waiting(reason), _) => status.warnings.insert(0, reason.clone()),
             (Activity::Failed(reason), _) => status.error.clone_from(reason),
             (Activity::Unsubscribed, _) => {
                 (status.state, status.error) = (State::Unsubscribed, String::new());
@@ -227,6 +227,11 @@ impl StatusInputs<'_> {
         }
         let Some(head) = observed.head else { return };
         status.copies = self.copies(channel, head.max(observed.next));
+        for copy in
+            status.copies.iter_mut().filter(|copy| observed.fork.is_some_and(|fork| fork.at < copy.dockets))
+        {
+            copy.state = CopyState::Forked;
+        }
         if status.holds_submissions && status.state == State::Current {
             status.state = State::Behind;
         }
@@ -278,7 +283,7 @@ impl StatusInputs<'_> {
             (status.forked_at, status.error) =
                 (Some(fork.at), describe_fork(fork, &format!("the home {name}")));
         } else if let Some(problem) = home_problem.filter(|_| status.error.is_empty()) {
-            status.error = format!("the bridge of the home {name} reports: {problem}");
+            status.error = format!("the bridge of the home {name} reports, to be put right there: {problem}");
         } else if let Some(since) = observed.ahead_since_unix_ms.filter(|_| status.error.is_empty()) {
             // The home's note may be older than its last docket for a moment.
             if self.now_unix_ms > since + self.config.heartbeat.as_millis() as u64 / 2 {

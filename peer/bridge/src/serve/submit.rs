@@ -107,7 +107,7 @@ async fn find_route(bridge: &Bridge, submitted: &Submitted) -> Result<Option<Rou
 
 /// Keeps the local validator from forking a replica whose subscription is not known, because the peer is down or has lost it.
 async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Result<(), Refusal> {
-    let is_known = *bridge.is_planned.borrow() && bridge.view().is_caught_up;
+    let is_known = *bridge.is_plan_complete.borrow() && bridge.view().is_caught_up;
     if !is_register_id(id) || is_known && !bridge.offers().iter().any(|offer| offer.id == id) {
         return Ok(());
     }
@@ -115,8 +115,12 @@ async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Res
     let is_listed =
         !submitted.is_genesis() && bridge.register(id).is_some_and(|it| it.assignment.role == Role::Replica);
     let is_copy = async {
-        let record = bridge.services.register(id).await.ok()?.filter(|record| record.height > 0)?;
-        bridge.services.is_copy(&record).await.ok()
+        match bridge.services.register(id).await.ok()? {
+            // The validator would keep the transaction, and seal it once the copy is made.
+            None => Some(!submitted.is_genesis()),
+            Some(record) if record.height == 0 => None,
+            Some(record) => bridge.services.is_copy(&record).await.ok(),
+        }
     };
     // In doubt the settings decide: `registers` does not say which side this is until the peer has told its name.
     match (
@@ -125,7 +129,7 @@ async fn check_unlisted(bridge: &Bridge, id: &str, submitted: &Submitted) -> Res
     ) {
         (false, _) => Ok(()),
         (true, false) => Err(Refusal::unavailable(format!(
-            "register {id} is a copy, and the bridge's peer is down or offline"
+            "register {id} is a copy or unknown here, and the bridge's peer is down or offline"
         ))),
         (true, true) => Err(Refusal::new(
             StatusCode::FORBIDDEN,

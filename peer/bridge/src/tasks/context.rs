@@ -8,7 +8,7 @@ use sorcha_cli::text::now_unix_ms;
 
 use crate::bridge::Bridge;
 use crate::installation::docket::{Docket, DocketError};
-use crate::installation::http_client::ServiceError;
+use crate::installation::http_client::{HttpError, ServiceError};
 use crate::installation::services::{Register, is_plain_id};
 use crate::network::channel::{Channel, Topic};
 use crate::network::error::PeerError;
@@ -25,6 +25,8 @@ pub(crate) enum TaskError {
     Service(#[from] ServiceError),
     #[error(transparent)]
     Peer(#[from] PeerError),
+    #[error("submissions of copies wait for the validator: {0}")]
+    Validator(HttpError),
     #[error("{0}. It is not published: restore the register from a backup")]
     Damaged(DocketError),
     #[error("docket {0} is missing: restore the register from a backup")]
@@ -59,6 +61,13 @@ impl RegisterContext {
     /// SPIFFE URI of the home's peer.
     pub(super) fn home(&self) -> &str {
         &self.register.assignment.home
+    }
+
+    /// Waits until this home may publish.
+    pub(super) async fn await_publishing(&self) {
+        if !self.bridge.may_publish(&self.channel) {
+            drop(self.bridge.is_plan_complete.subscribe().wait_for(|is_complete| *is_complete).await);
+        }
     }
 
     /// Reads the record of the register.

@@ -53,10 +53,11 @@ pub(super) async fn read_notes(bridge: Arc<Bridge>) {
     // The sender is in `bridge`, so the waits do not fail.
     while views.wait_for(|view| !view.uri.is_empty()).await.is_ok() {
         let view = bridge.view();
-        let has_other_shares =
-            async { drop(views.wait_for(|new| !new.shares.keys().eq(view.shares.keys())).await) };
+        let has_more_notes = views.wait_for(|new| {
+            !new.shares.keys().eq(view.shares.keys()) || new.is_caught_up && !view.is_caught_up
+        });
         tokio::select! {
-            () = has_other_shares => {}
+            () = async { drop(has_more_notes.await) } => {}
             Err(error) = reader.follow(&view) => {
                 if matches!(error, PeerError::Refused(_)) {
                     tracing::warn!("notes cannot be read: {error}");
@@ -77,16 +78,7 @@ struct NoteReader<'a> {
 impl NoteReader<'_> {
     async fn follow(&mut self, view: &PeerView) -> Result<Infallible, PeerError> {
         let (bridge, channels, now) = (self.bridge, private_channels(view), now_unix_ms());
-        let insert = |message: Message| {
-            let is_small = message.body.len() <= NOTE_BYTES_MAX;
-            let Some(note) = is_small.then(|| message.parse::<Note>()).flatten() else { return };
-            let channel = channels
-                .get(&message.header.register)
-                .cloned()
-                .unwrap_or_else(|| Channel::open(&note.register));
-            let entry = NoteEntry::received(channel, &message.header, note);
-            bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
-        };
+        let insert = |message| insert_note(bridge, &channels, &message);
         let mut labels: Vec<String> = channels.keys().cloned().collect();
         match bridge.peer.read_since(now, vec![OPEN_NOTES.to_owned()], Vec::new()).await {
             // The peer does not hold the label, or the bridge's token does not cover it.
@@ -113,7 +105,9 @@ impl NoteReader<'_> {
         (self.read_until_unix_ms, self.loaded) = (now, labels.into_iter().collect());
         // Before any new note, which would make the next start take the bridge for one that has run.
         publish_due_notes(bridge).await;
-        bridge.notes.send_modify(|notes| notes.is_loaded = true);
+        bridge.notes.send_modify(|notes| {
+            (notes.is_loaded, notes.is_complete) = (true, notes.is_complete || view.is_caught_up);
+        });
         let next = async |mut subscription: Subscription| Some((subscription.next().await, subscription));
         let mut messages =
             stream::select_all(subscriptions.into_iter().map(|it| Box::pin(stream::unfold(it, next))));
@@ -125,6 +119,22 @@ impl NoteReader<'_> {
         }
         std::future::pending().await
     }
+}
+
+fn insert_note(bridge: &Bridge, channels: &BTreeMap<String, Channel>, message: &Message) {
+    let is_small = message.body.len() <= NOTE_BYTES_MAX;
+    let Some(note) = is_small.then(|| message.parse::<Note>()).flatten() else { return };
+    let channel =
+        channels.get(&message.header.register).cloned().unwrap_or_else(|| Channel::open(&note.register));
+    let (entry, view) = (NoteEntry::received(channel, &message.header, note), bridge.view());
+    bridge.notes.send_if_modified(|notes| notes.insert(entry, &view.uri));
+}
+
+/// Reads the open notes that arrived shortly before a message of the same origin, which the table may not have yet.
+pub(super) async fn read_notes_before(bridge: &Bridge, message: &Message) -> Result<(), PeerError> {
+    let (since, labels) = (message.header.received_unix_ms - OVERLAP_MS, [OPEN_NOTES.to_owned()]);
+    let insert = |note| insert_note(bridge, &BTreeMap::new(), &note);
+    read_stored(bridge, since, &labels, Some(&message.header.origin), &insert).await.map(drop)
 }
 
 /// Handles what the peer holds, of one origin or of all. Returns the subscriptions for what comes later.

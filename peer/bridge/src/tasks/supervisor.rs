@@ -9,13 +9,13 @@ use tokio::task::JoinSet;
 
 use super::{home, replica};
 use crate::bridge::Bridge;
-use crate::network::channel::{Channel, peer_uri};
+use crate::network::channel::{Channel, Topic, peer_name, peer_uri};
 use crate::network::error::PeerError;
 use crate::network::members::set_members;
-use crate::network::messages::{Choice, Note, NoteContent};
+use crate::network::messages::{Note, NoteContent};
 use crate::network::notes::NoteEntry;
-use crate::registers::plan::{Assignment, Role, pseudonym};
-use crate::registers::shared::SharedRegister;
+use crate::registers::plan::{Assignment, Role};
+use crate::registers::shared::{Repair, SharedRegister};
 
 pub(crate) struct Supervisor {
     pub(crate) bridge: Arc<Bridge>,
@@ -46,6 +46,7 @@ impl Supervisor {
     /// Starts and stops tasks as the plan says now. The caller holds `changing`.
     pub(crate) async fn reconcile(&self) {
         let (bridge, mut tasks) = (&self.bridge, self.tasks.lock().await);
+        let is_complete = bridge.notes.borrow().is_complete;
         let plan = bridge.plan();
         let before = bridge.registers.read().clone();
         let (kept, ended): (Vec<_>, Vec<_>) =
@@ -68,6 +69,11 @@ impl Supervisor {
         let registers: Vec<_> = registers.collect();
         *bridge.registers.write() = registers;
         bridge.is_planned.send_replace(true);
+        if is_complete && !bridge.is_plan_complete.send_replace(true) {
+            let registers = bridge.registers.read();
+            let homes = registers.iter().filter(|register| register.assignment.role == Role::Home);
+            homes.for_each(|register| register.request_repair(Repair::Search));
+        }
         for register in ended {
             self.delete_cursor(&register.assignment).await;
         }
@@ -75,20 +81,18 @@ impl Supervisor {
         self.end_notes().await;
     }
 
-    /// Keeps earlier choices and settings from making a private register public again.
     async fn mark_private_registers(&self) {
         let (bridge, registers) = (&self.bridge, self.bridge.registers.read().clone());
-        let is_private =
-            |it: &Assignment| it.role == Role::Home && it.channel().is_some_and(Channel::is_private);
+        let is_private = |it: &Assignment| {
+            it.role == Role::Home && it.channel().is_some_and(Channel::is_private)
+                || bridge.config.sharing.members().any(|member| member.id == it.id)
+        };
         for register in registers.iter().filter(|register| is_private(&register.assignment)) {
-            if bridge.with_planner(|planner| planner.lacks_private_mark(register.id())) {
-                let channel = Channel::open(&pseudonym(register.id()));
-                let marked = bridge.publish_note(&channel, NoteContent::Choice(Choice::Unshare)).await;
-                register.warn_of(
-                    "mark",
-                    marked.map_err(|error| format!("after a lost disk it could become public: {error}")),
-                );
-            }
+            let marked = bridge.mark_private(register.id()).await;
+            register.warn_of(
+                "mark",
+                marked.map_err(|error| format!("after a lost disk it could become public: {error}")),
+            );
         }
     }
 
@@ -154,6 +158,11 @@ impl Supervisor {
                 (uris(&settings.writers), view.shares.get(&Channel::private(id, &view.uri)));
             let readers = &uris(&settings.readers) - &writers;
             let Some(register) = self.bridge.register(id) else { continue };
+            let unknown = writers.iter().chain(&readers).find(|uri| view.peer(uri).is_none());
+            let warning = unknown.map(|uri| {
+                format!("no peer {} is known at the moment: check its name", peer_name(uri, &view.uri))
+            });
+            register.warn_of("members", warning.map_or(Ok(()), Err));
             let apply = async {
                 if share.is_none_or(|share| share.writers != writers || share.readers != readers) {
                     set_members(self.bridge.peer.client().await?, id, &view.uri, &writers, &readers).await?;
@@ -162,10 +171,28 @@ impl Supervisor {
             };
             match apply.await {
                 Ok(()) => register.clear_error("members"),
-                Err(error) => register.set_error("members", &format!("its members cannot be set: {error}")),
+                Err(error) => {
+                    let former =
+                        share.map(|share| &(&share.writers | &share.readers) - &(&writers | &readers));
+                    register.set_error(
+                        "members",
+                        &describe_failure(id, &view.uri, &former.unwrap_or_default(), &error),
+                    );
+                }
             }
         }
     }
+}
+
+/// Why stated members could not be set. `former`: the members that are no longer stated.
+fn describe_failure(id: &str, own_uri: &str, former: &BTreeSet<String>, error: &PeerError) -> String {
+    let names = Vec::from_iter(former.iter().map(|uri| peer_name(uri, own_uri))).join(", ");
+    let effect = if names.is_empty() { names } else { format!(", so its dockets still go to {names}") };
+    let label = Channel::private(id, own_uri).label(Topic::Dockets);
+    let dockets = label.rsplit('/').next().unwrap_or_default();
+    format!(
+        "its members cannot be set{effect}: {error}. Its private registers are {dockets}, .notes and .submissions"
+    )
 }
 
 /// Keeps what a register's new state could not find out by itself while it is inactive.

@@ -97,7 +97,16 @@ impl DocketWriter {
     async fn create_record(&mut self, at_home: Register) -> Result<(), TaskError> {
         let (register, services) = (&self.context.register, &self.context.bridge.services);
         let tenant_id = register.assignment.organisation.clone().unwrap_or(at_home.tenant_id);
-        let record = Register { id: register.id().to_owned(), tenant_id, ..at_home };
+        // An old docket has the name of its time.
+        let noted = self
+            .context
+            .bridge
+            .notes
+            .borrow()
+            .head(&self.context.channel, self.context.home())
+            .map(|(_, head)| head.name.clone());
+        let name = noted.filter(|name| !name.is_empty()).unwrap_or(at_home.name);
+        let record = Register { id: register.id().to_owned(), name, tenant_id, ..at_home };
         register.awaits_genesis.store(true, Ordering::Relaxed);
         let created = services.create_register(&record).await;
         let has_missed_genesis = register.awaits_genesis.swap(false, Ordering::Relaxed);

@@ -280,6 +280,10 @@ impl Publisher {
             }
             is_new
         });
+        let offline = "nothing is published until the peer has caught up with another peer";
+        if register.warn_of("offline", bridge.may_publish(channel).then_some(()).ok_or(offline)).is_none() {
+            return Ok(());
+        }
         while let Some(docket) = dockets.next().await {
             let message = DocketMessage { register: record.clone(), docket: docket? };
             let docket = &message.docket;
@@ -294,11 +298,14 @@ impl Publisher {
     }
 
     fn build_note(&self) -> Head {
-        let RegisterContext { bridge, register, .. } = &self.context;
+        let RegisterContext { bridge, register, channel } = &self.context;
+        // A register that was lost keeps its last name, under which it is created again.
+        let earlier =
+            bridge.notes.borrow().head(channel, self.context.home()).map(|(_, head)| head.name.clone());
         let observed = register.observed.lock();
         let has_heartbeat = !bridge.is_heartbeat_refused.load(Ordering::Relaxed);
         Head {
-            name: shorten(&observed.name),
+            name: earlier.filter(|_| observed.name.is_empty()).unwrap_or_else(|| shorten(&observed.name)),
             description: observed
                 .record
                 .as_ref()
@@ -327,7 +334,7 @@ impl Publisher {
         let is_due = is_due && (is_offered || note.height > 0 || note.problem.is_empty());
         let may_retry = self.refused_at.is_none_or(|at| at.elapsed() > bridge.config.heartbeat);
         // Before the search the head is not known, and the earlier note is the only record of it.
-        if is_due && may_retry && self.history.is_searched() {
+        if is_due && may_retry && self.history.is_searched() && bridge.may_publish(channel) {
             let published = bridge.publish_note(channel, NoteContent::Head(note.clone())).await;
             self.refused_at = matches!(published, Err(PeerError::Refused(_))).then(Instant::now);
             if register

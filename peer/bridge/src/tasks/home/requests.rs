@@ -14,6 +14,7 @@ use crate::tasks::context::{RegisterContext, TaskError};
 
 pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, TaskError> {
     let RegisterContext { bridge, register, channel } = context;
+    context.await_publishing().await;
     let mut requests =
         bridge.peer.follow(channel.cursor("requests"), vec![channel.label(Topic::Requests)]).await?;
     // Of the last answer: the number of its first docket, and when it was finished. It also covers requests that arrived before then.

@@ -24,6 +24,7 @@ use crate::network::subscription::Message;
 use crate::network::work_queue::{JobResult, WorkQueue};
 use crate::registers::shared::Gate;
 use crate::tasks::context::{RegisterContext, TaskError};
+use crate::tasks::notes::read_notes_before;
 
 /// Beyond the wait for its docket: the requests of one attempt may each take a minute.
 const LEASE_MARGIN: Duration = Duration::from_secs(300);
@@ -58,6 +59,7 @@ impl Submitter {
 
     pub(super) async fn run(&self) -> Result<Infallible, TaskError> {
         let RegisterContext { bridge, register, channel } = &self.context;
+        self.context.await_publishing().await;
         let (client, within) = (bridge.peer.client().await?.clone(), bridge.config.sealed_within);
         let (cursor, label) = (channel.cursor("submissions"), channel.label(Topic::Submissions));
         let queue = WorkQueue::open(client, cursor, label, within + LEASE_MARGIN, within / 60).await;
@@ -99,6 +101,9 @@ impl Submitter {
             return Ok(Step::Finish(JobResult::Done));
         };
         let id = &submitted.transaction_id;
+        if self.has_rival_home() {
+            read_notes_before(bridge, message).await?;
+        }
         // Such a message says nothing about another with the same id, so the attempts of that one stay.
         if let Some(reason) = self.objection(&submitted, &message.header.origin) {
             self.publish_stage(message, id, Stage::Refused, reason, "Refused").await?;
@@ -177,12 +182,29 @@ impl Submitter {
                 self.attempts.lock().note_sent(id, false, until);
                 await_own(until)
             }
-            Err(ServiceError::Http(HttpError::Uncertain(..))) => {
+            Err(ServiceError::Http(error)) => {
+                self.publish_stage(
+                    message,
+                    id,
+                    Stage::Arrived,
+                    "the home's validator does not answer",
+                    "Silent",
+                )
+                .await?;
+                if matches!(error, HttpError::NotSent(..)) {
+                    return Err(TaskError::Validator(error));
+                }
                 self.attempts.lock().note_sent(id, false, until);
                 await_own(until)
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Whether another peer offers the same public register.
+    fn has_rival_home(&self) -> bool {
+        let RegisterContext { bridge, channel, .. } = &self.context;
+        !channel.is_private() && bridge.offers().iter().any(|offer| offer.id == channel.register)
     }
 
     /// Why a submission is not given to the validator at all.
