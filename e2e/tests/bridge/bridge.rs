@@ -71,11 +71,17 @@ impl Bridge {
         command
     }
 
-    /// Runs a command with the bridge's own secret, as in its container, whatever the exit code.
-    pub(crate) fn try_cli(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
+    /// A command with the bridge's own secret, as in its container.
+    pub(crate) fn command_with_secret(&self, args: &[&str]) -> Command {
         let mut command = self.command(args);
         command.env("SORCHA_BRIDGE_SERVICES_CLIENT_SECRET", CLIENT_SECRET);
-        programs::run(command.env("SORCHA_BRIDGE_SERVICES_TENANT", &self.settings["SERVICES_TENANT"]))
+        command.env("SORCHA_BRIDGE_SERVICES_TENANT", &self.settings["SERVICES_TENANT"]);
+        command
+    }
+
+    /// Runs a command with that secret, whatever the exit code.
+    pub(crate) fn try_cli(&self, args: &[&str]) -> anyhow::Result<ProgramOutput> {
+        programs::run(&mut self.command_with_secret(args))
     }
 
     /// Runs a command that must succeed, and returns its standard output.

@@ -50,7 +50,14 @@ fn without_its_peer_a_bridge_serves_the_installations_own_registers() -> anyhow:
                 ensure!(grpc::get_peer_list(&site.installation.bridge_grpc)?.0 == "0");
                 ensure!(plain::ask(&site.bridge.http, "/health") == Some((200, "Healthy".to_owned())));
                 // The health check of the Compose file.
-                site.bridge.cli(&["status"])?;
+                let status = site.bridge.try_cli(&["status"])?.ok()?;
+                if is_bridge_restarted && sharing == Sharing::Private {
+                    ensure!(
+                        format!("{}{}", status.text(), status.err).contains("not known"),
+                        "{}",
+                        status.text()
+                    );
+                }
             }
             let answer = copy.installation.blueprints.try_submit(&valid(REGISTER))?;
             ensure!(answer.code == 503, "{sharing:?}, restarted: {is_bridge_restarted}: {answer:?}");

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use sorcha_e2e::clock::Clock;
-use sorcha_e2e::wait;
+use sorcha_e2e::{plain, programs, wait};
 
 use crate::installation::docket::{items, text, unique};
 use crate::installation::redis::skip_without_redis;
@@ -56,11 +56,14 @@ fn a_restored_home_gets_its_dockets_back_and_a_restored_copy_fills_up() -> anyho
         home.peer.start()?;
         await_recovered(home, copy).context("the peer has lost its disk too")?;
 
+        home.installation.registers.update(REGISTER, "name", "Renamed");
+        copy.bridge
+            .await_register(REGISTER, "the name is published", |register| register["name"] == "Renamed")?;
         home.installation.registers.restore(&without_register);
         home.bridge.await_error(REGISTER, "recover")?;
         home.bridge.cli(&["recover", REGISTER])?;
         await_recovered(home, copy).context("the backup is older than the register")?;
-        ensure!(home.installation.registers.record(REGISTER)["name"] == "Orders");
+        ensure!(home.installation.registers.record(REGISTER)["name"] == "Renamed");
 
         for backup in [&old_copy, &without_register] {
             copy.installation.registers.restore(backup);
@@ -213,7 +216,7 @@ fn expired_dockets_of_a_private_register_are_recovered_from_a_named_reader() -> 
         home.peer.solo.cli(&["register", "set", dockets, "--retention-age", age])?.ok()?;
     }
     wait::until("retention removes the dockets", SOON, || {
-        let (_, known) = sorcha_e2e::plain::ask(&home.peer.solo.api(), &format!("/v1/registers/{dockets}"))?;
+        let (_, known) = plain::ask(&home.peer.solo.api(), &format!("/v1/registers/{dockets}"))?;
         (serde_json::from_str::<Value>(&known).ok()?["transactions"] == 0).then_some(())
     })?;
     home.installation.registers.restore(&backup);
@@ -328,6 +331,10 @@ fn to_keep_the_homes_side_of_a_fork_a_copy_is_saved_before_it_is_made_again() ->
         fork(home, &backup, &[(REGISTER, sealed)])?;
         [&*home, &*copy].into_iter().try_for_each(|site| await_fork(site, REGISTER, 3))?;
         let before = copy.installation.registers.content(REGISTER);
+        // A save that fails at a full disk does not count.
+        let mut save = copy.bridge.command_with_secret(&["save", REGISTER]);
+        let failed = programs::run(save.stdout(std::fs::File::options().write(true).open("/dev/full")?))?;
+        ensure!(failed.code == Some(1), "{failed:?}");
         let refused = copy.bridge.try_cli(&["recopy", REGISTER])?;
         ensure!(refused.code == Some(4) && refused.err.contains("save"), "{refused:?}");
         let answer = copy.bridge.send(

@@ -280,12 +280,16 @@ fn settings_state_the_same_choices_and_no_command_changes_them() -> anyhow::Resu
         ensure!(output.code == Some(4) && output.err.contains("setting"), "{args:?}: {output:?}");
     }
 
+    // The docket waits for the start of the bridge, whose settings no longer name paris.
+    let before = paris.height(REGISTER);
+    home.bridge.process.kill();
+    home.seal(REGISTER, 1);
     home.bridge.set("SHARE_WITH", format!("{REGISTER}=berlin"));
     home.bridge.start()?;
-    home.bridge.await_register(REGISTER, "paris is out", |register| {
-        register["state"] == "current" && !items(&register["writers"]).contains(&paris.uri().into())
-    })?;
-    ensure_excluded(home, Some(berlin), paris)
+    paris.bridge.await_state(REGISTER, "failed")?;
+    ensure_excluded(home, Some(berlin), paris)?;
+    ensure!(paris.height(REGISTER) == before, "paris has got the docket that waited");
+    Ok(())
 }
 
 #[test]
