@@ -133,13 +133,25 @@ impl Planner<'_> {
         let own = &self.view.uri;
         let at_home = |activity| Some(Assignment::new(id, Role::Home, own, activity));
         let (private, choice) = (Channel::private(id, own), self.notes.choice(id));
-        let has_private = self.view.shares.contains_key(&private);
         let is_marked_private = self.is_marked_private(id);
-        let was_private = has_private || is_marked_private;
+        let was_private = self.view.shares.contains_key(&private) || is_marked_private;
         if self.settings.members().any(|member| member.id == id) {
-            let waiting =
-                || Activity::Waiting("the peer has not created its private registers yet".to_owned());
-            return at_home(if has_private { Activity::Active(private) } else { waiting() });
+            let is_stated = |uri: &&String| {
+                self.settings.members().any(|it| it.id == id && peer_uri(&it.peer, own) == **uri)
+            };
+            let former = self
+                .view
+                .shares
+                .get(&private)
+                .map(|share| share.writers.iter().chain(&share.readers).find(|uri| !is_stated(uri)));
+            return at_home(match former {
+                Some(None) => Activity::Active(private),
+                Some(Some(uri)) => Activity::Waiting(format!(
+                    "nothing is published until {} is taken out",
+                    peer_name(uri, own)
+                )),
+                None => Activity::Waiting("the peer has not created its private registers yet".to_owned()),
+            });
         }
         if let Some(home) = self.stated_home(id) {
             let is_public = self.homes_in(&self.settings.subscriptions, id).next().is_none();

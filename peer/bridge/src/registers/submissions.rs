@@ -96,6 +96,19 @@ impl Submissions {
         true
     }
 
+    /// Takes a submission over from another list, unless this one knows something later about it.
+    pub(crate) fn adopt(&mut self, id: &str, other: &Self) {
+        let Some(adopted) = other.by_id.get(id) else { return };
+        if !self.contains(id) {
+            self.add(id, adopted.status.submitted_unix_ms);
+        }
+        if let Some(known) =
+            self.by_id.get_mut(id).filter(|known| known.since_unix_ms <= adopted.since_unix_ms)
+        {
+            (known.status, known.since_unix_ms) = (adopted.status.clone(), adopted.since_unix_ms);
+        }
+    }
+
     /// When an earlier attempt with this id was submitted, if that was refused.
     pub(crate) fn refused_attempt(&self, id: &str, now: u64) -> Option<u64> {
         let known = self.by_id.get(id).filter(|known| known.shown(now).state == SubmissionState::Refused)?;
@@ -132,6 +145,10 @@ impl Submissions {
         if let Some(submission) = self.by_id.remove(id) {
             self.order.remove(&submission.number);
         }
+    }
+
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.by_id.contains_key(id)
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -187,7 +187,11 @@ impl Supervisor {
 /// Why stated members could not be set. `former`: the members that are no longer stated.
 fn describe_failure(id: &str, own_uri: &str, former: &BTreeSet<String>, error: &PeerError) -> String {
     let names = Vec::from_iter(former.iter().map(|uri| peer_name(uri, own_uri))).join(", ");
-    let effect = if names.is_empty() { names } else { format!(", so its dockets still go to {names}") };
+    let effect = if names.is_empty() {
+        names
+    } else {
+        format!(", and nothing is published until {names} is taken out")
+    };
     let label = Channel::private(id, own_uri).label(Topic::Dockets);
     let dockets = label.rsplit('/').next().unwrap_or_default();
     format!(

@@ -31,6 +31,8 @@ pub(super) struct DocketWriter {
     /// Number of the next docket, and hash of the one before it.
     pub(super) next: u64,
     pub(super) previous_hash: String,
+    /// The height that the record had while dockets before its last one were missing.
+    height_over_gap: Option<u64>,
     /// Dockets that arrived early.
     parked: ParkedDockets,
 }
@@ -52,12 +54,21 @@ impl DocketWriter {
             let latest = services.docket(id, next - 1).await?.ok_or(TaskError::NotStored(next - 1))?;
             services.write_docket(id, &latest).await?;
         }
+        // A restore during a write leaves that one docket above a gap.
+        let mut height_over_gap = None;
+        if next > 1 && services.docket_hash(id, next - 2).await?.is_none() {
+            (height_over_gap, next) = (Some(next), next - 2);
+            while next > 0 && services.docket_hash(id, next - 1).await?.is_none() {
+                next -= 1;
+            }
+        }
         let previous_hash = context.hash_at(next).await?.unwrap_or_default();
         Ok(Self {
             context: context.clone(),
             has_record: height.is_some(),
             next,
             previous_hash,
+            height_over_gap,
             parked: ParkedDockets::default(),
         })
     }
@@ -131,14 +142,21 @@ impl DocketWriter {
         if docket.previous_hash.as_deref().unwrap_or_default() != self.previous_hash {
             return Ok(Some(Rejection::Differs(number.saturating_sub(1))));
         }
-        // The Register Service accepts a gap, and a docket that it has would lower the height.
-        if self.context.record().await?.is_none_or(|record| record.height != number) {
-            return Err(TaskError::Moved);
-        }
         for attempt in 1..=WRITES_MAX {
+            // The Register Service accepts a gap, and a docket that it has would lower the height.
+            let is_next =
+                |record: Register| record.height == number || Some(record.height) == self.height_over_gap;
+            if !self.context.record().await?.is_some_and(is_next) {
+                return Err(TaskError::Moved);
+            }
             // The status is not reliable: it may be 201 for a docket that was dropped, and 500 for one that was stored.
             let written = services.write_docket(register.id(), docket).await;
-            match services.docket(register.id(), number).await? {
+            let (stored, before) =
+                tokio::try_join!(services.docket(register.id(), number), self.context.hash_at(number))?;
+            if before.as_ref() != Some(&self.previous_hash) {
+                return Err(TaskError::Moved);
+            }
+            match stored {
                 Some(stored) if stored.hash != docket.hash => return Ok(Some(Rejection::Differs(number))),
                 Some(stored) => {
                     stored.verify(register.id(), None).map_err(TaskError::Altered)?;

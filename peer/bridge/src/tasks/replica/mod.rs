@@ -28,6 +28,7 @@ pub(super) fn start(
         register: Arc::clone(register),
         channel: channel.clone(),
     };
+    tasks.spawn(tracking::read_back_once_caught_up(context.clone()));
     tasks.spawn(async move {
         let (register, mut backoff) = (&context.register, Backoff::new(&context.bridge));
         while let Err(error) = tracking::read_back(&context).await {

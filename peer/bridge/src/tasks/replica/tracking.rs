@@ -1,11 +1,18 @@
 //! Keeps the list of this installation's submissions for a replica.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use sorcha_cli::text::now_unix_ms;
 
 use crate::installation::submitted::Submitted;
 use crate::network::channel::{Channel, Topic};
 use crate::network::error::PeerError;
+use crate::network::messages::Outcome;
 use crate::network::subscription::Message;
+use crate::network::view::PeerView;
+use crate::registers::submissions::Submissions;
+use crate::tasks::backoff::Backoff;
 use crate::tasks::context::{RegisterContext, TaskError};
 
 /// Submissions are remembered across a restart for this long.
@@ -21,36 +28,66 @@ pub(super) fn apply_outcome(context: &RegisterContext, message: &Message) -> boo
 /// Remembers what was submitted here before the task started, and is not sealed.
 pub(super) async fn read_back(context: &RegisterContext) -> Result<(), TaskError> {
     let RegisterContext { bridge, register, channel } = context;
-    let (view, since) = (bridge.view(), now_unix_ms() - READ_BACK_MS);
+    let (view, since, mut earlier) = (bridge.view(), now_unix_ms() - READ_BACK_MS, Submissions::default());
     let former = if channel.is_private() {
         Channel::open(context.id())
     } else {
         Channel::private(context.id(), context.home())
     };
     if !former.is_private() || view.shares.contains_key(&former) {
-        match refuse_all_on(context, &former, since).await {
+        match refuse_all_on(context, &former, since, &mut earlier).await {
             // The peer does not hold that label, so nothing was submitted under it.
             Err(PeerError::Refused(_)) => {}
             read => read?,
         }
     }
-    let labels = channel.labels(&[Topic::Submissions, Topic::Outcomes]);
-    let mut messages =
-        bridge.peer.read_since(since, labels, vec![view.uri.clone(), context.home().to_owned()]).await?;
+    let (labels, origins) = (
+        channel.labels(&[Topic::Submissions, Topic::Outcomes]),
+        vec![view.uri.clone(), context.home().to_owned()],
+    );
+    let mut messages = bridge.peer.read_since(since, labels, origins).await?;
+    // Catching up may bring an outcome before its submission.
+    let mut early_outcomes = HashMap::new();
     while let Some(message) = messages.next().await? {
-        if message.header.origin == context.home() {
-            apply_outcome(context, &message);
-        } else if let Some(submitted) = Submitted::parse(&message.body) {
-            register.submissions.lock().add(&submitted.transaction_id, message.header.published_unix_ms);
+        let (header, body) = (&message.header, &message.body);
+        if header.origin == context.home() {
+            let Some(outcome) = message.parse::<Outcome>() else { continue };
+            if earlier.contains(&outcome.transaction_id) {
+                earlier.update(outcome, header.received_unix_ms);
+            } else {
+                early_outcomes.insert(outcome.transaction_id.clone(), outcome);
+            }
+        } else if let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(body) {
+            earlier.add(&id, header.published_unix_ms);
+            if let Some(outcome) = early_outcomes.remove(&id) {
+                earlier.update(outcome, header.received_unix_ms);
+            }
         }
     }
-    let ids: Vec<String> = register.submissions.lock().ids().cloned().collect();
-    for id in ids {
-        if context.sealed_in(&id, READ_BACK_MS).await?.is_some() {
-            register.submissions.lock().remove(&id);
+    for id in earlier.ids().cloned().collect::<Vec<_>>() {
+        // Under the lock of the writer, which takes a transaction off the list when it writes its docket.
+        let _writing = register.writing.lock().await;
+        if context.sealed_in(&id, READ_BACK_MS).await?.is_none() {
+            register.submissions.lock().adopt(&id, &earlier);
         }
     }
     Ok(())
+}
+
+/// A peer that was restored gets earlier submissions back from other peers only after the task has started.
+pub(super) async fn read_back_once_caught_up(context: RegisterContext) {
+    let (mut views, mut backoff) = (context.bridge.view.subscribe(), Backoff::new(&context.bridge));
+    let mut read_incarnation = None;
+    loop {
+        let is_new = |view: &Arc<PeerView>| {
+            view.has_caught_up_on(&context.channel) && read_incarnation != Some(view.incarnation)
+        };
+        let Ok(incarnation) = views.wait_for(is_new).await.map(|view| view.incarnation) else { return };
+        match read_back(&context).await {
+            Ok(()) => read_incarnation = Some(incarnation),
+            Err(_) => backoff.wait().await,
+        }
+    }
 }
 
 /// Lists the submissions on a channel that the home no longer reads as refused.
@@ -58,13 +95,14 @@ async fn refuse_all_on(
     context: &RegisterContext,
     channel: &Channel,
     since_unix_ms: u64,
+    submissions: &mut Submissions,
 ) -> Result<(), PeerError> {
     let (labels, origins) =
         (vec![channel.label(Topic::Submissions)], vec![context.bridge.view().uri.clone()]);
     let mut messages = context.bridge.peer.read_since(since_unix_ms, labels, origins).await?;
     while let Some(message) = messages.next().await? {
         let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(&message.body) else { continue };
-        let (mut submissions, at) = (context.register.submissions.lock(), message.header.published_unix_ms);
+        let at = message.header.published_unix_ms;
         if submissions.add(&id, at) {
             submissions.refuse(
                 &id,
