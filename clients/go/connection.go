@@ -27,8 +27,8 @@ const (
 	failoverWait = 2 * time.Second
 	// failoverPeriod is the beginning of an outage, in which attempts follow each other quickly.
 	failoverPeriod = 15 * time.Second
-	// takeOverAfter is as long as the peers need to notice that one is gone.
-	takeOverAfter = 3 * time.Second
+	// takeOverAfter exceeds the 3 s that the peers need to notice that one is gone, and to name its successor.
+	takeOverAfter = 3500 * time.Millisecond
 	warnAfter     = 5 * time.Second
 	idleTimeout   = time.Minute
 	forever       = time.Duration(1<<63 - 1)

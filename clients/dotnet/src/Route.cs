@@ -17,8 +17,8 @@ internal sealed class Route
     private static readonly TimeSpan SilenceMax = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan WarnAfter = TimeSpan.FromSeconds(5);
 
-    /// <summary>As long as the peers need to notice that one is gone.</summary>
-    private static readonly TimeSpan TakeOverAfter = TimeSpan.FromSeconds(3);
+    /// <summary>The peers need 3 s to notice that one is gone, and then name its successor.</summary>
+    private static readonly TimeSpan TakeOverAfter = TimeSpan.FromSeconds(3.5);
 
     private readonly Endpoint endpoint;
     private int index;

@@ -23,8 +23,8 @@ SILENCE_MIN, SILENCE_MAX = 3.0, 30.0
 FAILOVER_WAIT = 2.0
 # The beginning of an outage, in which attempts follow each other quickly.
 FAILOVER_PERIOD = 15.0
-# As long as the peers need to notice that one is gone.
-TAKE_OVER_AFTER = 3.0
+# The peers need 3 s to notice that one is gone, and then name its successor.
+TAKE_OVER_AFTER = 3.5
 WARN_AFTER = 5.0
 
 # The peer is busy, stops, or has no room at the moment: a later try may succeed.
