@@ -129,7 +129,11 @@ impl Promises {
                 (true, _) => verdict.add(Rule::EachRefusalIsTrue, format!("the sealed {detail}")),
                 (false, false) => verdict.add(Rule::EachSubmissionIsSealedOrRefused, detail),
                 (false, true) if submission.defect.is_some() => verdict.refused_malformed += 1,
-                (false, true) if sends >= SENDS => verdict.refused_valid.push(detail),
+                (false, true) if sends >= SENDS => {
+                    let previous = submission.request["previousTransactionId"].as_str();
+                    let is_sealed = previous.map(|previous| sealed.contains(previous));
+                    verdict.refused_valid.push(format!("predecessor sealed: {is_sealed:?}; {detail}"));
+                }
                 (false, true) => verdict.add(Rule::EachRefusalIsTrue, detail),
             }
         }

@@ -21,7 +21,7 @@ mod steps;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -100,7 +100,7 @@ fn play_and_check(
     Ok((verdict, staleness.time))
 }
 
-/// Plays a seed and adds its verdict. The error names a file with the steps, the last status and the logs.
+/// Plays a seed and adds its verdict. A failure, or a valid submission that is refused, leaves a report.
 fn play_seed(sites: &mut [Site; SITES], seed: u64, totals: &Mutex<Totals>) -> anyhow::Result<()> {
     let mut player = Player::new(sites, &unique());
     let sharing = if seed.is_multiple_of(2) { Sharing::Public } else { Sharing::Private };
@@ -114,20 +114,28 @@ fn play_seed(sites: &mut [Site; SITES], seed: u64, totals: &Mutex<Totals>) -> an
             totals.refused_valid.extend(verdict.refused_valid.iter().map(|it| format!("seed {seed}: {it}")));
             totals.longest_stale = totals.longest_stale.max(stale);
             if verdict.violations.is_empty() {
+                if !verdict.refused_valid.is_empty() {
+                    write_report(&player, seed, &verdict.refused_valid.join("\n"))?;
+                }
                 return Ok(());
             }
             verdict.violations.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
         }
         Err(error) => format!("{error:#}"),
     };
-    let mut report = format!("{failure}\n\n{sharing:?} register {}\n{}", player.id, player.journal);
+    anyhow::bail!("{failure}\nsee {}", write_report(&player, seed, &failure)?.display())
+}
+
+/// Writes a file with the steps, the last status and the logs.
+fn write_report(player: &Player, seed: u64, summary: &str) -> anyhow::Result<PathBuf> {
+    let mut report = format!("{summary}\n\nregister {}\n{}", player.id, player.journal);
     for (machine, status) in player.machines.iter().zip(player.statuses()) {
         let (name, bridge, peer) = (machine.name, machine.bridge.process.log(), machine.peer.process.log());
         write!(report, "\n--- {name}: {status}\n--- its bridge\n{bridge}--- its peer\n{peer}")?;
     }
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("bridge-history-{seed}.log"));
     std::fs::write(&file, report)?;
-    anyhow::bail!("{failure}\nsee {}", file.display())
+    Ok(file)
 }
 
 /// Plays seeds until none is left. A network in which a history has failed is not used again.

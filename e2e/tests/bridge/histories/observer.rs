@@ -35,23 +35,34 @@ fn read_status(installation: &Installation, id: &str) -> Option<Value> {
     items(&serde_json::from_str(&body).ok()?).iter().find(|register| register["id"] == id).cloned()
 }
 
+/// Since when a copy that says `current` has differed from its home.
+struct Difference {
+    since: Stopwatch,
+    /// The number of the home's last docket at that time, if the copy was behind it.
+    lacked: Option<u64>,
+}
+
 /// Samples until `is_over` is set.
 pub(super) fn observe(installations: [&Installation; SITES], id: &str, is_over: &AtomicBool) -> Staleness {
     let (began, mut longest) = (Stopwatch::start(), Staleness::default());
-    let mut stale_since = [None::<Stopwatch>; SITES];
+    let mut differences = [const { None::<Difference> }; SITES];
     while !is_over.load(Ordering::Relaxed) {
-        for (site, since) in stale_since.iter_mut().enumerate().skip(1) {
+        for (site, difference) in differences.iter_mut().enumerate().skip(1) {
             let heads = [HOME, site].map(|site| read_head(installations[site], id));
+            let numbers = heads.each_ref().map(|head| head.as_ref().map(|(number, _)| *number));
+            // While dockets follow each other, one is always on its way: each has its own time.
+            difference
+                .take_if(|it| it.lacked.is_some() && it.lacked <= numbers[1] && numbers[1] < numbers[0]);
             // Taken before the request, so that a slow answer does not count.
-            let time = since.map(|since| since.elapsed_without_load()).unwrap_or_default();
+            let time = difference.as_ref().map(|it| it.since.elapsed_without_load()).unwrap_or_default();
             let status = (heads[0] != heads[1]).then(|| read_status(installations[site], id)).flatten();
             let Some(status) = status.filter(|status| status["state"] == "current") else {
-                *since = None;
+                *difference = None;
                 continue;
             };
-            since.get_or_insert_with(Stopwatch::start);
+            let lacked = numbers[0].filter(|_| numbers[1] < numbers[0]);
+            difference.get_or_insert_with(|| Difference { since: Stopwatch::start(), lacked });
             if time > longest.time {
-                let numbers = heads.map(|head| head.map(|(number, _)| number));
                 let description = format!(
                     "site {site} until {:.1?}, with the last dockets {numbers:?} at home and copy: {status}",
                     began.elapsed()

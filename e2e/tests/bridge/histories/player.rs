@@ -1,5 +1,6 @@
 //! Plays the steps of a history on running sites, as their users and administrators would, and notes what they are promised.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
@@ -369,18 +370,21 @@ impl<'a> Player<'a> {
         })
     }
 
-    /// Waits until no rule is violated, and checks again after `quiet`, in which a repeated submission would be sealed.
+    /// Waits until no rule is violated, and checks again after `quiet`, in which a repeated submission would be sealed. It gives up
+    /// after `limit`, and on a busy machine not before an idle one would have had twice `quiet`.
     pub(super) fn settle(&mut self, limit: Duration, quiet: Duration) -> Verdict {
         self.note_sealed(0);
         let mut nudged_at = Instant::now();
         let mut check = || {
             let statuses = self.statuses();
-            let is_undecided = |(id, it): (&String, &Submission)| {
-                it.defect == Some(Defect::Inexplicable)
-                    && find_listed(&statuses[it.site], id).is_some_and(|listed| listed["state"] != "refused")
+            let is_open = |(id, it): &(&String, &Submission)| {
+                find_listed(&statuses[it.site], id).is_some_and(|listed| listed["state"] != "refused")
             };
+            let open = self.promises.submissions.iter().filter(is_open);
+            let are_inexplicable: BTreeSet<bool> =
+                open.map(|(_, it)| it.defect == Some(Defect::Inexplicable)).collect();
             // Only a validator that accepts another transaction shows that it does not fail for all.
-            if nudged_at.elapsed() > quiet / 2 && self.promises.submissions.iter().any(is_undecided) {
+            if nudged_at.elapsed() > quiet / 2 && are_inexplicable == [true].into() {
                 nudged_at = Instant::now();
                 self.submit(1, valid(&self.id), None);
             }
@@ -391,7 +395,7 @@ impl<'a> Player<'a> {
             loop {
                 let verdict = check();
                 if verdict.violations.is_empty()
-                    || began.elapsed() > limit && began.elapsed_without_load() > limit / 8
+                    || began.elapsed() > limit && began.elapsed_without_load() > 2 * quiet
                 {
                     return verdict;
                 }
