@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use sorcha_settings::{NONE, Range, SettingDefinition, ValueKind};
 use sorcha_text::address::{is_dns_label, is_host_name, is_lower_case_name};
 use sorcha_text::{
-    YamlNode, YamlValue, excerpt, parse_boolean, parse_duration, parse_host_port, parse_listen_address,
-    parse_log_filter, parse_size,
+    IpNetwork, YamlNode, YamlValue, excerpt, parse_boolean, parse_duration, parse_host_port,
+    parse_listen_address, parse_log_filter, parse_size,
 };
 
 use crate::proxy::{Except, ProxyChoice, parse_collector, parse_service};
@@ -109,6 +109,7 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
     let items_are = match kind {
         ValueKind::Choices(_) => "words",
         ValueKind::Hosts => "hosts",
+        ValueKind::Networks => "addresses and networks",
         ValueKind::RegisterHomes | ValueKind::RegisterMembers => "ID=PEER",
         ValueKind::RegisterLabels { .. } => "labels of registers",
         _ => "host:port",
@@ -142,6 +143,12 @@ fn check_list(kind: ValueKind, value: &YamlValue) -> Result<CheckedValue, String
         ValueKind::Hosts => {
             let hosts: Result<Vec<Except>, String> = texts.map(|text| Except::parse(text?)).collect();
             hosts.map(CheckedValue::new)
+        }
+        ValueKind::Networks => {
+            let networks: Result<Vec<IpNetwork>, String> = texts
+                .map(|text| text?.trim().parse::<IpNetwork>().map_err(|error| error.to_string()))
+                .collect();
+            networks.map(CheckedValue::new)
         }
         ValueKind::RegisterLabels { allows_all } => {
             let labels: Result<Vec<String>, String> =
@@ -255,6 +262,7 @@ fn check_text(setting: &SettingDefinition, text: &str) -> Result<CheckedValue, S
         | ValueKind::Addresses
         | ValueKind::AddressesOrServices
         | ValueKind::Hosts
+        | ValueKind::Networks
         | ValueKind::Choices(_)
         | ValueKind::RegisterLabels { .. }
         | ValueKind::RegisterMembers

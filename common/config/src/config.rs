@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use sorcha_settings::{PEER, Program, SettingDefinition};
 use sorcha_text::environment::{clean_value, split_list, without_comment};
-use sorcha_text::{YamlValue, format_duration};
+use sorcha_text::{IpNetwork, YamlValue, format_duration};
 
 use crate::Surroundings;
 use crate::check::{ApiAddress, CheckedValue, check};
@@ -41,6 +41,8 @@ pub struct Config {
     pub listen_applications: Option<SocketAddr>,
     /// `listen.applicationsDirectory`.
     pub applications_directory: Option<PathBuf>,
+    /// `listen.gateways`.
+    pub gateways: Vec<IpNetwork>,
     /// `advertise`, each `host:port`.
     pub advertise: Vec<String>,
     /// `bootstrap.addresses`, each `host:port` or `_service._tcp.domain`.
@@ -215,6 +217,7 @@ pub(crate) fn build(
         applications_file: values.take_optional("listen.applicationsFile"),
         listen_applications: values.take_optional("listen.applications").map(listen),
         applications_directory: values.take_optional("listen.applicationsDirectory"),
+        gateways: values.take("listen.gateways"),
         advertise: values.take("advertise"),
         bootstrap: values.take("bootstrap.addresses"),
         refresh_interval: values.take("discovery.refreshInterval"),

@@ -26,6 +26,11 @@ use sorcha_settings::{PEER, Program};
 /// Name of the file beside the configuration file that lists bans and revocations (docs/operating/access.md).
 pub const DENIED_FILE: &str = "denied";
 
+/// Name of the file beside the configuration file that lists further addresses for a peer to advertise, one `host:port` a line.
+pub fn addresses_file(peer: &str) -> String {
+    format!("{peer}.addresses")
+}
+
 /// The newest version of the file's format that this program reads.
 pub const CONFIG_VERSION: i64 = 1;
 /// Longest file that is read, in bytes.

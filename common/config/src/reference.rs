@@ -76,6 +76,9 @@ fn takes(kind: ValueKind) -> (&'static str, String) {
             "up to 256; DNS name or IP address, port 1-65535".into(),
         ),
         ValueKind::Hosts => ("list of hosts", "up to 256; name, `.domain`, IP address, network, `*`".into()),
+        ValueKind::Networks => {
+            ("list of networks", "up to 256; IP address, or network such as `10.0.0.0/8`".into())
+        }
         ValueKind::Choices(words) => ("list of words", quoted(words)),
         ValueKind::Proxy => ("URL, `environment` or `none`", "`http://`, without name and password".into()),
         ValueKind::Collector | ValueKind::Service => ("URL", "`http://`".into()),

@@ -70,6 +70,7 @@ fn everything() -> ConfigFile {
         .with("listen.applications", "127.0.0.1:9001")
         .with("listen.applicationsDirectory", "/run/applications")
         .with("listen.ipv6", true)
+        .with("listen.gateways", vec!["10.244.0.0/16", "2001:db8::7"])
         .with("advertise", vec!["peer.example.org:7450", "[2001:db8::1]:7450"])
         .with("bootstrap.addresses", vec!["10.0.0.1:7450", "_sorcha._tcp.example.org"])
         .with("discovery.refreshInterval", "1s")
@@ -115,6 +116,7 @@ fn a_file_built_in_memory_loads_with_the_given_values() {
     let config = everything().check().unwrap();
     assert_eq!(config.site, "rack 7: \"left\"");
     assert_eq!(config.listen_api, ApiAddress::Unix("/run/api.sock".into()));
+    assert!(config.gateways[0].contains([10, 244, 3, 4].into()) && config.gateways.len() == 2);
     assert_eq!(config.advertise, ["peer.example.org:7450", "[2001:db8::1]:7450"]);
     assert_eq!(config.bootstrap, ["10.0.0.1:7450", "_sorcha._tcp.example.org"]);
     let stun_servers = vec!["stun.example.org:3478".to_owned()];

@@ -107,10 +107,16 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "Where `listen.peer`, `listen.admin` or `listen.applications` is `0.0.0.0`, listen on IPv6 too if the machine has it, as `[::]` does. Earlier versions, which do not start with `[::]` on a machine without IPv6, ignore this key.",
     ),
     of_file(
+        "listen.gateways",
+        ValueKind::Networks,
+        "",
+        "Addresses from which gateways or load balancers pass on the connections of many callers (docs/operating/gateway.md). Bans by address do not apply to these callers, and connections beyond the limits of one address wait in a queue instead of being refused.",
+    ),
+    of_file(
         "advertise",
         ValueKind::Addresses,
         "",
-        "Addresses that other peers are told to dial, best first. Empty: the listening address where that is a specific one, else what `nat.detect` finds.",
+        "Addresses that other peers are told to dial, best first. Empty: the listening address where that is a specific one, else what `nat.detect` finds. Otherwise the lines of the file `<name>.addresses` beside the configuration file are added; the peer follows its changes.",
     ),
     of_file(
         "bootstrap.addresses",

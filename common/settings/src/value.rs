@@ -28,6 +28,8 @@ pub enum ValueKind {
     AddressesOrServices,
     /// A list of names, domains, addresses and networks.
     Hosts,
+    /// A list of IP addresses and networks.
+    Networks,
     /// `http://host:port` of a proxy, [`crate::ENVIRONMENT`] or [`crate::NONE`].
     Proxy,
     /// `http://host:port` of an OpenTelemetry collector.
@@ -75,6 +77,7 @@ impl ValueKind {
             Self::Addresses
                 | Self::AddressesOrServices
                 | Self::Hosts
+                | Self::Networks
                 | Self::Choices(_)
                 | Self::RegisterHomes
                 | Self::RegisterMembers

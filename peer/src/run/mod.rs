@@ -1,6 +1,7 @@
 //! `sorcha-peer run`: sets up the process (log, runtime, signals) and runs one peer in it. `serve.rs` has the order in which the parts of
 //! the peer start and stop.
 
+mod addresses_file;
 mod apis;
 mod error;
 mod parts;
@@ -44,7 +45,9 @@ pub(crate) fn run(file: &Path, loaded: LoadedConfig, sha256: [u8; 32]) -> Result
         tracing::warn!(file = %file.display(), "{warning}");
     }
     let warnings = warnings.iter().map(ToString::to_string).collect();
-    let file = ConfigFile { sha256, settings, warnings, denied: Some(file.with_file_name(DENIED_FILE)) };
+    let addresses = Some(file.with_file_name(sorcha_config::addresses_file(&config.name)));
+    let file =
+        ConfigFile { sha256, settings, warnings, denied: Some(file.with_file_name(DENIED_FILE)), addresses };
     let result = run_on_new_runtime(config, file);
     log::flush();
     Ok(result?)

@@ -101,7 +101,7 @@ impl RunningPeer {
             listeners.admin_address.clone(),
             config.heartbeat_interval,
         ));
-        let tasks = BackgroundTasks::spawn(config, &parts, sources, &reports, &stopping);
+        let tasks = BackgroundTasks::spawn(config, file, &parts, sources, &reports, &stopping);
         let apis =
             listeners.serve(config, &file.settings, &parts, reports, &stopping, || started(&parts.node))?;
         Ok((Self { parts, tasks, apis, stopping }, main_loop))

@@ -29,6 +29,8 @@ pub(crate) struct ConfigFile {
     pub warnings: Vec<String>,
     /// The file `denied` beside it.
     pub denied: Option<PathBuf>,
+    /// The file `<name>.addresses` beside it.
+    pub addresses: Option<PathBuf>,
 }
 
 pub(super) fn count_processors() -> usize {
@@ -51,6 +53,7 @@ pub(super) fn transport_config(config: &Config) -> TransportConfig {
     }
     TransportConfig {
         listen: config.listen_peer,
+        gateways: config.gateways.clone(),
         links_max: config.links_max,
         timeouts: Timeouts { promote_after: config.climb_after, ..Timeouts::default() },
         transports: config.transports.iter().copied().map(transport_kind).collect(),

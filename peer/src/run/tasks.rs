@@ -16,7 +16,9 @@ use sorcha_peer_node::telemetry::traces::export_traces;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use super::addresses_file;
 use super::parts::Parts;
+use super::settings::ConfigFile;
 
 /// The running tasks, by how they stop.
 pub(super) struct BackgroundTasks {
@@ -32,6 +34,7 @@ pub(super) struct BackgroundTasks {
 impl BackgroundTasks {
     pub(super) fn spawn(
         config: &Config,
+        file: &ConfigFile,
         parts: &Parts,
         sources: CertificateSources,
         reports: &Arc<Reports>,
@@ -44,6 +47,7 @@ impl BackgroundTasks {
         abortable.extend(spawn_membership(config, parts, reports));
         abortable.push(tokio::spawn(maintain_declarations(node.clone(), Arc::clone(tls))));
         let reach = spawn_address_detection(config, parts, stopping);
+        abortable.extend(spawn_addresses_file(config, file, parts));
         abortable.extend(spawn_removed_while_away(config, node));
         let traces = config.traces.clone().map(|traces| {
             tokio::spawn(export_traces(traces, node.clone(), metrics.clone(), stopping.clone()))
@@ -100,6 +104,12 @@ fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &Cancellati
     let publish = move |addresses| completions.send(Input::Addresses { addresses });
     let handle = parts.node.reach().clone();
     tokio::spawn(reach::detect(settings, handle, parts.transport.clone(), peers, publish, stopping.clone()))
+}
+
+/// Without `advertise` the detection decides what is published.
+fn spawn_addresses_file(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
+    let path = file.addresses.clone().filter(|_| !config.advertise.is_empty())?;
+    Some(tokio::spawn(addresses_file::follow(path, config.advertise.clone(), parts.completions.clone())))
 }
 
 /// Finds the transactions that retention removed from all peers while this one was offline.

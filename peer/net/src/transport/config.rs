@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use sorcha_config::proxy::Proxy;
+use sorcha_peer_core::ban::Network;
 use sorcha_peer_core::event::TransportKind;
 use sorcha_settings::setting;
 
@@ -12,6 +13,8 @@ use sorcha_settings::setting;
 pub struct TransportConfig {
     /// `listen.peer`; port 0 takes any free one.
     pub listen: SocketAddr,
+    /// `listen.gateways`.
+    pub gateways: Vec<Network>,
     /// `limits.linksMax`.
     pub links_max: usize,
     /// The timeouts, among them `links.climbAfter`.
@@ -32,6 +35,7 @@ impl TransportConfig {
     pub fn on_loopback() -> Self {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 0)),
+            gateways: Vec::new(),
             links_max: 500,
             timeouts: Timeouts::default(),
             transports: vec![TransportKind::Stream, TransportKind::Exchange, TransportKind::Rest],

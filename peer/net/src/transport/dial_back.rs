@@ -98,6 +98,11 @@ impl DialBackServer {
     pub(super) async fn dial_back(&self, info: &PeerInfo, port: u32) -> Result<DialBackResponse, Status> {
         let port = u16::try_from(port).ok().filter(|port| *port > 0);
         let port = port.ok_or_else(|| Status::invalid_argument("the port must be between 1 and 65535"))?;
+        if info.via.is_some() {
+            return Err(Status::failed_precondition(
+                "a gateway hides the caller's address: ask another peer",
+            ));
+        }
         let busy = |why: &str| Status::resource_exhausted(format!("{why}: ask later"));
         let permit = self
             .requests

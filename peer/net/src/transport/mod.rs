@@ -61,7 +61,7 @@ use tokio::sync::{broadcast, mpsc};
 pub use crate::error_text::printable;
 pub use config::{Timeouts, TransportConfig};
 pub use connection::{ConnectionError, PeerInfo};
-pub use dial::{ProbedPeer, probe};
+pub use dial::{ProbedPeer, probe, server_name};
 pub use link::{KeeperMessage, ReportRequest, Traffic};
 pub use relay::RelayStats;
 pub use tcp::{connect, connect_directly};

@@ -68,7 +68,8 @@ pub struct PeerInfo {
     pub(crate) local: Option<IpAddr>,
     /// The transport of a link on this connection.
     pub(crate) transport: TransportKind,
-    /// Of a relayed connection: `via <name of the relay>`, shown in place of an address.
+    /// Of a relayed connection: `via <name of the relay>`; of one through a gateway: `via gateway <its address>`. It is shown in
+    /// place of an address, and no ban by address matches it.
     pub(crate) via: Option<Address>,
 }
 
@@ -158,6 +159,14 @@ impl PeerStream {
         if !matches!(&self.remote, RemoteSide::Peer(info) if info.is_relayed()) {
             self.upload.rate.clone_from(&limits.upload);
             self.download.rate.clone_from(&limits.download);
+        }
+    }
+
+    /// Records that the remote address is that of a gateway, and says nothing about the caller.
+    pub(crate) fn mark_forwarded(&mut self) {
+        if let RemoteSide::Peer(info) = &mut self.remote {
+            info.via
+                .get_or_insert_with(|| Address::new(format!("via gateway {}", info.connection.remote.ip())));
         }
     }
 

@@ -67,7 +67,7 @@ impl Dialer {
                     Some(first) => first,
                     None => dialer.connect(&address).await.map_err(std::io::Error::other)?,
                 };
-                let name = server_name(&address, remote);
+                let name = server_name(address.as_str(), remote);
                 timeout(CALL_TLS_TIMEOUT, TlsConnector::from(config).connect(name, tcp))
                     .await
                     .map_err(|_| std::io::Error::other("the TLS handshake timed out"))?

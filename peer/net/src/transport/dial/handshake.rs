@@ -36,8 +36,9 @@ pub(super) fn connection_failed(address: &Address, error: &ConnectionError) -> D
     }
 }
 
-pub(super) fn server_name(address: &Address, remote: SocketAddr) -> ServerName<'static> {
-    let host = address.as_str().rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
+/// The server name (SNI) for a dial of `host:port`. Peers ignore it, but a gateway chooses the peer by it.
+pub fn server_name(address: &str, remote: SocketAddr) -> ServerName<'static> {
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
     ServerName::try_from(host.to_owned()).unwrap_or(ServerName::IpAddress(remote.ip().into()))
 }
 
@@ -49,7 +50,7 @@ pub(super) async fn handshake(
     close: CancellationToken,
 ) -> Result<(PeerStream, PeerInfo), ConnectionError> {
     let connector = TlsConnector::from(Arc::clone(client));
-    let tls = connector.connect(server_name(address, remote), socket).await;
+    let tls = connector.connect(server_name(address.as_str(), remote), socket).await;
     let tls = TlsStream::Client(tls.map_err(|error| ConnectionError::of(&error))?);
     let stream = PeerStream::new(tls, remote, close, None)?;
     match stream.remote().clone() {

@@ -28,6 +28,7 @@ use attempt::Dial;
 pub(super) use dialer::Dialer;
 use handshake::ExpectedPeer;
 pub(super) use handshake::check_peer_at;
+pub use handshake::server_name;
 pub use probe::{ProbedPeer, probe};
 
 /// Opens a link to an address, or tells the driver why that failed.

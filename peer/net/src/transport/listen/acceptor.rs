@@ -3,6 +3,10 @@
 //! A tunnelled connection arrives in unary calls, a relayed one through a third peer. After the handshake a connection goes to the server.
 //! Unless it is relayed or comes from loopback, a connection is charged to its source address as "unproven", and refunded once it shows a
 //! peer's certificate or carries a call of an open tunnel; a source with too many unproven connections is refused.
+//!
+//! The address of a gateway (`listen.gateways`) stands for many callers, so it is neither banned nor refused: what exceeds its limits waits
+//! in an overflow queue, whose handshakes start at a fixed rate. A flood through a gateway thus takes no more from other addresses than any
+//! one source does.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -39,6 +43,15 @@ const HANDSHAKES_MAX: usize = 64;
 /// Relayed connections without a finished handshake. They have their own queue, so that they evict no direct ones. Guess.
 const RELAYED_QUEUE_MAX: usize = 128;
 const RELAYED_HANDSHAKES_MAX: usize = 16;
+/// Connections of gateways beyond the limits of their addresses that have not finished their handshakes. Guess: as `QUEUE_MAX`.
+const OVERFLOW_QUEUE_MAX: usize = 1024;
+/// Each permit of that queue starts one handshake in `OVERFLOW_PERMIT_TIME`, however long the handshake takes: 200 a second (guess: a
+/// tenth of a processor).
+const OVERFLOW_PERMITS: usize = 10;
+const OVERFLOW_PERMIT_TIME: Duration = Duration::from_millis(50);
+/// The end of a pod's name inside its cluster. A caller that has dialled such a name has passed no gateway, even if the gateway's pods
+/// share its network.
+const CLUSTER_NAME_SUFFIX: &str = ".svc";
 /// A slower handshake continues without its permit. Guess: a round trip around the world and a lost segment.
 const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
 /// Connections of one peer (guess): a link, its replacement, a few REST calls.
@@ -66,6 +79,32 @@ pub(super) type BannedNetworks = Arc<ArcSwap<Vec<Network>>>;
 type AcceptedConnection = std::io::Result<PeerStream>;
 type SourceCharge = Arc<RateCharge<IpAddr>>;
 
+/// The queue in which a connection waits for its handshake.
+enum Admission {
+    /// With the charge to its source, unless it comes from this machine.
+    Direct(Option<(KeyedPermit<IpAddr>, SourceCharge)>),
+    Relayed,
+    /// From a gateway that has exceeded the limits of one address.
+    Overflow,
+}
+
+/// The limits of each source address.
+struct SourceLimits {
+    waiting: KeyedSemaphore<IpAddr>,
+    unproven: Arc<KeyedRateLimit<IpAddr>>,
+}
+
+impl SourceLimits {
+    /// The error says which limit the source has exceeded.
+    fn charge(&self, address: IpAddr) -> Result<Admission, &'static str> {
+        let Some(network) = source_network(address) else { return Ok(Admission::Direct(None)) };
+        let permit = self.waiting.try_acquire(&network).ok_or("has too many without a handshake already")?;
+        let charge = self.unproven.try_take(network, Instant::now());
+        let charge = charge.ok_or("has opened too many that showed no certificate and carried no tunnel")?;
+        Ok(Admission::Direct(Some((permit, Arc::new(charge)))))
+    }
+}
+
 /// Sends connections to `accepted` after their handshakes, until the transport stops.
 pub(super) async fn accept(
     context: Arc<TransportContext>,
@@ -77,8 +116,11 @@ pub(super) async fn accept(
 ) {
     let queue = Arc::new(HandshakeQueue::new(QUEUE_MAX, HANDSHAKES_MAX));
     let relayed_queue = Arc::new(HandshakeQueue::new(RELAYED_QUEUE_MAX, RELAYED_HANDSHAKES_MAX));
-    let per_source = KeyedSemaphore::new(QUEUE_PER_SOURCE_MAX);
-    let unproven = KeyedRateLimit::new(UNPROVEN_INTERVAL, UNPROVEN_BURST);
+    let overflow_queue = Arc::new(HandshakeQueue::new(OVERFLOW_QUEUE_MAX, OVERFLOW_PERMITS));
+    let sources = SourceLimits {
+        waiting: KeyedSemaphore::new(QUEUE_PER_SOURCE_MAX),
+        unproven: KeyedRateLimit::new(UNPROVEN_INTERVAL, UNPROVEN_BURST),
+    };
     let acceptor = Arc::new(Acceptor {
         accepted,
         connections: Arc::new(Semaphore::new(context.config.links_max + CONNECTIONS_SPARE)),
@@ -100,7 +142,7 @@ pub(super) async fn accept(
             Some((tunnel, relay)) = relayed.recv() => {
                 // The address is that of the relay, which is not charged for what the caller does.
                 let socket = Either::Right(tunnel);
-                tokio::spawn(Arc::clone(&acceptor).handle(socket, relay, relayed_queue.add(), None));
+                tokio::spawn(Arc::clone(&acceptor).handle(socket, relay, relayed_queue.add(), Admission::Relayed));
                 continue;
             }
             () = context.stopping.cancelled() => return,
@@ -113,23 +155,20 @@ pub(super) async fn accept(
                 continue;
             }
         };
-        if banned_networks.load().iter().any(|network| network.contains(remote.ip())) {
+        let is_gateway = acceptor.is_gateway(remote);
+        if !is_gateway && banned_networks.load().iter().any(|network| network.contains(remote.ip())) {
             tracing::debug!(%remote, "refused a connection: its network is banned");
             continue;
         }
-        let mut source = None;
-        if let Some(network) = source_network(remote.ip()) {
-            let Some(permit) = per_source.try_acquire(&network) else {
-                tracing::debug!(%remote, "refused a connection: its source has {QUEUE_PER_SOURCE_MAX} without a handshake already");
+        let (queued, admission) = match sources.charge(remote.ip()) {
+            Ok(admission) => (queue.add(), admission),
+            Err(_) if is_gateway => (overflow_queue.add(), Admission::Overflow),
+            Err(excess) => {
+                tracing::debug!(%remote, "refused a connection: its source {excess}");
                 continue;
-            };
-            let Some(charge) = unproven.try_take(network, Instant::now()) else {
-                tracing::debug!(%remote, "refused a connection: its source has opened too many that showed no certificate and carried no tunnel");
-                continue;
-            };
-            source = Some((permit, Arc::new(charge)));
-        }
-        tokio::spawn(Arc::clone(&acceptor).handle(socket, remote, queue.add(), source));
+            }
+        };
+        tokio::spawn(Arc::clone(&acceptor).handle(socket, remote, queued, admission));
     }
 }
 
@@ -145,25 +184,32 @@ struct Acceptor {
 }
 
 impl Acceptor {
+    fn is_gateway(&self, remote: SocketAddr) -> bool {
+        self.context.config.gateways.iter().any(|network| network.contains(remote.ip()))
+    }
+
     async fn handle(
         self: Arc<Self>,
         socket: Socket,
         remote: SocketAddr,
         queued: IncomingConnection,
-        source: Option<(KeyedPermit<IpAddr>, SourceCharge)>,
+        admission: Admission,
     ) {
         let within = self.context.config.timeouts.handshake;
         let handshake = tokio::select! {
-            handshake = timeout(within, self.handshake(socket, &queued)) => handshake,
+            handshake = timeout(within, self.handshake(socket, &queued, &admission)) => handshake,
             () = queued.evicted() => {
                 tracing::debug!(%remote, "refused a connection: too many newer ones wait for a handshake");
                 return;
             }
         };
-        let charge = source.map(|(_permit, charge)| charge);
+        let charge = match admission {
+            Admission::Direct(source) => source.map(|(_permit, charge)| charge),
+            Admission::Relayed | Admission::Overflow => None,
+        };
         drop(queued);
         let tls = match handshake.map(|tls| tls.map_err(|error| ConnectionError::of(&error))) {
-            Ok(Ok(tls)) => TlsStream::Server(tls),
+            Ok(Ok(tls)) => tls,
             Ok(Err(ConnectionError::Untrusted(why))) => {
                 return tracing::info!(%remote, "refused a connection: {why}");
             }
@@ -172,10 +218,16 @@ impl Acceptor {
             }
             Err(_) => return tracing::debug!(%remote, "a handshake took longer than {within:?}"),
         };
+        let is_of_cluster =
+            tls.get_ref().1.server_name().is_some_and(|name| name.ends_with(CLUSTER_NAME_SUFFIX));
+        let tls = TlsStream::Server(tls);
         let mut stream = match PeerStream::new(tls, remote, self.context.connections.child_token(), charge) {
             Ok(stream) => stream,
             Err(error) => return tracing::info!(%remote, "refused a connection: {error}"),
         };
+        if self.is_gateway(remote) && !is_of_cluster {
+            stream.mark_forwarded();
+        }
         let (side, unused) = (stream.remote().clone(), self.context.config.timeouts.unused);
         let (permits, first_wait) = match &side {
             RemoteSide::Peer(info) if info.is_operator() => (self.admit_peer(info), OPERATOR_TIMEOUT),
@@ -197,6 +249,7 @@ impl Acceptor {
         &self,
         socket: Socket,
         queued: &IncomingConnection,
+        admission: &Admission,
     ) -> std::io::Result<server::TlsStream<Socket>> {
         // A silent connection takes no permit.
         socket::readable(&socket).await?;
@@ -206,6 +259,13 @@ impl Acceptor {
         }
         let acceptor = TlsAcceptor::from(Arc::clone(&self.context.tls.current().server));
         let mut handshake = pin!(acceptor.accept(socket));
+        if matches!(admission, Admission::Overflow) {
+            tokio::spawn(async move {
+                sleep(OVERFLOW_PERMIT_TIME).await;
+                drop(permit);
+            });
+            return handshake.await;
+        }
         if let Ok(tls) = timeout(PERMIT_TIME_MAX, &mut handshake).await {
             return tls;
         }
