@@ -70,6 +70,11 @@ spec:
     type: LoadBalancer
     address: peer-{ordinal}.ledger.example:7450
     externalTrafficPolicy: Local
+    perPeer: true
+    loadBalancerClass: example.org/internal
+    loadBalancerSourceRanges: [192.0.2.0/24, "2001:db8::/32"]
+    # In place of type and the four fields above:
+    # gateway: {name: edge, namespace: gateways, sectionName: peers, sourceRanges: [10.244.0.0/16]}
     annotations:
       external-dns.alpha.kubernetes.io/hostname: peer-{ordinal}.ledger.example
   hold: [prices, news]

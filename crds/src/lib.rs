@@ -36,8 +36,8 @@ pub use doubts::doubtful_values;
 pub use duration::DurationText;
 pub use load::{Manifest, ManifestError, load, load_file};
 pub use pool::{
-    Expose, Placement, PodTemplate, Pool, Quantities, Resources, Retain, ServiceType, Spread, SpreadRule,
-    Storage, TaintEffect, Toleration, TolerationOperator, TrafficPolicy,
+    Expose, Gateway, Placement, PodTemplate, Pool, Quantities, Resources, Retain, ServiceType, Spread,
+    SpreadRule, Storage, TaintEffect, Toleration, TolerationOperator, TrafficPolicy,
 };
 pub use problem::Problem;
 pub use quantity::Size;

@@ -18,8 +18,8 @@ const LABELS_MAX: u32 = 32;
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!(self.name in ['peers', 'trust'])")
     .message("name must not be peers or trust: the default pool and the trust bundle are called so."))]
-#[x_kube(validation = Rule::new("!has(self.expose) || has(self.expose.address)")
-    .message("expose needs an address here: the network's own Service is exposed by spec.expose."))]
+#[x_kube(validation = Rule::new("!has(self.expose) || has(self.expose.address) || (has(self.expose.perPeer) && self.expose.perPeer)")
+    .message("expose needs an address here, or perPeer: the network's own Service is exposed by spec.expose."))]
 #[x_kube(validation = Rule::new("!has(self.expose) || !has(self.expose.address) || self.replicas <= (self.expose.type == 'NodePort' ? 10 : 256)")
     .message("replicas is too high for expose.address: at most 256 peers get a Service each, and at most 10 by NodePort."))]
 pub struct Pool {
@@ -43,7 +43,7 @@ pub struct Pool {
     /// Additions to the pods, as `spec.podTemplate` has them for the default pool. At most 64 KiB as JSON; default: nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_template: Option<PodTemplate>,
-    /// How the peers are reached from outside the cluster. Needs an address; default: not at all.
+    /// How the peers are reached from outside the cluster. Needs an address or perPeer; default: not at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
     /// The open registers that the peers store, by label; the register of test transactions is added. Private registers go by
@@ -254,6 +254,12 @@ pub enum TaintEffect {
     .message("externalTrafficPolicy has no effect for type ClusterIP: take it away, or write another type."))]
 #[x_kube(validation = Rule::new("self.type != 'ClusterIP' || has(self.address) || !has(self.annotations)")
     .message("annotations have no effect for type ClusterIP without an address."))]
+#[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges) || (has(self.perPeer) && self.perPeer))")
+    .message("loadBalancerClass, loadBalancerSourceRanges and perPeer need type LoadBalancer."))]
+#[x_kube(validation = Rule::new("!has(self.gateway) || self.type == 'ClusterIP'")
+    .message("gateway needs type ClusterIP, the default: the gateway has the load balancer."))]
+#[x_kube(validation = Rule::new("!has(self.gateway) || (has(self.address) && self.address.matches('[{]ordinal[}].*:[0-9]+$'))")
+    .message("gateway needs an address with a name for each peer and one port, such as peer-{ordinal}.ledger.example:443."))]
 pub struct Expose {
     /// Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`; default ClusterIP. Without an address it is
     /// the network's Service, which leads to any ready peer; with one, each peer gets a Service of its own.
@@ -266,7 +272,7 @@ pub struct Expose {
     pub annotations: BTreeMap<String, String>,
     /// Address under which each peer is reached from outside, as `host:port` with `{ordinal}` for its number, such as
     /// `peer-{ordinal}.ledger.example:7450`. Every peer gets a Service of its own, on that port, and advertises this
-    /// address beside the one in the cluster. DNS names and routes to the Services are not created.
+    /// address beside the one in the cluster. DNS names are not created, and routes only with gateway.
     /// Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(
@@ -279,6 +285,52 @@ pub struct Expose {
     /// Where a node sends connections that reach it from outside the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external_traffic_policy: Option<TrafficPolicy>,
+    /// Give each peer a load balancer of its own without an address in the manifest: the peer advertises the address that its balancer
+    /// is given, with port 7450. Only for type LoadBalancer, at most 256 peers; default false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub per_peer: bool,
+    /// The implementation of the load balancers, such as `service.k8s.aws/nlb`. Kubernetes cannot change it in a Service that exists.
+    /// Only for type LoadBalancer, at most 317 characters; default: the cluster's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub load_balancer_class: Option<String>,
+    /// The networks that the load balancers admit, such as `192.0.2.0/24`. Only for type LoadBalancer, at most 64; default: all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 49)))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// The Gateway (Gateway API) through which all peers are reached at one address. Each peer gets a TLSRoute for the host of its
+    /// address. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Gateway>,
+}
+
+impl Expose {
+    /// Whether each peer has a Service of its own. Otherwise the network's Service is exposed.
+    pub const fn has_service_per_peer(&self) -> bool {
+        self.per_peer || self.address.is_some()
+    }
+}
+
+/// A Gateway with a listener of protocol TLS in mode Passthrough.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Gateway {
+    /// Name of the Gateway. Required; 1 to 253 characters.
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub name: String,
+    /// Namespace of the Gateway. 1 to 63 characters; default: that of the network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub namespace: Option<String>,
+    /// Name of the listener. 1 to 253 characters; default: every listener that admits the routes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253), regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$"))]
+    pub section_name: Option<String>,
+    /// The networks from which the gateway connects to the peers, such as the cluster's pod network. Many callers share such an
+    /// address, so peers neither refuse nor ban by it. A change restarts the peers. At most 16; default: all private networks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 49)))]
+    pub source_ranges: Vec<String>,
 }
 
 /// Where a node sends connections that reach it from outside the cluster. `Cluster`: to ready peers on any node; they see the

@@ -34,12 +34,17 @@ pub struct SorchaPeerNetworkStatus {
     #[schemars(length(max = 64))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub pools: Vec<PoolStatus>,
+    /// Addresses at which peers outside the cluster can join, as `host:port`: that of the network's load balancer, and those of the first
+    /// peers of each exposed pool.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(max = 261)))]
+    pub addresses: Vec<String>,
     /// The private registers of the manifest, as the peers report them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub registers: Vec<RegisterStatus>,
-    /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, and
-    /// with doubtful values `Warnings`.
+    /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`,
+    /// with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -26,10 +26,21 @@ fn the_quickstart_is_five_peers_with_every_default() {
 fn the_full_example_sets_every_field_to_something_else_than_its_default() {
     /// Their other value would leave other fields without effect.
     const SWITCHES: [&str; 3] = ["spec.monitoring.podMonitor", "spec.networkPolicy.enabled", "spec.paused"];
+    /// They need another `expose.type` than the example has there.
+    const EXCLUDED: [&str; 5] = [
+        "spec.expose.gateway",
+        "spec.pools.expose.gateway",
+        "spec.pools.expose.loadBalancerClass",
+        "spec.pools.expose.loadBalancerSourceRanges",
+        "spec.pools.expose.perPeer",
+    ];
     fn walk(path: &str, schema: &serde_json::Value, value: &serde_json::Value, default: &serde_json::Value) {
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
             let path = format!("{path}.{name}");
             let item = &property["items"];
+            if EXCLUDED.contains(&path.as_str()) {
+                continue;
+            }
             if property["properties"].is_object() {
                 walk(&path, property, &value[name], &default[name]);
             } else if item["properties"].is_object() {

@@ -35,6 +35,10 @@ those that they name as `tokenSecret`; the rules have to allow more.
 - apiGroups: [monitoring.coreos.com]
   resources: [podmonitors]
   verbs: [get, list, watch, create, patch, delete]
+# A route for each peer, where a manifest names a gateway.
+- apiGroups: [gateway.networking.k8s.io]
+  resources: [tlsroutes]
+  verbs: [get, list, watch, create, patch, delete]
 # Certificate authorities that an issuer of cert-manager signs, where a manifest names one.
 - apiGroups: [cert-manager.io]
   resources: [certificaterequests]

@@ -231,7 +231,7 @@ spec:
                 nullable: true
                 properties:
                   address:
-                    description: "Address under which each peer is reached from outside, as `host:port` with `{ordinal}` for its number, such as `peer-{ordinal}.ledger.example:7450`. Every peer gets a Service of its own, on that port, and advertises this address beside the one in the cluster. DNS names and routes to the Services are not created. Default: none."
+                    description: "Address under which each peer is reached from outside, as `host:port` with `{ordinal}` for its number, such as `peer-{ordinal}.ledger.example:7450`. Every peer gets a Service of its own, on that port, and advertises this address beside the one in the cluster. DNS names are not created, and routes only with gateway. Default: none."
                     maxLength: 261
                     minLength: 11
                     nullable: true
@@ -252,6 +252,58 @@ spec:
                     - Local
                     nullable: true
                     type: string
+                  gateway:
+                    description: "The Gateway (Gateway API) through which all peers are reached at one address. Each peer gets a TLSRoute for the host of its address. Default: none."
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Gateway. Required; 1 to 253 characters.
+                        maxLength: 253
+                        minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      namespace:
+                        description: "Namespace of the Gateway. 1 to 63 characters; default: that of the network."
+                        maxLength: 63
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                        type: string
+                      sectionName:
+                        description: "Name of the listener. 1 to 253 characters; default: every listener that admits the routes."
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      sourceRanges:
+                        description: "The networks from which the gateway connects to the peers, such as the cluster's pod network. Many callers share such an address, so peers neither refuse nor ban by it. A change restarts the peers. At most 16; default: all private networks."
+                        items:
+                          maxLength: 49
+                          minLength: 1
+                          type: string
+                        maxItems: 16
+                        type: array
+                    required:
+                    - name
+                    type: object
+                  loadBalancerClass:
+                    description: "The implementation of the load balancers, such as `service.k8s.aws/nlb`. Kubernetes cannot change it in a Service that exists. Only for type LoadBalancer, at most 317 characters; default: the cluster's."
+                    maxLength: 317
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: "The networks that the load balancers admit, such as `192.0.2.0/24`. Only for type LoadBalancer, at most 64; default: all."
+                    items:
+                      maxLength: 49
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                  perPeer:
+                    description: "Give each peer a load balancer of its own without an address in the manifest: the peer advertises the address that its balancer is given, with port 7450. Only for type LoadBalancer, at most 256 peers; default false."
+                    type: boolean
                   type:
                     default: ClusterIP
                     description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`; default ClusterIP. Without an address it is the network's Service, which leads to any ready peer; with one, each peer gets a Service of its own."
@@ -270,6 +322,16 @@ spec:
                   rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                 - message: annotations have no effect for type ClusterIP without an address.
                   rule: self.type != 'ClusterIP' || has(self.address) || !has(self.annotations)
+                - message: loadBalancerClass, loadBalancerSourceRanges and perPeer need type LoadBalancer.
+                  rule: >-
+                    self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) ||
+                    has(self.loadBalancerSourceRanges) || (has(self.perPeer) && self.perPeer))
+                - message: "gateway needs type ClusterIP, the default: the gateway has the load balancer."
+                  rule: "!has(self.gateway) || self.type == 'ClusterIP'"
+                - message: >-
+                    gateway needs an address with a name for each peer and one port, such as
+                    peer-{ordinal}.ledger.example:443.
+                  rule: "!has(self.gateway) || (has(self.address) && self.address.matches('[{]ordinal[}].*:[0-9]+$'))"
               exposeApplications:
                 description: "How applications outside the cluster reach the peers of one pool. Default: not at all."
                 nullable: true
@@ -698,11 +760,11 @@ spec:
                   description: A group of equal peers.
                   properties:
                     expose:
-                      description: "How the peers are reached from outside the cluster. Needs an address; default: not at all."
+                      description: "How the peers are reached from outside the cluster. Needs an address or perPeer; default: not at all."
                       nullable: true
                       properties:
                         address:
-                          description: "Address under which each peer is reached from outside, as `host:port` with `{ordinal}` for its number, such as `peer-{ordinal}.ledger.example:7450`. Every peer gets a Service of its own, on that port, and advertises this address beside the one in the cluster. DNS names and routes to the Services are not created. Default: none."
+                          description: "Address under which each peer is reached from outside, as `host:port` with `{ordinal}` for its number, such as `peer-{ordinal}.ledger.example:7450`. Every peer gets a Service of its own, on that port, and advertises this address beside the one in the cluster. DNS names are not created, and routes only with gateway. Default: none."
                           maxLength: 261
                           minLength: 11
                           nullable: true
@@ -723,6 +785,58 @@ spec:
                           - Local
                           nullable: true
                           type: string
+                        gateway:
+                          description: "The Gateway (Gateway API) through which all peers are reached at one address. Each peer gets a TLSRoute for the host of its address. Default: none."
+                          nullable: true
+                          properties:
+                            name:
+                              description: Name of the Gateway. Required; 1 to 253 characters.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            namespace:
+                              description: "Namespace of the Gateway. 1 to 63 characters; default: that of the network."
+                              maxLength: 63
+                              minLength: 1
+                              nullable: true
+                              pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                              type: string
+                            sectionName:
+                              description: "Name of the listener. 1 to 253 characters; default: every listener that admits the routes."
+                              maxLength: 253
+                              minLength: 1
+                              nullable: true
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            sourceRanges:
+                              description: "The networks from which the gateway connects to the peers, such as the cluster's pod network. Many callers share such an address, so peers neither refuse nor ban by it. A change restarts the peers. At most 16; default: all private networks."
+                              items:
+                                maxLength: 49
+                                minLength: 1
+                                type: string
+                              maxItems: 16
+                              type: array
+                          required:
+                          - name
+                          type: object
+                        loadBalancerClass:
+                          description: "The implementation of the load balancers, such as `service.k8s.aws/nlb`. Kubernetes cannot change it in a Service that exists. Only for type LoadBalancer, at most 317 characters; default: the cluster's."
+                          maxLength: 317
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        loadBalancerSourceRanges:
+                          description: "The networks that the load balancers admit, such as `192.0.2.0/24`. Only for type LoadBalancer, at most 64; default: all."
+                          items:
+                            maxLength: 49
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                        perPeer:
+                          description: "Give each peer a load balancer of its own without an address in the manifest: the peer advertises the address that its balancer is given, with port 7450. Only for type LoadBalancer, at most 256 peers; default false."
+                          type: boolean
                         type:
                           default: ClusterIP
                           description: "Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`; default ClusterIP. Without an address it is the network's Service, which leads to any ready peer; with one, each peer gets a Service of its own."
@@ -741,6 +855,16 @@ spec:
                         rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                       - message: annotations have no effect for type ClusterIP without an address.
                         rule: self.type != 'ClusterIP' || has(self.address) || !has(self.annotations)
+                      - message: loadBalancerClass, loadBalancerSourceRanges and perPeer need type LoadBalancer.
+                        rule: >-
+                          self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) ||
+                          has(self.loadBalancerSourceRanges) || (has(self.perPeer) && self.perPeer))
+                      - message: "gateway needs type ClusterIP, the default: the gateway has the load balancer."
+                        rule: "!has(self.gateway) || self.type == 'ClusterIP'"
+                      - message: >-
+                          gateway needs an address with a name for each peer and one port, such as
+                          peer-{ordinal}.ledger.example:443.
+                        rule: "!has(self.gateway) || (has(self.address) && self.address.matches('[{]ordinal[}].*:[0-9]+$'))"
                     hold:
                       description: "The open registers that the peers store, by label; the register of test transactions is added. Private registers go by their members. A change restarts these peers. At most 256 labels; default: all open registers."
                       items:
@@ -992,8 +1116,8 @@ spec:
                   x-kubernetes-validations:
                   - message: "name must not be peers or trust: the default pool and the trust bundle are called so."
                     rule: "!(self.name in ['peers', 'trust'])"
-                  - message: "expose needs an address here: the network's own Service is exposed by spec.expose."
-                    rule: "!has(self.expose) || has(self.expose.address)"
+                  - message: "expose needs an address here, or perPeer: the network's own Service is exposed by spec.expose."
+                    rule: "!has(self.expose) || has(self.expose.address) || (has(self.expose.perPeer) && self.expose.perPeer)"
                   - message: "replicas is too high for expose.address: at most 256 peers get a Service each, and at most 10 by NodePort."
                     rule: "!has(self.expose) || !has(self.expose.address) || self.replicas <= (self.expose.type == 'NodePort' ? 10 : 256)"
                 maxItems: 7
@@ -1444,8 +1568,15 @@ spec:
             description: The last known state of the network.
             nullable: true
             properties:
+              addresses:
+                description: "Addresses at which peers outside the cluster can join, as `host:port`: that of the network's load balancer, and those of the first peers of each exposed pool."
+                items:
+                  maxLength: 261
+                  type: string
+                maxItems: 32
+                type: array
               conditions:
-                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, and with doubtful values `Warnings`."
+                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

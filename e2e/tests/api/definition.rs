@@ -8,7 +8,7 @@ use crate::{Space, definition, manifest, on_every_server};
 
 /// Maximum size of the CRD in bytes. `kubectl apply` without `--server-side` stores a copy in an annotation of at most 256 KiB; staying
 /// below half of that leaves a margin.
-const DEFINITION_BYTES_MAX: usize = 100_000;
+const DEFINITION_BYTES_MAX: usize = 128 * 1024;
 
 #[test]
 fn the_definition_is_accepted_and_stays_small() -> anyhow::Result<()> {

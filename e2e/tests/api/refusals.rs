@@ -144,6 +144,16 @@ const WRONG: &[(&str, &[&str])] = &[
     ),
     ("placement: {nodeSelector: {disk: true}}", &["spec.placement.nodeSelector.disk", "string"]),
     // reaching peers from outside
+    ("expose: {gateway: {name: edge}}", &["spec.expose", "gateway needs an address"]),
+    (
+        "expose: {address: 'a.example:44{ordinal}', gateway: {name: edge}}",
+        &["spec.expose", "gateway needs an address"],
+    ),
+    (
+        "expose: {type: LoadBalancer, address: 'p-{ordinal}.a.example:443', gateway: {name: edge}}",
+        &["spec.expose", "gateway needs type ClusterIP"],
+    ),
+    ("expose: {type: NodePort, perPeer: true}", &["spec.expose", "need type LoadBalancer"]),
     ("expose: {type: Public}", &["spec.expose.type", "LoadBalancer"]),
     ("expose: {address: 'peers.example:7450'}", &["spec.expose.address", "peers.example:7450"]),
     ("expose: {address: 'peer-{ordinal}.example'}", &["spec.expose.address", "peer-{ordinal}.example"]),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use kube::runtime::watcher;
 use parking_lot::Mutex;
 use sorcha_operator_kube::Kind;
+use sorcha_operator_plan::exposure::RouteSupport;
 use sorcha_operator_plan::observed::FailureReason;
 use sorcha_operator_services::error_chain;
 use sorcha_pki::enrolment::NetworkRef;
@@ -43,6 +44,8 @@ struct State {
     fault: Option<String>,
     /// When the API server last answered 403, and its message.
     forbidden: Option<(Instant, String)>,
+    /// Only of a watch of TLSRoutes.
+    route_support: RouteSupport,
 }
 
 impl WatchStates {
@@ -96,6 +99,26 @@ impl WatchStates {
         self.has_pod_monitors.load(Ordering::Relaxed)
     }
 
+    /// Records whether a watch of TLSRoutes can run. Returns whether that has changed.
+    pub(crate) fn set_route_support(&self, source: &WatchId, support: RouteSupport) -> bool {
+        self.states.send_if_modified(|states| {
+            let state = states.entry(source.clone()).or_default();
+            std::mem::replace(&mut state.route_support, support) != support
+        })
+    }
+
+    /// Whether the operator can use TLSRoutes in a namespace.
+    pub(crate) fn route_support(&self, namespace: &str) -> RouteSupport {
+        let states = self.states.borrow();
+        let of = |scope| states.get(&WatchId { kind: Kind::TlsRoute, scope });
+        of(None).or_else(|| of(Some(namespace.to_owned()))).map(|it| it.route_support).unwrap_or_default()
+    }
+
+    /// Whether the API server has forbidden a watch since its last list.
+    pub(crate) fn was_forbidden(&self, source: &WatchId) -> bool {
+        self.states.borrow().get(source).is_some_and(|state| state.forbidden.is_some())
+    }
+
     /// Why some watch has not listed its objects; none if all have.
     pub(crate) fn unlisted(&self) -> Option<String> {
         let states = self.states.borrow();
@@ -108,7 +131,9 @@ impl WatchStates {
     /// Why the API server forbids a list or a watch now; `None` if it allows all.
     pub(crate) fn forbidden(&self) -> Option<FailureReason> {
         let states = self.states.borrow();
-        let mut forbidden = states.values().filter_map(|state| state.forbidden.as_ref());
+        // Only networks with a gateway need routes, and they report the missing right themselves.
+        let needed = states.iter().filter(|(source, _)| source.kind != Kind::TlsRoute);
+        let mut forbidden = needed.filter_map(|(_, state)| state.forbidden.as_ref());
         let (_, message) = forbidden.find(|(at, _)| at.elapsed() < FORBIDDEN_FOR)?;
         Some(FailureReason { reason: "Forbidden".to_owned(), message: message.clone() })
     }

@@ -16,6 +16,8 @@ pub enum Kind {
     Secret,
     /// core/v1.
     Service,
+    /// gateway.networking.k8s.io/v1, if the cluster has it.
+    TlsRoute,
     /// networking.k8s.io/v1.
     NetworkPolicy,
     /// policy/v1.
@@ -34,11 +36,12 @@ pub enum Kind {
 
 impl Kind {
     /// Kinds that a plan can contain, and that may be pruned.
-    pub const APPLIED: [Self; 8] = [
+    pub const APPLIED: [Self; 9] = [
         Self::ServiceAccount,
         Self::ConfigMap,
         Self::Secret,
         Self::Service,
+        Self::TlsRoute,
         Self::NetworkPolicy,
         Self::PodDisruptionBudget,
         Self::PodMonitor,
@@ -62,6 +65,7 @@ impl Kind {
             Self::ConfigMap => ("v1", "configmaps", "ConfigMap"),
             Self::Secret => ("v1", "secrets", "Secret"),
             Self::Service => ("v1", "services", "Service"),
+            Self::TlsRoute => ("gateway.networking.k8s.io/v1", "tlsroutes", "TLSRoute"),
             Self::NetworkPolicy => ("networking.k8s.io/v1", "networkpolicies", "NetworkPolicy"),
             Self::PodDisruptionBudget => ("policy/v1", "poddisruptionbudgets", "PodDisruptionBudget"),
             Self::PodMonitor => ("monitoring.coreos.com/v1", "podmonitors", "PodMonitor"),

@@ -29,7 +29,7 @@ pub use model::claim_history::ClaimHistory;
 pub use model::finding::{Finding, FindingKind};
 pub use model::network::{Invalid, Validated};
 pub use model::observed::ObservedNetwork;
-pub use model::{delivery, observed, step};
+pub use model::{delivery, exposure, observed, step};
 pub use plan::{NetworkPlan, plan};
 pub use processes::{ObservedMachine, ProcessPlan, plan_processes};
 pub use sorcha_peer_core::types::bounds::GRID_PEERS_MIN;

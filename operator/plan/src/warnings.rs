@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use sorcha_crds::{Application, Pool, Problem, ServiceType};
+use sorcha_text::IpNetwork;
 
 use crate::applications::pool_of;
+use crate::model::exposure::gateway_networks;
 use crate::model::network::{Validated, pool_path};
 use crate::model::wanted_register::{self, WantedRegister};
 use crate::names::{self, CONTAINER};
@@ -22,6 +24,7 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         if let Some(template) = &pool.pod_template {
             warnings.extend(of_pod(&format!("{path}.podTemplate.spec"), &template.0["spec"]));
         }
+        warnings.extend(bans_behind_gateway(network, pool));
         let earlier = network.pools[..index].iter();
         warnings.extend(earlier.filter_map(|other| shared_node_port(&path, pool, other)));
     }
@@ -36,6 +39,19 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         }
     }
     warnings
+}
+
+/// A ban by address cannot reach callers behind a gateway.
+fn bans_behind_gateway(network: &Validated, pool: &Pool) -> Option<Problem> {
+    gateway_networks(pool)?;
+    let (index, ban) =
+        network.spec.bans.iter().enumerate().find(|(_, ban)| ban.parse::<IpNetwork>().is_ok())?;
+    let message = format!(
+        "the ban of {ban} does not apply to callers that reach pool {} through its gateway, which hides their addresses: ban the peer \
+         by its name, or block the address at the gateway.",
+        pool.name
+    );
+    Some(Problem::new(format!("spec.bans[{index}]"), message))
 }
 
 /// Why an application's right for this register will not do what it seems to at the peers of its pool.

@@ -116,7 +116,8 @@ fn the_digest_covers_exactly_the_fields_that_reach_template_and_file() {
     let mut paths = Vec::new();
     fields("", &spec_schema(), &mut paths);
     assert!(paths.len() > 50, "{} fields were found", paths.len());
-    for path in paths {
+    // The example has no gateway.
+    for path in paths.into_iter().filter(|path| !path.starts_with("expose.gateway.")) {
         let pointer = format!("/{}", path.replace('.', "/"));
         let value = whole.pointer(&pointer).expect("the example sets every field").clone();
         let mut spec = serde_json::to_value(&base.spec).expect("JSON");
@@ -134,5 +135,21 @@ fn the_digest_covers_exactly_the_fields_that_reach_template_and_file() {
         let (after, ..) = rendered(&changed, None, "sorcha-peer:1");
         let differs = (&after.template, &after.config) != (&before.template, &before.config);
         assert_eq!(after.inputs != before.inputs, differs, "{path}");
+    }
+}
+
+#[test]
+fn of_a_gateway_only_its_networks_replace_pods() {
+    let with = |gateway: Value| {
+        let mut manifest = quickstart();
+        let expose = json!({"address": "peer-{ordinal}.ledger.example:443", "gateway": gateway});
+        manifest.spec.expose = serde_json::from_value(expose).expect("it has the fields of expose");
+        let (rendered, ..) = rendered(&manifest, None, "sorcha-peer:1");
+        rendered
+    };
+    let first = with(json!({"name": "a"}));
+    assert_eq!(with(json!({"name": "b", "namespace": "c", "sectionName": "d"})), first);
+    for other in [with(Value::Null), with(json!({"name": "a", "sourceRanges": ["10.244.0.0/16"]}))] {
+        assert!(other.inputs != first.inputs && other.template != first.template);
     }
 }

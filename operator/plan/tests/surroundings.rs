@@ -113,9 +113,9 @@ fn services_follow_the_external_traffic_policy_of_the_manifest() {
     let expose = |manifest: &mut SorchaPeerNetwork, policy, address: Option<&str>| {
         manifest.spec.expose = Some(sorcha_crds::Expose {
             service_type: ServiceType::LoadBalancer,
-            annotations: std::collections::BTreeMap::new(),
             address: address.map(str::to_owned),
             external_traffic_policy: policy,
+            ..Default::default()
         });
     };
     let policies = |manifest: &SorchaPeerNetwork| {
@@ -132,4 +132,25 @@ fn services_follow_the_external_traffic_policy_of_the_manifest() {
     manifest.spec.expose.as_mut().expect("it is there").service_type = ServiceType::ClusterIP;
     let wrong = validate(&manifest).expect_err("it has no effect").to_string();
     assert!(wrong.contains("spec.expose.externalTrafficPolicy: has no effect for type ClusterIP"), "{wrong}");
+}
+
+#[test]
+fn peers_behind_a_gateway_know_its_networks_and_a_ban_by_address_gets_a_warning() {
+    let mut manifest = quickstart();
+    manifest.spec.bans = vec!["mallory".to_owned(), "192.0.2.7".to_owned()];
+    manifest.spec.expose = Some(sorcha_crds::Expose {
+        address: Some("peer-{ordinal}.ledger.example:443".to_owned()),
+        gateway: Some(sorcha_crds::Gateway {
+            name: "edge".to_owned(),
+            source_ranges: vec!["10.244.0.0/16".to_owned()],
+            ..Default::default()
+        }),
+        ..Default::default()
+    });
+    let planned = objects(&manifest, |_| {});
+    assert_eq!(planned.iter().filter(|it| it["kind"] == "TLSRoute").count(), 5);
+    let file = planned.iter().find_map(|it| it["data"]["peer.yaml"].as_str()).expect("it is planned");
+    assert!(file.contains("gateways:") && file.contains("10.244.0.0/16"), "{file}");
+    let warnings = sorcha_operator_plan::warnings::find(&validate(&manifest).expect("it is valid"));
+    assert_eq!(warnings.iter().map(|it| it.path.as_str()).collect::<Vec<_>>(), ["spec.bans[1]"]);
 }

@@ -268,7 +268,7 @@ fn pools_that_do_not_fit_together_are_refused() {
     );
     check(
         "pools: [{name: a, expose: {type: LoadBalancer}}]",
-        "spec.pools[0].expose: needs an address: the network's own Service is exposed by spec.expose.",
+        "spec.pools[0].expose: needs an address, or perPeer: the network's own Service is exposed by spec.expose.",
     );
 }
 
@@ -292,6 +292,27 @@ fn settings_that_have_no_effect_or_cannot_work_are_refused() {
         "expose: {address: 'a.example:7450'}",
         "spec.expose.address: 'a.example:7450' is not an address of peers: write host:port with {ordinal} once in the \
          host or at the end of the port, such as peer-{ordinal}.ledger.example:7450 or node.example:3045{ordinal}.",
+    );
+    check(
+        "expose: {address: '10.0.0.{ordinal}:443', gateway: {name: edge}}",
+        "spec.expose.gateway: needs an address with a name for each peer and one port, such as peer-{ordinal}.ledger.example:443.",
+    );
+    check(
+        "expose: {address: 'p{ordinal}.a.example:443', gateway: {name: a}}, \
+         pools: [{name: b, expose: {address: 'P{ordinal}.a.example:443', gateway: {name: a}}}]",
+        "spec.pools[0].expose.address: p0.a.example is also the name of a peer of pool peers: give each pool names of its own.",
+    );
+    check(
+        "expose: {type: LoadBalancer, loadBalancerSourceRanges: [192.0.2.7]}",
+        "spec.expose.loadBalancerSourceRanges[0]: '192.0.2.7' is no network: write it as 192.0.2.7/32, 10.0.0.0/8 or 2001:db8::/32.",
+    );
+    check(
+        "expose: {loadBalancerClass: a}",
+        "spec.expose.loadBalancerClass: needs type LoadBalancer: write that type, or take the field away.",
+    );
+    check(
+        "replicas: 257, expose: {type: LoadBalancer, perPeer: true}",
+        "spec.expose.perPeer: gives each of 257 peers a Service of its own; 256 is the most. Divide them into pools.",
     );
     check(
         "expose: {annotations: {a: b}}",

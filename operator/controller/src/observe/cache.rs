@@ -12,6 +12,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use parking_lot::Mutex;
 use sorcha_operator_kube::{Kind, StoredManifest};
+use sorcha_operator_plan::exposure::RouteAnswer;
 use sorcha_operator_plan::observed::{ObservedClaim, ObservedPod};
 use sorcha_pki::enrolment::NetworkRef;
 
@@ -47,6 +48,10 @@ pub(super) enum Content {
     Set(Box<CachedSet>),
     Pod(Box<CachedPod>),
     Claim(Box<CachedClaim>),
+    /// The name or IP address of the Service's load balancer.
+    Service(Option<Box<str>>),
+    /// The gateway's answer to a TLSRoute.
+    Route(Option<Box<RouteAnswer>>),
 }
 
 /// A StatefulSet.
@@ -109,6 +114,9 @@ impl CachedObject {
     fn take_response(&mut self, response: Self) {
         if let (Content::Set(before), Content::Set(set)) = (&self.content, &response.content) {
             self.has_unread_status |= set.is_settled && !set.has_same_status(before);
+        }
+        if matches!(self.content, Content::Service(_) | Content::Route(_)) {
+            self.has_unread_status |= self.content != response.content;
         }
         self.is_ahead_of_watch |= response.is_newer(self);
         (self.resource_version, self.content) = (response.resource_version, response.content);
@@ -176,7 +184,7 @@ impl Cache {
             return true;
         };
         let is_known = match (&before.content, &seen.content) {
-            (Content::Set(_) | Content::Claim(_), _)
+            (Content::Set(_) | Content::Claim(_) | Content::Service(_) | Content::Route(_), _)
                 if before.is_ahead_of_watch && before.is_newer(&seen) =>
             {
                 return false;
@@ -185,6 +193,7 @@ impl Cache {
             (Content::Pod(_) | Content::Claim(_), content) => before.content == *content,
             // The operator's own writes need no reconcile, but the StatefulSet controller's reaction to them does.
             (Content::Set(before), Content::Set(set)) if !set.has_same_status(before) => false,
+            (Content::Service(_) | Content::Route(_), content) if before.content != *content => false,
             _ => before.version == seen.version || before.was_verified_at(seen.version),
         };
         seen.verified.clone_from(&before.verified);

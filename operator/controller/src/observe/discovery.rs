@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use kube::Client;
-use sorcha_operator_kube::{ApiError, DEADLINE, ask, none_if_status};
+use kube::api::{DynamicObject, ListParams};
+use kube::{Api, Client};
+use sorcha_operator_kube::{ApiError, DEADLINE, Kind, ask, none_if_status};
+use sorcha_operator_plan::exposure::RouteSupport;
 
 use crate::backoff::jittered;
 
@@ -12,6 +14,31 @@ pub(super) async fn knows(client: &Client, group: &str, resource: &str) -> Resul
     let what = format!("list resources of {group}");
     let list = none_if_status(404, ask(what, DEADLINE, client.list_api_group_resources(group)).await)?;
     Ok(list.is_some_and(|list| list.resources.iter().any(|it| it.name == resource)))
+}
+
+/// Whether the cluster knows TLSRoutes.
+pub(super) async fn knows_routes(client: &Client) -> Result<bool, ApiError> {
+    knows(client, Kind::TlsRoute.api_version(), Kind::TlsRoute.plural()).await
+}
+
+/// Whether the operator can use TLSRoutes in a namespace, or in all. A role that was written for an earlier version does not allow it.
+pub(super) async fn route_support(client: &Client, namespace: Option<&str>) -> RouteSupport {
+    match knows_routes(client).await {
+        Ok(true) => {}
+        Ok(false) => return RouteSupport::Missing,
+        Err(_) => return RouteSupport::Unknown,
+    }
+    let resource = Kind::TlsRoute.resource();
+    let api: Api<DynamicObject> = match namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    };
+    let first = ListParams::default().limit(1);
+    match ask("list tlsroutes".to_owned(), DEADLINE, api.list_metadata(&first)).await {
+        Ok(_) => RouteSupport::Available,
+        Err(error) if error.code() == Some(403) => RouteSupport::Forbidden,
+        Err(_) => RouteSupport::Unknown,
+    }
 }
 
 /// A resource of OpenShift, which assigns user and group ids to each namespace and refuses pods that name others.

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use sorcha_operator_kube::Kind;
+use sorcha_operator_plan::exposure::{ObservedExposure, RouteSupport};
 use sorcha_operator_plan::observed::{ObjectName, ObservedClaim, ObservedPool};
 
 use super::cache::{CachedClaim, Content, Network};
@@ -48,6 +49,23 @@ impl Network {
             }
         }
         pools
+    }
+
+    /// What load balancers and gateways report for the network's own Services and routes.
+    pub(crate) fn exposure(&self, uid: &str, route_support: RouteSupport) -> ObservedExposure {
+        let mut exposure = ObservedExposure { route_support, ..ObservedExposure::default() };
+        for ((_, name), seen) in self.0.iter().filter(|(_, seen)| seen.controller.as_deref() == Some(uid)) {
+            match &seen.content {
+                Content::Service(Some(host)) => {
+                    _ = exposure.balancers.insert(name.to_string(), host.to_string())
+                }
+                Content::Route(Some(answer)) => {
+                    _ = exposure.routes.insert(name.to_string(), (**answer).clone())
+                }
+                _ => {}
+            }
+        }
+        exposure
     }
 
     fn cached_claims(&self) -> impl Iterator<Item = &CachedClaim> {

@@ -3,6 +3,7 @@
 mod cache;
 mod diagnostics;
 mod discovery;
+mod exposure;
 mod gather;
 mod pod;
 mod started_peers;

@@ -21,6 +21,7 @@ use sorcha_operator_plan::names::{
 use sorcha_operator_plan::observed::{FailureReason, ObservedClaim, ObservedPod};
 
 use super::cache::{CachedClaim, CachedObject, CachedPod, CachedSet, Content};
+use super::exposure::{balancer_host, route_answer};
 
 /// A StatefulSet.
 pub(super) type Set = Object<StatefulSetSpec, StatefulSetStatus>;
@@ -39,6 +40,10 @@ const MESSAGE_BYTES_MAX: usize = 512;
 pub(crate) fn read_answer(kind: Kind, live: &Value) -> Option<CachedObject> {
     let content = match kind {
         Kind::StatefulSet => Content::Set(set(&Set::deserialize(live).ok()?)?.into()),
+        Kind::Service => Content::Service(balancer_host(live)),
+        Kind::TlsRoute => {
+            Content::Route(route_answer(live, live["metadata"]["generation"].as_i64()).map(Box::new))
+        }
         _ => Content::Metadata,
     };
     Some(CachedObject::new(&ObjectMeta::deserialize(&live["metadata"]).ok()?, content))

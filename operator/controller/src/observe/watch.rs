@@ -14,13 +14,15 @@ use kube::runtime::watcher::{self, Config, Event, watcher};
 use kube::{Api, Client};
 use serde::de::DeserializeOwned;
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, StoredManifest};
+use sorcha_operator_plan::exposure::RouteSupport;
 use sorcha_operator_plan::names::LABEL_NETWORK;
 use sorcha_pki::enrolment::NetworkRef;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::cache::{Cache, CachedObject, Content};
-use super::discovery::knows;
+use super::discovery::{knows, knows_routes, route_support};
+use super::exposure::{balancer_host, route_answer};
 use super::pod::{self, Claim, Pod, Set};
 use super::started_peers::StartedPeers;
 use crate::backoff::{Backoff, jittered};
@@ -40,8 +42,10 @@ pub(crate) const WATCH_SECONDS: u32 = 120;
 /// A watch that lasted this long was successful, so that its end resets the backoff. Otherwise a proxy that closes idle connections would
 /// cause a gap of half a minute each time. client-go's reflector uses the same time.
 const SUCCESS_AFTER: Duration = Duration::from_secs(1);
-/// Time between two checks whether the cluster knows PodMonitors (a guess).
+/// Time between two checks whether the cluster knows PodMonitors or TLSRoutes (a guess).
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(60);
+/// Time to the next check for TLSRoutes if the API server has not answered (a guess).
+const ROUTES_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The watches of a leader.
 #[derive(Clone)]
@@ -82,6 +86,11 @@ impl Watches {
         match id.kind {
             Kind::SorchaPeerNetwork => self.watch_manifests(&id).await,
             Kind::PodMonitor => self.watch_pod_monitors(&id).await,
+            Kind::TlsRoute => self.watch_routes(&id).await,
+            Kind::Service => {
+                let content = |service: &DynamicObject| Some(Content::Service(balancer_host(&service.data)));
+                self.watch_objects(&id, LABELS_OWNED, content).await;
+            }
             Kind::StatefulSet => {
                 let content = |set: &Set| Some(Content::Set(pod::set(set)?.into()));
                 self.watch_objects(&id, LABELS_OWNED, content).await;
@@ -144,6 +153,43 @@ impl Watches {
             // The operator is ready without PodMonitors.
             self.sources.set_listed(id);
             tokio::time::sleep(jittered(DISCOVERY_INTERVAL)).await;
+        }
+    }
+
+    /// Watches TLSRoutes while the cluster knows them and the operator may list them, and checks for both otherwise.
+    async fn watch_routes(&self, id: &WatchId) {
+        let content = |route: &DynamicObject| {
+            Some(Content::Route(route_answer(&route.data, route.metadata.generation).map(Box::new)))
+        };
+        let lost = || async {
+            loop {
+                tokio::time::sleep(jittered(DISCOVERY_INTERVAL)).await;
+                if self.sources.was_forbidden(id) || matches!(knows_routes(&self.client).await, Ok(false)) {
+                    return;
+                }
+            }
+        };
+        loop {
+            let support = route_support(&self.client, id.scope.as_deref()).await;
+            // An outage of the API server changes nothing that is known.
+            if support != RouteSupport::Unknown && self.sources.set_route_support(id, support) {
+                self.cache.keys().into_iter().for_each(|key| self.queue.add(key));
+            }
+            if support == RouteSupport::Available {
+                tokio::select! {
+                    () = lost() => {}
+                    () = self.watch_objects(id, LABELS_OWNED, content) => {}
+                }
+                continue;
+            }
+            for (key, name) in self.cache.names(id.kind, id.scope.as_deref()) {
+                self.cache.remove(&key, id.kind, &name, None);
+            }
+            // The operator is ready without routes.
+            self.sources.set_listed(id);
+            let wait =
+                if support == RouteSupport::Unknown { ROUTES_RETRY_INTERVAL } else { DISCOVERY_INTERVAL };
+            tokio::time::sleep(jittered(wait)).await;
         }
     }
 

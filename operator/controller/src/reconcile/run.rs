@@ -134,6 +134,7 @@ impl<'a> Reconcile<'a> {
                 .and(options.enrolment_server.clone())
                 .unwrap_or_default(),
             has_pod_monitors: context.sources.has_pod_monitors(),
+            exposure: network.exposure(executor.uid, context.sources.route_support(&self.key.namespace)),
             assigns_ids: context.assigns_ids,
             architectures: options.peer_architectures(),
             pools: network.pools(executor.uid),

@@ -170,6 +170,16 @@ impl<'a> Check<'a> {
             let leads = list(service, "/spec/ports").iter().all(|port| port["targetPort"] == target(port));
             self.require(service, [(leads, "leads to another port than the peers' TLS port.")]);
         }
+        for route in self.of_kind("TLSRoute") {
+            let backend = &route["spec"]["rules"][0]["backendRefs"][0];
+            let has_port = |service: &&Value| {
+                list(service, "/spec/ports").iter().any(|it| it["port"] == backend["port"])
+            };
+            let service =
+                self.of_kind("Service").into_iter().find(|it| it["metadata"]["name"] == backend["name"]);
+            let leads = backend["name"] == route["metadata"]["name"] && service.as_ref().is_none_or(has_port);
+            self.require(route, [(leads, "does not lead to its peer's Service.")]);
+        }
         // The policy of a pool only adds to that of the network.
         for policy in self.of_kind("NetworkPolicy").into_iter().filter(|it| pool_of(it).is_empty()) {
             let tls_is_open = list(policy, "/spec/ingress").iter().any(|rule| {

@@ -7,17 +7,19 @@ use crate::applications::{ApplicationRootSecret, serving_pools};
 use crate::decisions::certificates::needs_secret;
 use crate::decisions::handover::keeps_config_map;
 use crate::kubernetes::{Objects, name_of};
+use crate::model::exposure::ROUTE_KIND;
 use crate::model::network::Validated;
 use crate::model::observed::{ObjectName, ObservedNetwork};
 use crate::model::step::Step;
 use crate::names;
 
 /// Kinds that are pruned. StatefulSets are not among them: they are deleted when their peers are drained.
-const KINDS: [&str; 7] = [
+const KINDS: [&str; 8] = [
     "ServiceAccount",
     "ConfigMap",
     "Secret",
     "Service",
+    ROUTE_KIND,
     "NetworkPolicy",
     "PodDisruptionBudget",
     "PodMonitor",
@@ -56,12 +58,14 @@ fn is_kept(network: &Validated, observed: &ObservedNetwork, object: &ObjectName)
             observed.authority.root.usable().is_none()
         }
         ("ConfigMap", _) if keeps_config_map(network, observed, name) => true,
-        ("ConfigMap" | "Secret" | "Service", _) => observed.pools.iter().any(|(pool, current)| {
-            let is_leaving =
-                network.pool(pool).is_none() && (current.uid.is_some() || !current.pods.is_empty());
-            let own = names::pool(&network.name, pool);
-            is_leaving && (name == own || is_secret_of(pool) || names::ordinal(name, &own).is_some())
-        }),
+        ("ConfigMap" | "Secret" | "Service" | ROUTE_KIND, _) => {
+            observed.pools.iter().any(|(pool, current)| {
+                let is_leaving =
+                    network.pool(pool).is_none() && (current.uid.is_some() || !current.pods.is_empty());
+                let own = names::pool(&network.name, pool);
+                is_leaving && (name == own || is_secret_of(pool) || names::ordinal(name, &own).is_some())
+            })
+        }
         _ => false,
     }
 }

@@ -1,5 +1,6 @@
 //! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, and the file
-//! `denied` if anything is banned or revoked. All peers of the pool share it; name and advertised address come from each pod's environment.
+//! `denied` if anything is banned or revoked, and for each peer the address that its load balancer was given.
+//! All peers of the pool share it; name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -9,7 +10,9 @@ use super::pod_template::{
     APPLICATIONS_DIRECTORY, OWN_TLS_DIRECTORY, PROXY_DIRECTORY, STATE_DIRECTORY, TLS_DIRECTORY,
 };
 use super::pool_metadata;
+use super::service::peers_with_own;
 use crate::model::delivery;
+use crate::model::exposure::gateway_networks;
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::names::{self, PORT_ADMIN, PORT_API, PORT_APPLICATIONS, PORT_PEER};
@@ -25,6 +28,14 @@ pub(super) fn build(
     let denied = denied::text(network);
     if !denied.is_empty() {
         data[denied::FILE] = denied.into();
+    }
+    // Peers read these files while they run, so an address that comes late or changes replaces no pod.
+    if pool.expose.as_ref().is_some_and(|expose| expose.per_peer) {
+        for (ordinal, peer) in peers_with_own("Service", network, observed, pool) {
+            if let Some(address) = observed.exposure.assigned_address(&network.name, pool, ordinal) {
+                data[sorcha_config::addresses_file(&peer)] = format!("{address}\n").into();
+            }
+        }
     }
     let name = names::pool(&network.name, &pool.name);
     let metadata = pool_metadata(&name, network, observed, pool);
@@ -53,6 +64,9 @@ pub(crate) fn config(network: &Validated, observed: &ObservedNetwork, pool: &Poo
         file = file
             .with("listen.applications", format!("0.0.0.0:{PORT_APPLICATIONS}"))
             .with("listen.applicationsDirectory", APPLICATIONS_DIRECTORY);
+    }
+    if let Some(networks) = gateway_networks(pool) {
+        file = file.with("listen.gateways", networks);
     }
     let file = peer_config::with_registers(file, Some(pool), !network.spec.registers.is_empty());
     let file = match delivery::of(network, observed) {

@@ -7,6 +7,7 @@ pub(crate) mod merge;
 mod network_policy;
 pub(crate) mod pod_template;
 pub(crate) mod rendered;
+mod route;
 mod service;
 pub(crate) mod stateful_set;
 mod trust_bundle;
@@ -36,7 +37,7 @@ pub struct Objects {
 pub struct PoolObjects {
     /// The pool's name.
     pub pool: String,
-    /// The ConfigMap with the peers' configuration file, the Services, and the NetworkPolicy for applications.
+    /// The ConfigMap with the peers' configuration file, the Services, their routes, and the NetworkPolicy for applications.
     pub referenced: Vec<Value>,
     /// The StatefulSet that runs the pool's peers.
     pub stateful_set: Value,
@@ -68,6 +69,7 @@ impl Objects {
                 service::headless(network, observed, pool),
             ];
             referenced.extend(service::for_each_peer(network, observed, pool));
+            referenced.extend(route::for_each_peer(network, observed, pool));
             referenced.extend(applications::of_pool(network, observed, pool));
             let stateful_set = stateful_set::build(network, observed, pool, &rendered, sizes);
             PoolObjects { pool: pool.name.clone(), referenced, stateful_set }

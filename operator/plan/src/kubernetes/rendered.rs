@@ -8,6 +8,7 @@ use sorcha_crds::{Pool, SorchaPeerNetworkSpec};
 
 use super::{config_map, pod_template};
 use crate::model::delivery;
+use crate::model::exposure::gateway_networks;
 use crate::model::network::{Validated, pools};
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::{applications, sha256};
@@ -104,7 +105,10 @@ fn inputs(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Strin
         let Pool { name: _, replicas: _, resources, storage: _, placement, pod_template, expose, hold } =
             pool;
         let address = expose.as_ref().and_then(|expose| expose.address.as_ref());
-        json!({"resources": resources, "placement": placement, "podTemplate": pod_template, "address": address, "hold": hold})
+        json!({
+            "resources": resources, "placement": placement, "podTemplate": pod_template, "address": address, "hold": hold,
+            "gateways": gateway_networks(pool),
+        })
     };
     let default = SorchaPeerNetworkSpec::default();
     let (mut spec, mut own) = (of_spec(&network.spec), of_pool(pool));

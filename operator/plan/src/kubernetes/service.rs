@@ -2,10 +2,11 @@
 //! one for each peer that is exposed under its own address.
 
 use serde_json::{Value, json};
-use sorcha_crds::{Pool, ServiceType};
+use sorcha_crds::{Expose, Pool, ServiceType};
 
 use super::{applications, metadata, pool_metadata, without_empty};
 use crate::applications::has_any;
+use crate::model::exposure::named_address;
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
 use crate::names::{self, PORT_PEER};
@@ -28,36 +29,23 @@ pub(super) fn headless(network: &Validated, observed: &ObservedNetwork, pool: &P
 /// The Service that leads to the TLS port of any ready peer, for peers outside the cluster. It has the type of `spec.expose`, unless each
 /// peer has its own Service.
 pub(super) fn shared(network: &Validated, observed: &ObservedNetwork) -> Value {
-    let exposed = network.spec.expose.clone().filter(|expose| expose.address.is_none()).unwrap_or_default();
+    let exposed = network.spec.expose.clone().filter(|it| !it.has_service_per_peer()).unwrap_or_default();
     let mut metadata = metadata(&network.name, network, observed);
     metadata["annotations"] = json!(exposed.annotations);
-    let spec = json!({
-        "type": exposed.service_type,
-        "externalTrafficPolicy": exposed.external_traffic_policy,
-        "selector": names::selector(&network.name),
-        "ports": ports(network, PORT_PEER, None),
-    });
+    let spec =
+        exposed_spec(&exposed, &json!(names::selector(&network.name)), &ports(network, PORT_PEER, None));
     service(&metadata, &spec)
 }
 
-/// A Service for each wanted or running peer of a pool that is exposed under an address. It includes peers that are not ready,
-/// because callers need that specific peer. A leaving peer keeps its Service but gets no new one: a quota that refuses the Service would
-/// keep the peer from leaving.
+/// A Service for each peer of a pool whose peers have their own. It includes peers that are not ready, because callers need that specific
+/// peer.
 pub(super) fn for_each_peer(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<Value> {
-    let Some(expose) = &pool.expose else { return Vec::new() };
-    let Some(address) = &expose.address else { return Vec::new() };
-    let current = observed.pools.get(&pool.name).map_or(0, |pool| pool.replicas);
-    let of_peer = |ordinal: u32| {
-        let with_ordinal = |text: &str| text.replace("{ordinal}", &ordinal.to_string());
-        let outside = with_ordinal(address).rsplit(':').next().and_then(|port| port.parse::<u16>().ok())?;
-        let name = names::peer(&network.name, &pool.name, ordinal);
-        if ordinal >= pool.peers() && !observed.owned.iter().any(|it| it.kind == "Service" && it.name == name)
-        {
-            return None;
-        }
+    let Some(expose) = pool.expose.as_ref().filter(|it| it.has_service_per_peer()) else { return Vec::new() };
+    let of_peer = |(ordinal, name): (u32, String)| {
+        let outside = outside_port(expose, ordinal)?;
         let mut metadata = pool_metadata(&name, network, observed, pool);
         for (key, value) in &expose.annotations {
-            metadata["annotations"][key] = with_ordinal(value).into();
+            metadata["annotations"][key] = value.replace("{ordinal}", &ordinal.to_string()).into();
         }
         let mut selector = names::pool_selector(&network.name, &pool.name);
         selector.insert("statefulset.kubernetes.io/pod-name".to_owned(), name);
@@ -65,16 +53,43 @@ pub(super) fn for_each_peer(network: &Validated, observed: &ObservedNetwork, poo
             ServiceType::NodePort => ports(network, PORT_PEER, Some(outside)),
             ServiceType::ClusterIP | ServiceType::LoadBalancer => ports(network, outside, None),
         };
-        let spec = json!({
-            "type": expose.service_type,
-            "externalTrafficPolicy": expose.external_traffic_policy,
-            "publishNotReadyAddresses": true,
-            "selector": selector,
-            "ports": ports,
-        });
+        let mut spec = exposed_spec(expose, &json!(selector), &ports);
+        spec["publishNotReadyAddresses"] = true.into();
         Some(service(&metadata, &spec))
     };
-    (0..pool.peers().max(current)).filter_map(of_peer).collect()
+    peers_with_own("Service", network, observed, pool).into_iter().filter_map(of_peer).collect()
+}
+
+/// Ordinal and name of the peers that get an object of this kind each. A leaving peer keeps its object but gets no new one: a quota that
+/// refuses the object would keep the peer from leaving.
+pub(super) fn peers_with_own(
+    kind: &str,
+    network: &Validated,
+    observed: &ObservedNetwork,
+    pool: &Pool,
+) -> Vec<(u32, String)> {
+    let current = observed.pools.get(&pool.name).map_or(0, |pool| pool.replicas);
+    let exists = |name: &str| observed.owned.iter().any(|it| it.kind == kind && it.name == name);
+    (0..pool.peers().max(current))
+        .map(|ordinal| (ordinal, names::peer(&network.name, &pool.name, ordinal)))
+        .filter(|(ordinal, name)| *ordinal < pool.peers() || exists(name))
+        .collect()
+}
+
+/// The port at which a peer is reached from outside; none if the address gives a leaving peer an invalid one.
+pub(super) fn outside_port(expose: &Expose, ordinal: u32) -> Option<u16> {
+    named_address(expose, ordinal).map_or(Some(PORT_PEER), |address| address.rsplit(':').next()?.parse().ok())
+}
+
+fn exposed_spec(expose: &Expose, selector: &Value, ports: &[Value]) -> Value {
+    json!({
+        "type": expose.service_type,
+        "externalTrafficPolicy": expose.external_traffic_policy,
+        "loadBalancerClass": expose.load_balancer_class,
+        "loadBalancerSourceRanges": expose.load_balancer_source_ranges,
+        "selector": selector,
+        "ports": ports,
+    })
 }
 
 fn service(metadata: &Value, spec: &Value) -> Value {

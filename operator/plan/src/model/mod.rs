@@ -3,6 +3,7 @@
 pub(crate) mod applications;
 pub(crate) mod claim_history;
 pub mod delivery;
+pub mod exposure;
 pub(crate) mod finding;
 pub(crate) mod members;
 pub(crate) mod network;

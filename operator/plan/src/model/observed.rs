@@ -14,6 +14,7 @@ use serde_json::Value;
 use sorcha_crds::Delivery;
 
 use crate::model::applications::ObservedApplications;
+use crate::model::exposure::{ObservedExposure, RouteSupport};
 use crate::model::network::Validated;
 use crate::model::registers::RegistersState;
 
@@ -42,6 +43,8 @@ pub struct ObservedNetwork {
     pub enrolment_server: String,
     /// Whether the cluster knows `PodMonitor` (monitoring.coreos.com/v1).
     pub has_pod_monitors: bool,
+    /// What load balancers and gateways report.
+    pub exposure: ObservedExposure,
     /// Whether the cluster assigns user and group ids to each namespace, as OpenShift does. Pods must not name any then.
     pub assigns_ids: bool,
     /// Processor architectures that the peers' image supports, as `kubernetes.io/arch` spells them; empty: all.
@@ -77,6 +80,10 @@ impl ObservedNetwork {
             image_default: IMAGE_DEFAULT.to_owned(),
             enrolment_server: ENROLMENT_DEFAULT.to_owned(),
             architectures: vec![ARCHITECTURE_DEFAULT.to_owned()],
+            exposure: ObservedExposure {
+                route_support: RouteSupport::Available,
+                ..ObservedExposure::default()
+            },
             ..Self::default()
         }
     }

@@ -38,9 +38,9 @@ pub fn events(before: Option<&SorchaPeerNetworkStatus>, after: &SorchaPeerNetwor
 fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
     let was = |status: &str| old.is_some_and(|old| old.status == status);
     match (condition.type_.as_str(), condition.status.as_str()) {
-        ("Ready" | "Progressing", "True") => Some(false),
+        ("Ready" | "Progressing" | "Exposed", "True") => Some(false),
         ("Progressing", "False") => (condition.reason == "Paused").then_some(false),
-        ("Degraded" | "Warnings", "True") => Some(true),
+        ("Degraded" | "Warnings", "True") | ("Exposed", "False") => Some(true),
         ("Degraded", "False") => was("True").then_some(false),
         ("CertificatesReady", "False") => (condition.reason != "Issuing").then_some(true),
         ("Linked", "False") => was("True").then_some(true),

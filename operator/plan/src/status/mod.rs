@@ -5,6 +5,7 @@
 
 mod conditions;
 mod events;
+mod exposure;
 mod image_change;
 mod problems;
 
@@ -33,6 +34,8 @@ pub fn status(
     let members = Members::new(network, observed);
     let mut findings = plan.findings.clone();
     findings.extend(problems::find(network, observed, &members));
+    let (exposed, exposure_fault) = exposure::assess(network, observed);
+    findings.extend(exposure_fault);
     let report = Report { network, observed, members: &members, findings: &findings };
     let mut verdicts = vec![
         ("Ready", report.ready()),
@@ -46,6 +49,7 @@ pub fn status(
         let verdict = if state.is_declared() { yes(reason, message) } else { no(reason, message) };
         verdicts.push(("RegistersDeclared", verdict));
     }
+    verdicts.extend(exposed.map(|verdict| ("Exposed", verdict)));
     verdicts.extend(report.warnings().map(|verdict| ("Warnings", verdict)));
     let pools = report.pools(plan);
     let default = pools.iter().find(|pool| pool.name == names::POOL).cloned().unwrap_or_default();
@@ -57,6 +61,7 @@ pub fn status(
         peers_ready: pools.iter().map(|pool| pool.ready_replicas).sum(),
         selector: Some(names::selector_text(&network.name)),
         pools,
+        addresses: exposure::addresses(network, observed),
         registers: observed.registers.as_ref().map(|state| state.registers.clone()).unwrap_or_default(),
         conditions: conditions::build(verdicts, before, network.generation, observed.now_unix_ms),
     }
@@ -116,7 +121,7 @@ fn status_without_plan(
         ("Degraded", yes(reason, message)),
     ];
     let mut conditions = conditions::build(verdicts, before, generation, now_unix_ms);
-    let kept = ["CertificatesReady", "Linked", "RegistersDeclared", "Warnings"].into_iter();
+    let kept = ["CertificatesReady", "Linked", "RegistersDeclared", "Exposed", "Warnings"].into_iter();
     conditions.extend(kept.filter_map(|type_| before?.condition(type_).cloned()));
     SorchaPeerNetworkStatus {
         observed_generation: generation,

@@ -72,6 +72,14 @@ fn refused(refused: &RefusedObject) -> Finding {
     let (finding_reason, remedy) = match (object.kind.as_str(), reason.as_str()) {
         _ if quota => ("QuotaExceeded", "Raise the namespace's quota, or ask for less."),
         ("StatefulSet", "Invalid") => ("InvalidPodTemplate", "Correct podTemplate or placement of the pool."),
+        ("Service", "Invalid")
+            if message.contains("loadBalancerClass") && message.contains("may not change") =>
+        {
+            (
+                "ObjectInvalid",
+                "Put expose.loadBalancerClass back, or delete the Service: it is then created with a new balancer and a new address.",
+            )
+        }
         (_, "Invalid") => ("ObjectInvalid", "Correct the manifest where the message names it."),
         (_, "Forbidden") => {
             ("ObjectForbidden", "Give the operator that right, or change the policy that refuses.")

@@ -3,6 +3,7 @@
 //! Local mode and `render` have no API server, so this applies the bounds of the schema and the CEL rules too.
 
 mod applications;
+mod expose;
 mod pod_template;
 mod rules;
 

@@ -1,20 +1,14 @@
 //! Validation rules for a manifest that the schema's bounds on single fields cannot express: the CRD's CEL rules, and further ones. A pool
 //! is a group of peers with the same settings; the top-level fields of the spec form the default pool.
 
-use sorcha_crds::{
-    Pool, Problem, ServiceType, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator,
-};
+use sorcha_crds::{Pool, Problem, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator};
 
-use super::pod_template;
+use super::{expose, pod_template};
 use crate::model::network::{grace_seconds, pool_path, pools};
 use crate::{denied, names};
 
 /// Maximum number of peers in a network, across all pools.
 const PEERS_MAX: u64 = 10_000;
-/// Maximum number of peers with their own Service, per pool (a guess: what an API server and a cloud's load balancers can handle).
-const SERVICES_MAX: u32 = 256;
-/// The same limit for type NodePort, where the last digit of the port is the peer's ordinal.
-const NODE_PORTS_MAX: u32 = 10;
 
 /// Everything that breaks a rule.
 pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
@@ -42,8 +36,9 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
             let path = format!("{path}.podTemplate");
             problems.extend(pod_template::problems(&path, &template.0, grace_seconds(spec)));
         }
-        problems.extend(exposure(&path, pool));
+        problems.extend(expose::problems(&path, pool));
     }
+    problems.extend(expose::shared_host(&pools));
     problems.extend(denied::problems(spec));
     let policy = &spec.network_policy;
     let (scrapers, ports) = (!policy.metrics_from.is_empty(), !policy.open_ports.is_empty());
@@ -73,60 +68,6 @@ fn toleration_problem(toleration: &Toleration) -> Option<&'static str> {
     } else {
         None
     }
-}
-
-fn exposure(path: &str, pool: &Pool) -> Vec<Problem> {
-    let Some(expose) = &pool.expose else { return Vec::new() };
-    let mut problems = Vec::new();
-    let mut wrong = |field: &str, message: &str| {
-        problems.push(Problem::new(format!("{path}.expose{field}"), message));
-    };
-    let is_internal = expose.service_type == ServiceType::ClusterIP;
-    if is_internal && expose.external_traffic_policy.is_some() {
-        let message = "has no effect for type ClusterIP: take it away, or write another type.";
-        wrong(".externalTrafficPolicy", message);
-    }
-    match &expose.address {
-        Some(address) => {
-            if let Some(message) = address_problem(address, expose.service_type, pool.peers()) {
-                wrong(".address", &message);
-            }
-        }
-        None if path != "spec" => {
-            wrong("", "needs an address: the network's own Service is exposed by spec.expose.");
-        }
-        None if is_internal && !expose.annotations.is_empty() => {
-            wrong(".annotations", "have no effect for type ClusterIP without an address.");
-        }
-        None => {}
-    }
-    problems
-}
-
-fn address_problem(address: &str, service_type: ServiceType, replicas: u32) -> Option<String> {
-    let by_node = service_type == ServiceType::NodePort;
-    let peers_max = if by_node { NODE_PORTS_MAX } else { SERVICES_MAX };
-    if replicas > peers_max {
-        return Some(format!(
-            "gives each of {replicas} peers a Service of its own; {peers_max} is the most. Divide them into pools."
-        ));
-    }
-    let (least, most) = if by_node { (30_000, 32_767) } else { (1, u16::MAX) };
-    let of_peer = |ordinal: u32| address.replace("{ordinal}", &ordinal.to_string());
-    let is_wrong = |ordinal: &u32| {
-        let port = of_peer(*ordinal).rsplit(':').next().and_then(|port| port.parse().ok());
-        !port.is_some_and(|port: u16| (least..=most).contains(&port))
-    };
-    if let Some(ordinal) = (0..replicas.max(1)).find(is_wrong) {
-        let host = of_peer(ordinal);
-        let example = if by_node { ", such as 3045{ordinal}" } else { "" };
-        return Some(format!(
-            "'{address}' becomes {host} for peer {ordinal}, whose port is not from {least} to {most}: choose \
-             another port{example}."
-        ));
-    }
-    let message = "must end in a port such as 3045{ordinal}: each peer needs its own.";
-    (by_node && !address.ends_with("{ordinal}")).then(|| message.to_owned())
 }
 
 fn forgetting(spec: &SorchaPeerNetworkSpec) -> Option<Problem> {

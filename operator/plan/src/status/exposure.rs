@@ -1,0 +1,129 @@
+//! Reports whether gateways and load balancers lead to the peers (the condition `Exposed`), and at which addresses.
+
+use sorcha_crds::{Gateway, Pool, ServiceType};
+
+use super::conditions::{Verdict, no, unknown, yes};
+use crate::model::exposure::{RouteAnswer, RouteSupport, named_address};
+use crate::model::finding::{Finding, FindingKind};
+use crate::model::network::Validated;
+use crate::model::observed::ObservedNetwork;
+use crate::names;
+use crate::peer_config::SEEDS;
+use crate::wording::{count_peers, without_full_stop};
+
+/// The condition `Exposed`, and a finding for `Degraded` if a person has to act. No condition without a gateway or `perPeer`.
+pub(super) fn assess(network: &Validated, observed: &ObservedNetwork) -> (Option<Verdict>, Option<Finding>) {
+    let (mut is_asked, mut obstacles) = (false, Vec::new());
+    for pool in &network.pools {
+        let Some(expose) = &pool.expose else { continue };
+        is_asked |= expose.gateway.is_some() || expose.per_peer;
+        if let Some(gateway) = &expose.gateway {
+            obstacles.extend(route_obstacle(network, observed, pool, gateway));
+        } else if expose.per_peer {
+            obstacles.extend(balancer_obstacle(network, observed, pool));
+        }
+    }
+    if let Some(fault) = obstacles.iter().find(|it| it.kind == FindingKind::Degraded) {
+        return (Some(no(&fault.reason, &fault.message)), Some(fault.clone()));
+    }
+    let verdict = match obstacles.first() {
+        Some(pending) => unknown(&pending.reason, &pending.message),
+        None => {
+            yes("AllExposed", "Every exposed peer has an accepted route, or a load balancer with an address.")
+        }
+    };
+    (is_asked.then_some(verdict), None)
+}
+
+/// The addresses at which peers outside the cluster can join.
+pub(super) fn addresses(network: &Validated, observed: &ObservedNetwork) -> Vec<String> {
+    let mut addresses = Vec::new();
+    for pool in &network.pools {
+        let Some(expose) = &pool.expose else { continue };
+        if expose.has_service_per_peer() {
+            addresses.extend((0..pool.peers().min(SEEDS)).filter_map(|ordinal| {
+                named_address(expose, ordinal)
+                    .or_else(|| observed.exposure.assigned_address(&network.name, pool, ordinal))
+            }));
+        } else if expose.service_type == ServiceType::LoadBalancer {
+            addresses.extend(observed.exposure.balancer_address(&network.name));
+        }
+    }
+    addresses
+}
+
+fn peer_names(network: &Validated, pool: &Pool) -> Vec<String> {
+    (0..pool.peers()).map(|ordinal| names::peer(&network.name, &pool.name, ordinal)).collect()
+}
+
+fn route_obstacle(
+    network: &Validated,
+    observed: &ObservedNetwork,
+    pool: &Pool,
+    gateway: &Gateway,
+) -> Option<Finding> {
+    let fault = |reason, message: &str| Some(Finding::new(FindingKind::Degraded, reason, message));
+    let pending = |message: &str| Some(Finding::new(FindingKind::Progressing, "RoutesPending", message));
+    match observed.exposure.route_support {
+        RouteSupport::Available => {}
+        RouteSupport::Unknown => {
+            return pending("The API server has not said yet whether it knows TLSRoute.");
+        }
+        RouteSupport::Missing => {
+            let message = "The cluster does not know TLSRoute of gateway.networking.k8s.io/v1, so no peer is reached through the gateway. \
+                           Install the definitions of Gateway API 1.5 or later, which the operator notices within two minutes, or use \
+                           expose.type LoadBalancer in place of expose.gateway.";
+            return fault("GatewayApiMissing", message);
+        }
+        RouteSupport::Forbidden => {
+            let message = "The operator may not list tlsroutes of gateway.networking.k8s.io, so no peer gets a route. Give it the \
+                           rights that the chart of its version does; it notices them within two minutes.";
+            return fault("RoutesForbidden", message);
+        }
+    }
+    let (name, namespace) = (&gateway.name, gateway.namespace.as_ref().unwrap_or(&observed.namespace));
+    let (peers, routes) = (peer_names(network, pool), &observed.exposure.routes);
+    for peer in &peers {
+        if let Some(RouteAnswer::Rejected { reason, message }) = routes.get(peer) {
+            let answer = if message.is_empty() {
+                reason.clone()
+            } else {
+                format!("{reason}: {}", without_full_stop(message))
+            };
+            let remedy = remedy(reason, &observed.namespace);
+            return fault(
+                "RouteRejected",
+                &format!("Gateway {namespace}/{name} rejects TLSRoute {peer} ({answer}). {remedy}"),
+            );
+        }
+    }
+    let unanswered = peers.iter().find(|peer| !routes.contains_key(*peer))?;
+    pending(&format!(
+        "Gateway {namespace}/{name} has not answered TLSRoute {unanswered} yet. If this lasts, check that the Gateway exists and that \
+         its controller supports TLSRoute: `kubectl describe gateway --namespace {namespace} {name}`."
+    ))
+}
+
+/// What to do about a reason of Gateway API's `RouteConditionReason`.
+fn remedy(reason: &str, namespace: &str) -> String {
+    match reason {
+        "NotAllowedByListeners" => format!(
+            "Give the Gateway a listener of protocol TLS in mode Passthrough whose allowedRoutes admit namespace {namespace}."
+        ),
+        "NoMatchingListenerHostname" => "Make the listener's hostname a wildcard that covers the host of expose.address.".to_owned(),
+        "NoMatchingParent" => "Name a listener of the Gateway in expose.gateway.sectionName, or take that field away.".to_owned(),
+        _ => "Check that the Gateway has a listener of protocol TLS in mode Passthrough, and read its controller's log.".to_owned(),
+    }
+}
+
+fn balancer_obstacle(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Option<Finding> {
+    let mut waiting = peer_names(network, pool);
+    waiting.retain(|peer| !observed.exposure.balancers.contains_key(peer));
+    let first = waiting.first()?;
+    let message = format!(
+        "No load balancer has an address yet for {}, such as {first}. If this lasts, check expose.loadBalancerClass and the Events of \
+         `kubectl describe service {first}`.",
+        count_peers(waiting.len())
+    );
+    Some(Finding::new(FindingKind::Progressing, "BalancersPending", message))
+}
