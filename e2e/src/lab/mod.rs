@@ -20,7 +20,7 @@ mod servers;
 
 pub use gateway::{Gateway, Ports};
 pub use net::{Host, Net};
-pub use servers::{Running, dnsmasq, miniupnpd, squid, turnserver};
+pub use servers::{Running, dnsmasq, find_traefik, miniupnpd, squid, traefik, turnserver};
 
 /// A simulated internet.
 #[derive(Debug)]

@@ -167,3 +167,40 @@ pub fn squid(host: &Host) -> anyhow::Result<Running> {
         host.enter(|| TcpStream::connect("127.0.0.1:3128").is_ok()).is_ok_and(|connects| connects)
     })
 }
+
+/// The Traefik that `cargo xtask test --install` has installed, or that on the PATH. The error is the reason for `skip!`.
+pub fn find_traefik() -> Result<std::path::PathBuf, &'static str> {
+    let runs = |program: &std::path::PathBuf| Command::new(program).arg("version").output().is_ok();
+    let found =
+        crate::apiserver::built("traefik/bin/traefik").into_iter().chain(["traefik".into()]).find(runs);
+    found.ok_or("Traefik is missing (`cargo xtask test --install=tools`, with micromamba)")
+}
+
+/// Traefik on port 443 of the host. It passes TLS through, for each server name of `routes` to its `host:port`.
+pub fn traefik(host: &Host, routes: &[(String, String)]) -> anyhow::Result<Running> {
+    let directory = tempfile::Builder::new().prefix("sorcha-lab-").tempdir()?;
+    let mut config = serde_json::json!({});
+    for (index, (name, backend)) in routes.iter().enumerate() {
+        let id = format!("peer{index}");
+        config["tcp"]["routers"][&id] = serde_json::json!({"rule": format!("HostSNI(`{name}`)"), "service": id, "tls": {"passthrough": true}});
+        config["tcp"]["services"][&id] =
+            serde_json::json!({"loadBalancer": {"servers": [{"address": backend}]}});
+    }
+    config["http"]["routers"]["ready"] =
+        serde_json::json!({"rule": "Path(`/ready`)", "service": "ping@internal"});
+    let file = directory.path().join("routes.yaml");
+    std::fs::write(&file, config.to_string())?;
+    let program = find_traefik().map_err(anyhow::Error::msg)?;
+    let mut command = host.run(&Command::new(program));
+    command.args([
+        "--entrypoints.peers.address=:443",
+        "--global.checknewversion=false",
+        "--ping.manualrouting=true",
+    ]);
+    command.arg(format!("--providers.file.filename={}", file.display()));
+    // Traefik listens before it has read its routes.
+    Running::start(command, directory)?.await_answer("Traefik has its routes", || {
+        host.enter(|| crate::plain::ask("127.0.0.1:443", "/ready"))
+            .is_ok_and(|it| matches!(it, Some((200, _))))
+    })
+}

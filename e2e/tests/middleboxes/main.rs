@@ -1,5 +1,6 @@
 //! Peers behind corporate network equipment: real proxies with typical configurations, and simulated middleboxes.
 
+mod gateway;
 mod http_proxy;
 mod proxies;
 mod rude;

@@ -5,6 +5,7 @@ mod applications;
 mod authority;
 mod election;
 mod enrolment;
+mod exposure;
 mod faults;
 mod harness;
 mod issuer;

@@ -51,17 +51,21 @@ fn given(space: &Space<'_>) -> anyhow::Result<BTreeSet<Right>> {
 }
 
 /// Installs a minimal CRD for a kind of another operator.
-fn install(world: &World, kind: &str, group: &str) -> anyhow::Result<()> {
+pub(crate) fn install(world: &World, kind: &str, group: &str) -> anyhow::Result<()> {
     let singular = kind.to_ascii_lowercase();
     let plural = format!("{singular}s");
     let definition = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": { "name": format!("{plural}.{group}") },
+        "metadata": {
+            "name": format!("{plural}.{group}"),
+            // Groups below k8s.io need this.
+            "annotations": { "api-approved.kubernetes.io": "unapproved, for tests" },
+        },
         "spec": {
             "group": group, "scope": "Namespaced",
             "names": { "kind": kind, "plural": plural, "singular": singular },
             "versions": [{
-                "name": "v1", "served": true, "storage": true,
+                "name": "v1", "served": true, "storage": true, "subresources": { "status": {} },
                 "schema": { "openAPIV3Schema": {
                     "type": "object", "x-kubernetes-preserve-unknown-fields": true,
                 }},
@@ -137,6 +141,7 @@ fn the_role_grants_exactly_the_permissions_in_use() -> anyhow::Result<()> {
     let world = World::start(assets.last().context("there are servers")?)?;
     install(&world, "PodMonitor", "monitoring.coreos.com")?;
     install(&world, "CertificateRequest", "cert-manager.io")?;
+    install(&world, "TLSRoute", "gateway.networking.k8s.io")?;
     let began = Timestamp::now();
     let space = Space::create_with(&world, "sorcha-system", &[])?;
     let operator = space.operator()?;
@@ -177,7 +182,11 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         "a",
         &json!({
             "replicas": 2, "image": "sorcha-peer:1",
-            "pools": [{ "name": "edge", "replicas": 1 }], "tls": { "delivery": "secret" },
+            "tls": { "delivery": "secret" },
+            "pools": [{
+                "name": "edge", "replicas": 1,
+                "expose": { "address": "edge-{ordinal}.a.example:443", "gateway": { "name": "edge" } },
+            }],
         }),
     )?;
     team.await_ready("a")?;
@@ -245,6 +254,7 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         ("statefulsets", "a-edge"),
         ("services", "a-edge"),
         ("configmaps", "a-edge"),
+        ("tlsroutes", "a-edge-0"),
         ("secrets", "a-edge-tls"),
         ("podmonitors", "a"),
         ("networkpolicies", "a"),

@@ -2,11 +2,11 @@
 
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 
 use crate::assets;
 use crate::assets::debian::{self, is_there};
-use crate::shell::{Workspace, print_line, run as run_command, step};
+use crate::shell::{Workspace, output, print_line, run as run_command, step};
 
 /// A program that tests run, and the Debian package that provides it.
 const NEEDED: &[(&str, &str)] = &[
@@ -57,12 +57,18 @@ const AXE_VERSION: &str = "4.14.1";
 /// The packages of conda-forge that build and run the .NET client library.
 const DOTNET_PACKAGES: [&str; 2] = ["dotnet-sdk=10.0", "dotnet-runtime=10.0"];
 
+/// The package of conda-forge with a gateway that routes by the server name of TLS.
+const TRAEFIK_PACKAGES: [&str; 1] = ["traefik=3"];
+
+/// The Go module with the definitions of Gateway API, in the first minor version whose TLSRoute is v1.
+const GATEWAY_API_MODULE: &str = "sigs.k8s.io/gateway-api@v1.5.1";
+
 /// A part of what the tests need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
-    /// Debian packages, axe-core from npm, .NET from conda-forge, and actionlint for `cargo xtask lint`.
+    /// Debian packages, axe-core from npm, .NET and Traefik from conda-forge, and actionlint for `cargo xtask lint`.
     Tools,
-    /// API servers, a node, Helm, grpcurl and cert-manager (`cargo xtask assets --node`).
+    /// API servers, a node, Helm, grpcurl and cert-manager (`cargo xtask assets --node`), and the definitions of Gateway API.
     Kubernetes,
     /// The schemas for the tests of the chart (`cargo xtask chart --prepare`).
     Schemas,
@@ -89,14 +95,26 @@ fn install_part(workspace: &Workspace, part: Part) -> Result<()> {
             if let Err(error) = assets::build_actionlint() {
                 print_line(&format!("left out: actionlint needs micromamba or Go: {error:#}"));
             }
-            install_dotnet()?;
+            if !install_from_conda("dotnet", &DOTNET_PACKAGES)? {
+                print_line(
+                    "left out: micromamba cannot install .NET; the tests use the SDK 10 on the PATH (https://dot.net)",
+                );
+            }
+            if !install_from_conda("traefik", &TRAEFIK_PACKAGES)? {
+                print_line(
+                    "left out: micromamba cannot install Traefik; the tests use version 3 on the PATH",
+                );
+            }
             install_axe()
         }
         Part::Kubernetes | Part::Schemas if !is_there("go") => {
             print_line("left out: it needs Go (https://go.dev/dl)");
             Ok(())
         }
-        Part::Kubernetes => xtask(&["assets", "--node"]),
+        Part::Kubernetes => {
+            xtask(&["assets", "--node"])?;
+            install_gateway_api()
+        }
         Part::Schemas => xtask(&["chart", "--prepare"]),
         Part::Released => xtask(&["released"]),
         Part::Images if !cfg!(all(target_os = "linux", target_arch = "x86_64")) => {
@@ -131,24 +149,38 @@ fn install_packages() -> Result<()> {
     debian::install(&missing)
 }
 
-/// Without micromamba, the tests and `clients/check` use the `dotnet` of this machine.
-fn install_dotnet() -> Result<()> {
-    let directory = assets::default_directory()?.join("dotnet");
+/// Installs packages of conda-forge into a folder of the assets. Returns false if micromamba is missing or fails.
+fn install_from_conda(folder: &str, packages: &[&str]) -> Result<bool> {
+    let directory = assets::default_directory()?.join(folder);
     // An installation that was interrupted has no marker, and is repeated.
-    let marker = directory.join(DOTNET_PACKAGES.join(","));
+    let marker = directory.join(packages.join(","));
     if marker.is_file() {
-        return Ok(());
+        return Ok(true);
     }
     drop(std::fs::remove_dir_all(&directory));
     let mut micromamba = Command::new("micromamba");
     micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-    if micromamba.arg(&directory).args(DOTNET_PACKAGES).output().is_ok_and(|output| output.status.success()) {
-        return Ok(std::fs::write(marker, "")?);
+    if micromamba.arg(&directory).args(packages).output().is_ok_and(|output| output.status.success()) {
+        std::fs::write(marker, "")?;
+        return Ok(true);
     }
     drop(std::fs::remove_dir_all(&directory));
-    print_line(
-        "left out: micromamba cannot install .NET; the tests use the SDK 10 on the PATH (https://dot.net)",
-    );
+    Ok(false)
+}
+
+fn install_gateway_api() -> Result<()> {
+    let directory = assets::default_directory()?.join("gateway-api");
+    std::fs::create_dir_all(&directory)?;
+    let module = output(
+        Command::new("go").args(["mod", "download", "-json", GATEWAY_API_MODULE]).current_dir(&directory),
+    )?;
+    let module: serde_json::Value = serde_json::from_str(&module)?;
+    let sources = std::path::Path::new(module["Dir"].as_str().context("go names no folder of the module")?);
+    for file in std::fs::read_dir(sources.join("config/crd/standard"))? {
+        let file = file?;
+        // A copy would be read-only, as the files in Go's cache are.
+        std::fs::write(directory.join(file.file_name()), std::fs::read(file.path())?)?;
+    }
     Ok(())
 }
 
