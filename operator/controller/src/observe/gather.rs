@@ -57,10 +57,10 @@ impl Network {
         for ((_, name), seen) in self.0.iter().filter(|(_, seen)| seen.controller.as_deref() == Some(uid)) {
             match &seen.content {
                 Content::Service(Some(host)) => {
-                    _ = exposure.balancers.insert(name.to_string(), host.to_string())
+                    _ = exposure.balancers.insert(name.to_string(), host.to_string());
                 }
                 Content::Route(Some(answer)) => {
-                    _ = exposure.routes.insert(name.to_string(), (**answer).clone())
+                    _ = exposure.routes.insert(name.to_string(), (**answer).clone());
                 }
                 _ => {}
             }
