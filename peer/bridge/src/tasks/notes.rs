@@ -83,7 +83,7 @@ impl NoteReader<'_> {
         match bridge.peer.read_since(now, vec![OPEN_NOTES.to_owned()], Vec::new()).await {
             // The peer does not hold the label, or the bridge's token does not cover it.
             Err(PeerError::Refused(reason)) => {
-                tracing::warn!("offers of public registers cannot be read: {reason}")
+                tracing::warn!("offers of public registers cannot be read: {reason}");
             }
             opened => labels.push(opened.map(|_| OPEN_NOTES.to_owned())?),
         }

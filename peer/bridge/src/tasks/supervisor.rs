@@ -186,7 +186,7 @@ impl Supervisor {
 
 /// Why stated members could not be set. `former`: the members that are no longer stated.
 fn describe_failure(id: &str, own_uri: &str, former: &BTreeSet<String>, error: &PeerError) -> String {
-    let names = Vec::from_iter(former.iter().map(|uri| peer_name(uri, own_uri))).join(", ");
+    let names = former.iter().map(|uri| peer_name(uri, own_uri)).collect::<Vec<_>>().join(", ");
     let effect = if names.is_empty() {
         names
     } else {

@@ -40,7 +40,7 @@ pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, Task
                 match publish_again(context, next, height).await {
                     // A retry would publish the dockets before it again. The replica asks for the rest.
                     Err(error @ (TaskError::Damaged(_) | TaskError::NoDocket(_))) => {
-                        register.set_error("old dockets", &error)
+                        register.set_error("old dockets", &error);
                     }
                     published => published.map(|()| register.clear_error("old dockets"))?,
                 }
