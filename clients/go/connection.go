@@ -28,7 +28,7 @@ const (
 	// failoverPeriod is the beginning of an outage, in which attempts follow each other quickly.
 	failoverPeriod = 15 * time.Second
 	// takeOverAfter exceeds the 3 s that the peers need to notice that one is gone, and to name its successor.
-	takeOverAfter = 3500 * time.Millisecond
+	takeOverAfter = 4 * time.Second
 	warnAfter     = 5 * time.Second
 	idleTimeout   = time.Minute
 	forever       = time.Duration(1<<63 - 1)

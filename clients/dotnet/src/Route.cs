@@ -18,7 +18,7 @@ internal sealed class Route
     private static readonly TimeSpan WarnAfter = TimeSpan.FromSeconds(5);
 
     /// <summary>The peers need 3 s to notice that one is gone, and then name its successor.</summary>
-    private static readonly TimeSpan TakeOverAfter = TimeSpan.FromSeconds(3.5);
+    private static readonly TimeSpan TakeOverAfter = TimeSpan.FromSeconds(4);
 
     private readonly Endpoint endpoint;
     private int index;

@@ -16,7 +16,7 @@ export const FAILOVER_WAIT_MS = 2_000;
 /** The beginning of an outage, in which attempts follow each other quickly. */
 export const FAILOVER_PERIOD_MS = 15_000;
 /** The peers need 3 s to notice that one is gone, and then name its successor. */
-const TAKE_OVER_AFTER_MS = 3_500;
+const TAKE_OVER_AFTER_MS = 4_000;
 const WARN_AFTER_MS = 5_000;
 /** After this time a firewall may have forgotten an idle connection. Guess. */
 const IDLE_TIMEOUT_MS = 60_000;

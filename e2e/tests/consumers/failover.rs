@@ -65,7 +65,7 @@ pub(crate) fn a_cursor_is_taken_over_if_its_peer_cannot_be_reached(client: &Clie
     })?;
     let stopwatch = Stopwatch::start();
     root.connect(client, &[&mock]).run(["list", "env", "main", "2"])?.ok()?;
-    ensure!(stopwatch.elapsed().as_millis() > 3_500, "it took over after {:?}", stopwatch.elapsed());
+    ensure!(stopwatch.elapsed() > Duration::from_secs(4), "it took over after {:?}", stopwatch.elapsed());
     // With 5 s to notice a silent peer before, the pause stays below 10 s.
     let took = first_request.get().context("a request")?.elapsed_without_load();
     ensure!(took < Duration::from_secs(5), "it took over after {took:?}");

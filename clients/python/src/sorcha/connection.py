@@ -24,7 +24,7 @@ FAILOVER_WAIT = 2.0
 # The beginning of an outage, in which attempts follow each other quickly.
 FAILOVER_PERIOD = 15.0
 # The peers need 3 s to notice that one is gone, and then name its successor.
-TAKE_OVER_AFTER = 3.5
+TAKE_OVER_AFTER = 4.0
 WARN_AFTER = 5.0
 
 # The peer is busy, stops, or has no room at the moment: a later try may succeed.

@@ -16,7 +16,7 @@ use super::shared_cursor::SharedCursor;
 use crate::queue::Micros;
 
 /// After so long with nothing but redirects and unreachable keepers, a worker sends `takeOver=true` once.
-const TAKE_OVER_AFTER: Micros = 3_500 * MS;
+const TAKE_OVER_AFTER: Micros = 4 * SECOND;
 
 /// The transactions that no longer fail.
 pub(super) type Cured = Rc<RefCell<BTreeSet<TxId>>>;
