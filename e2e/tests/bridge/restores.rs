@@ -379,6 +379,13 @@ fn to_keep_the_copies_side_of_a_fork_the_home_is_restored_again() -> anyhow::Res
         [&*home, &*copy].into_iter().try_for_each(|site| await_fork(site, REGISTER, 3))?;
         home.installation.registers.restore(&backup);
         await_recovered(home, copy)?;
+
+        fork(home, &backup, &[(REGISTER, sealed)])?;
+        await_fork(home, REGISTER, 3)?;
+        home.installation.registers.restore(&Backup::default());
+        home.bridge.await_error(REGISTER, "does not have the register")?;
+        home.bridge.cli(&["recover", REGISTER])?;
+        await_recovered(home, copy).context("the second backup is older than the register")?;
     }
     Ok(())
 }

@@ -50,6 +50,7 @@ pub(crate) async fn recover(
     let (bridge, (_changing, view)) = (&supervisor.bridge, begin(supervisor).await?);
     let register = find(bridge, id, Role::Home)?;
     let is_held = *register.gate.borrow() == Gate::Held;
+    let is_forked = register.observed.lock().fork.is_some();
     let (repair, message) = match request.from.map(|from| peer_uri(from.trim(), &view.uri)) {
         Some(_) if request.keep => return Err(Refusal::invalid("give --from or --keep, not both")),
         Some(from) => {
@@ -87,7 +88,7 @@ pub(crate) async fn recover(
             let advice = "Each copy that has others needs `sorcha-bridge save` and `recopy`";
             (Repair::Keep, format!("the dockets of this home count from now on. {advice}"))
         }
-        None if register.observed.lock().fork.is_some() => {
+        None if is_forked && bridge.services.register(id).await?.is_some() => {
             return Err(Refusal::conflict(format!(
                 "register {id} has forked, so nothing can be written back: restore this home again, or give --keep"
             )));

@@ -200,18 +200,26 @@ impl StatusInputs<'_> {
         let reports = self.notes.progress(channel, &self.view.uri).filter(|(entry, _)| {
             is_member(&entry.origin) && entry.received_unix_ms + REPORT_AGE_MAX_MS > self.now_unix_ms
         });
-        let copies = reports.map(|(entry, progress)| CopyStatus {
-            peer: entry.origin.clone(),
-            dockets: progress.height,
-            behind: height.saturating_sub(progress.height),
-            state: match progress.height.cmp(&height) {
-                _ if progress.fork.is_some() => CopyState::Forked,
-                std::cmp::Ordering::Less => CopyState::Behind,
-                std::cmp::Ordering::Equal => CopyState::Current,
-                std::cmp::Ordering::Greater => CopyState::Ahead,
-            },
-            reported_unix_ms: entry.received_unix_ms,
-            fork: progress.fork,
+        let withdrawal =
+            self.notes.head(channel, &self.view.uri).and_then(|(_, head)| head.withdrawals.last());
+        let copies = reports.map(|(entry, progress)| {
+            // What a copy had beyond this home before a withdrawal is given up, and not to be recovered.
+            let withdrawn =
+                withdrawal.filter(|it| progress.height > height && entry.received_unix_ms < it.unix_ms);
+            let fork = progress.fork.or(withdrawn.map(|it| Fork { at: it.first, is_exact: true }));
+            CopyStatus {
+                peer: entry.origin.clone(),
+                dockets: progress.height,
+                behind: height.saturating_sub(progress.height),
+                state: match progress.height.cmp(&height) {
+                    _ if fork.is_some() => CopyState::Forked,
+                    std::cmp::Ordering::Less => CopyState::Behind,
+                    std::cmp::Ordering::Equal => CopyState::Current,
+                    std::cmp::Ordering::Greater => CopyState::Ahead,
+                },
+                reported_unix_ms: entry.received_unix_ms,
+                fork,
+            }
         });
         copies.collect()
     }

@@ -172,12 +172,20 @@ impl Publisher {
         if is_recovered || !self.has_published(record.as_ref()).await? {
             self.hold_submissions(record.as_ref());
             if record.is_some() || is_recovered {
-                self.write_back(repair).await?;
+                let written = self.write_back(repair).await;
                 record = context.record().await?;
+                match written {
+                    // A copy that does not send what it has claimed must not hold the home.
+                    Err(TaskError::Stuck(problem)) if self.has_published(record.as_ref()).await? => {
+                        tracing::warn!(register = context.id(), "{problem}");
+                    }
+                    written => written?,
+                }
             }
         }
         let Some(record) = record else {
             let id = context.id();
+            self.fork = None;
             return Err(TaskError::Stuck(if head.height == 0 {
                 "this installation does not have the register: correct its id or its home, or unshare it"
                     .to_owned()
