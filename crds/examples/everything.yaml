@@ -151,6 +151,37 @@ spec:
       externalTrafficPolicy: Local
       annotations:
         example.org/contact: ledger@example.org
+  partners:
+  - trustDomain: us.acme.example
+    addresses: ["peer-0.us.acme.example:443"]
+    roots:
+    - |
+      -----BEGIN CERTIFICATE-----
+      MIIB1jCCAXygAwIBAgIUcGq3qyZZOgO8r/g0XxXnSgauU7cwCgYIKoZIzj0EAwIw
+      JDEiMCAGA1UEAwwZU29yY2hhIENBIHVzLmFjbWUuZXhhbXBsZTAgFw0yNjEyMzAw
+      MjE4MDRaGA8yMTI2MTIwNjAyMTgwNFowJDEiMCAGA1UEAwwZU29yY2hhIENBIHVz
+      LmFjbWUuZXhhbXBsZTBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABLpHB74hHv7O
+      HUo0PpCUmQekylIYSRl1xlCQLeQKyDD/DeHgrqXux07uL1fyK9H1Ygky0Exd5iIO
+      rB/gBXvSfJmjgYkwgYYwHQYDVR0OBBYEFBF1vqInbtRif7EmN8GRIk+X91TKMB8G
+      A1UdIwQYMBaAFBF1vqInbtRif7EmN8GRIk+X91TKMA8GA1UdEwEB/wQFMAMBAf8w
+      IwYDVR0RBBwwGoYYc3BpZmZlOi8vdXMuYWNtZS5leGFtcGxlMA4GA1UdDwEB/wQE
+      AwIBBjAKBggqhkjOPQQDAgNIADBFAiEAihra/jLvJenAXHNYj59M0KMsFBYkyLQP
+      uGSnV/375+QCID1InhoHgalW3q82Tm8bZR/nY0eSUZLoFik/YrpyIS/H
+      -----END CERTIFICATE-----
+    retiredRoots:
+    - |
+      -----BEGIN CERTIFICATE-----
+      MIIB1TCCAXygAwIBAgIUKeCNm4rBOzAIYyYF35xjjV4eUVYwCgYIKoZIzj0EAwIw
+      JDEiMCAGA1UEAwwZU29yY2hhIENBIHVzLmFjbWUuZXhhbXBsZTAgFw0yNjEyMzAw
+      MjE4MDRaGA8yMTI2MTIwNjAyMTgwNFowJDEiMCAGA1UEAwwZU29yY2hhIENBIHVz
+      LmFjbWUuZXhhbXBsZTBZMBMGByqGSM49AgEGCCqGSM49AwEHA0IABK4aScU0XUzl
+      f8DXaD5fGPCkIG4So69LuDPJXgHNweqBDO9A+itgOV7K9tRYr2+hX5Kh8zCjy47J
+      rqij8xbaW7yjgYkwgYYwHQYDVR0OBBYEFLKZHlENONjAfCDru5FhuX2tBXBqMB8G
+      A1UdIwQYMBaAFLKZHlENONjAfCDru5FhuX2tBXBqMA8GA1UdEwEB/wQFMAMBAf8w
+      IwYDVR0RBBwwGoYYc3BpZmZlOi8vdXMuYWNtZS5leGFtcGxlMA4GA1UdDwEB/wQE
+      AwIBBjAKBggqhkjOPQQDAgNHADBEAiBjv/iO+n4ZnQlqbebKNXIW8RhIJyLYcei8
+      53/dQLRLGAIgB8n93ptG7iv4BwcZVpPyes3rcqmiyw51GMU0HH4kGTw=
+      -----END CERTIFICATE-----
   bootstrap:
     addresses:
     - peers.partner.example:7450

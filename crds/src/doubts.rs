@@ -37,6 +37,12 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     for (index, revoked) in spec.revoked.iter().enumerate() {
         add(&format!("revoked[{index}].peer"), revoked_name_warning(&revoked.peer));
     }
+    let own_domain = &spec.tls.trust_domain;
+    if spec.partners.iter().any(|partner| partner.trust_domain != *own_domain && !partner.is_retired()) {
+        let warning = "is not set although there are partners, so peers cannot tell near peers from distant ones, and send more \
+                       between the sites: name this site, which restarts its peers once";
+        add("site", spec.site.is_none().then(|| warning.to_owned()));
+    }
     warnings
 }
 

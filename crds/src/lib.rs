@@ -20,6 +20,7 @@ mod default;
 mod doubts;
 mod duration;
 mod load;
+mod partner;
 mod pool;
 mod problem;
 mod quantity;
@@ -35,6 +36,7 @@ pub use crd::{crd, crd_yaml, spec_schema};
 pub use doubts::doubtful_values;
 pub use duration::DurationText;
 pub use load::{Manifest, ManifestError, load, load_file};
+pub use partner::{Partner, PartnerFile, PartnerStatus};
 pub use pool::{
     Expose, Gateway, Placement, PodTemplate, Pool, Quantities, Resources, Retain, ServiceType, Spread,
     SpreadRule, Storage, TaintEffect, Toleration, TolerationOperator, TrafficPolicy,

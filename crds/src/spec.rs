@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::application::{Application, ExposeApplications};
 use crate::duration::DurationText;
+use crate::partner::{BOOTSTRAP_ADDRESS, Partner};
 use crate::pool::{Expose, Placement, PodTemplate, Pool, Resources, Storage, labels};
 use crate::quantity::Size;
 use crate::register::Register;
@@ -170,6 +171,13 @@ pub struct SorchaPeerNetworkSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expose_applications: Option<ExposeApplications>,
 
+    /// The other installations of this network, in other regions or organisations; `kubectl sorcha partner show` prints an entry. The entry
+    /// with this network's own trust domain is skipped, so all may use one list. A change restarts no peer. At most 32; default: none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["trustDomain".into()]))]
+    pub partners: Vec<Partner>,
+
     /// Peers of other installations to contact first. Default: the network's own peers only.
     pub bootstrap: Bootstrap,
 
@@ -255,6 +263,7 @@ impl Default for SorchaPeerNetworkSpec {
             registers: Vec::new(),
             applications: Vec::new(),
             expose_applications: None,
+            partners: Vec::new(),
             bootstrap: Bootstrap::default(),
             discovery: Discovery::default(),
             retention: Retention::default(),
@@ -305,7 +314,7 @@ pub struct Bootstrap {
         inner(
             length(min = 3, max = 261),
             regex(
-                pattern = r"^((\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?):([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])|_[A-Za-z0-9][-A-Za-z0-9]{0,61}\._tcp\.[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?)$"
+                pattern = BOOTSTRAP_ADDRESS
             )
         )
     )]

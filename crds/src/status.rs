@@ -4,6 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::partner::PartnerStatus;
 use crate::register::RegisterStatus;
 
 /// The last known state of the network.
@@ -43,8 +44,12 @@ pub struct SorchaPeerNetworkStatus {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     pub registers: Vec<RegisterStatus>,
-    /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`,
-    /// with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`.
+    /// The partners of the manifest, as the peers report them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub partners: Vec<PartnerStatus>,
+    /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with
+    /// partners `PartnersLinked`, with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -559,9 +559,13 @@ impl Pod {
 /// The seeds in a configuration file, with names such as `<peer>.<pool>.<namespace>.svc:7450` replaced by pod addresses.
 fn seeds(namespace: &str, config: &str) -> String {
     let hosts = config.split(|c: char| !(c.is_ascii_alphanumeric() || ".-:".contains(c)));
+    // Only addresses of other simulated pods are kept, so that no test dials beyond this machine.
+    let of_pods = hosts.clone().filter(|host| host.starts_with("127.") && host.ends_with(":7450"));
     let peers = hosts.filter_map(|host| host.strip_suffix(".svc:7450")?.split('.').next());
-    let mut addresses: Vec<String> =
-        peers.map(|peer| format!("{}:7450", address_of(namespace, peer))).collect();
+    let mut addresses: Vec<String> = peers
+        .map(|peer| format!("{}:7450", address_of(namespace, peer)))
+        .chain(of_pods.map(str::to_owned))
+        .collect();
     addresses.sort();
     addresses.dedup();
     addresses.join(",")

@@ -361,6 +361,16 @@ groups:
         The operator cannot bring network {{ $labels.network }} in namespace {{ $labels.namespace }} to what its manifest asks for;
         its condition Degraded says why.
       runbook_url: docs/runbooks.md#sorchanetworkdegraded
+  - alert: SorchaNetworkPartnerNotLinked
+    expr: max by (namespace, network, partner) (sorcha_operator_network_partner_linked) == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A network is cut off from a partner.
+      description: >-
+        No transactions pass between network {{ $labels.network }} in namespace {{ $labels.namespace }} and its partner
+        {{ $labels.partner }}; its condition PartnersLinked says why.
+      runbook_url: docs/runbooks.md#sorchanetworkpartnernotlinked
   - alert: SorchaNetworkReconcileFails
     expr: max by (namespace, network) (sorcha_operator_network_failed_looks) > 0
     for: 15m

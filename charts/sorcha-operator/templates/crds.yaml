@@ -650,6 +650,53 @@ spec:
                   type: string
                 maxItems: 256
                 type: array
+              partners:
+                description: "The other installations of this network, in other regions or organisations; `kubectl sorcha partner show` prints an entry. The entry with this network's own trust domain is skipped, so all may use one list. A change restarts no peer. At most 32; default: none."
+                items:
+                  description: Another installation of this network. It holds public data only.
+                  properties:
+                    addresses:
+                      description: "Where some of its peers are reached, written like `spec.bootstrap.addresses`. At most 8; default: none, and its peers dial ours."
+                      items:
+                        maxLength: 261
+                        minLength: 3
+                        pattern: >-
+                          ^((\[[0-9A-Fa-f:.]{2,45}\]|[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?):([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])|_[A-Za-z0-9][-A-Za-z0-9]{0,61}\._tcp\.[A-Za-z0-9]([-A-Za-z0-9.]*[A-Za-z0-9])?)$
+                        type: string
+                      maxItems: 8
+                      type: array
+                    retiredRoots:
+                      description: "Its former roots, each as PEM. They verify the transactions that were signed under them, and allow no link. At most 20; default: none."
+                      items:
+                        maxLength: 4096
+                        minLength: 64
+                        pattern: ^-----BEGIN CERTIFICATE-----
+                        type: string
+                      maxItems: 20
+                      type: array
+                    roots:
+                      description: "The roots of its certificate authority, each as PEM: two while it replaces one. At most 4; default: none, and its peers cannot link."
+                      items:
+                        maxLength: 4096
+                        minLength: 64
+                        pattern: ^-----BEGIN CERTIFICATE-----
+                        type: string
+                      maxItems: 4
+                      type: array
+                    trustDomain:
+                      description: Its `spec.tls.trustDomain`, a DNS name of 1 to 253 characters.
+                      maxLength: 253
+                      minLength: 1
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?(\.[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$
+                      type: string
+                  required:
+                  - trustDomain
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - trustDomain
+                x-kubernetes-list-type: map
               paused:
                 default: false
                 description: >-
@@ -1576,7 +1623,7 @@ spec:
                 maxItems: 32
                 type: array
               conditions:
-                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`."
+                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with partners `PartnersLinked`, with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -1632,6 +1679,44 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              partners:
+                description: The partners of the manifest, as the peers report them.
+                items:
+                  description: The last known state of a partner, over all peers of this network.
+                  properties:
+                    behind:
+                      description: >-
+                        Transactions of open registers that this network holds beyond the count of the
+                        partner's best peer. Missing if unknown.
+                      format: int64
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
+                    lastContact:
+                      description: >-
+                        When it was last linked, as RFC 3339. Missing while it is linked, and if it
+                        never was.
+                      maxLength: 63
+                      nullable: true
+                      type: string
+                    linked:
+                      default: false
+                      description: Whether transactions pass between its peers and ours.
+                      type: boolean
+                    state:
+                      default: ""
+                      description: "`Linked`, `LinkedIndirectly` (through another partner), `NotLinked`, `RootNotTrusted`, `Retired` or `Unknown`."
+                      maxLength: 63
+                      type: string
+                    trustDomain:
+                      description: Its trust domain.
+                      maxLength: 253
+                      type: string
+                  required:
+                  - trustDomain
+                  type: object
+                maxItems: 32
+                type: array
               peers:
                 default: 0
                 description: Peers that exist now, in all pools.

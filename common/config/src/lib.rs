@@ -25,6 +25,8 @@ use sorcha_settings::{PEER, Program};
 
 /// Name of the file beside the configuration file that lists bans and revocations (docs/operating/access.md).
 pub const DENIED_FILE: &str = "denied";
+/// Name of the file beside the configuration file that lists the addresses of partners (docs/operating/partners.md).
+pub const PARTNERS_FILE: &str = "partners";
 
 /// Name of the file beside the configuration file that lists further addresses for a peer to advertise, one `host:port` a line.
 pub fn addresses_file(peer: &str) -> String {

@@ -14,6 +14,7 @@ mod monitoring;
 mod objects;
 mod openshift;
 mod outside;
+mod partners;
 mod peers;
 mod plugin;
 mod quiet;

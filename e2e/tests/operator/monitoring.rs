@@ -72,7 +72,10 @@ fn the_operators_dashboard_has_data_and_its_alerts_fire() -> anyhow::Result<()> 
         space.await_ready("a")?;
         let prometheus = Prometheus::start(&[("operator", operator.admin())])?;
         for (title, query) in queries(&dashboard("operator")?, &[("operator", "operator")]) {
-            prometheus.has_data(&query).with_context(|| title)?;
+            // The tests of partners have data for that panel.
+            if title != "Partners" {
+                prometheus.has_data(&query).with_context(|| title)?;
+            }
         }
         // A starting network may be degraded for longer than the shortened `for` durations of these alerts.
         wait::until("no alert fires", SOON, || prometheus.firing().ok()?.is_empty().then_some(()))

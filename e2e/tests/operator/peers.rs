@@ -36,7 +36,7 @@ pub(crate) fn cli(space: &Space<'_>, pod: &str, args: &[&str]) -> anyhow::Result
 }
 
 /// Submits a text and returns the id of the acknowledged transaction.
-fn submit(space: &Space<'_>, pod: &str, text: &str) -> anyhow::Result<String> {
+pub(crate) fn submit(space: &Space<'_>, pod: &str, text: &str) -> anyhow::Result<String> {
     let output = cli(space, pod, &["submit", "--text", text, "-o", "json", "--timeout", "2s"])?.ok()?;
     Ok(output.json()?["id"].as_str().context("submit prints an id")?.to_owned())
 }

@@ -10,7 +10,7 @@ use sorcha_e2e::{kubelet, wait};
 
 use crate::space::{SOON, Space, on_newest_server};
 
-fn command(space: &Space<'_>, args: &[&str]) -> Command {
+pub(crate) fn command(space: &Space<'_>, args: &[&str]) -> Command {
     let mut command = programs::command("kubectl-sorcha");
     command.arg("--kubeconfig").arg(space.world.server.kubeconfig()).args(["-n", &space.name]).args(args);
     command

@@ -111,6 +111,26 @@ pub(crate) fn on_newest_server(
     on(&worlds[worlds.len().saturating_sub(1)..], test, check)
 }
 
+/// Runs `check` with a namespace on the oldest and one on the newest server, as two clusters.
+pub(crate) fn on_two_servers(
+    test: &str,
+    check: impl Fn(&Space<'_>, &Space<'_>) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (first, last) = match worlds()? {
+        Ok([first, .., last]) => (first, last),
+        Ok(_) => sorcha_e2e::skip!(test, "it needs two API servers: run `cargo xtask assets`"),
+        Err(reason) => sorcha_e2e::skip!(test, reason),
+    };
+    // The address of a pod follows from its namespace, so the two need different names.
+    let name = test.replace('_', "-");
+    let spaces = [Space::create(first, &format!("{name}-a"))?, Space::create(last, &format!("{name}-b"))?];
+    let outcome = check(&spaces[0], &spaces[1]).and_then(|()| spaces.iter().try_for_each(Space::was_allowed));
+    for space in &spaces {
+        space.world.node.abandon(&space.name);
+    }
+    outcome
+}
+
 fn on(
     worlds: &'static [World],
     test: &str,

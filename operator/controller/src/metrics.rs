@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec};
+use sorcha_crds::PartnerStatus;
 use sorcha_metrics::{MetricInfo, MetricRegistry, ProcessMetrics};
 use sorcha_operator_kube::client::SentRequest;
 use sorcha_pki::enrolment::NetworkRef;
@@ -16,7 +17,7 @@ use crate::reconcile::{NetworkMetrics, Outcome};
 
 /// Prefix of all metric names, except the process metrics.
 const PREFIX: &str = "sorcha_operator_";
-/// Maximum number of networks with their own metrics, seven series each. The totals count all networks.
+/// Maximum number of networks with their own metrics, seven series each and up to three for a partner. The totals count all networks.
 const NETWORKS_MAX: usize = 1000;
 /// Conditions of networks that are counted.
 const CONDITIONS: [&str; 5] = ["Ready", "Progressing", "Degraded", "CertificatesReady", "Linked"];
@@ -55,6 +56,27 @@ const NETWORK_METRICS: [NetworkMetric; 7] = [
     ),
 ];
 
+/// A metric of each partner of a network: its name, its help text, and its value.
+type PartnerMetric = (&'static str, &'static str, fn(&PartnerStatus) -> Option<i64>);
+
+const PARTNER_METRICS: [PartnerMetric; 3] = [
+    (
+        "network_partner_linked",
+        "1 while transactions pass between the network and this partner. Missing for a retired one.",
+        |it| it.known_link().map(i64::from),
+    ),
+    (
+        "network_partner_behind_transactions",
+        "Transactions of open registers that the partner's best peer lacks.",
+        |it| it.behind,
+    ),
+    (
+        "network_partner_last_contact_timestamp_seconds",
+        "When a partner that is not linked was last linked, as Unix time.",
+        |it| Some(it.last_contact.as_ref()?.parse::<jiff::Timestamp>().ok()?.as_second()),
+    ),
+];
+
 /// The last values of a network.
 #[derive(Debug, Default)]
 struct Known {
@@ -87,6 +109,9 @@ impl Default for Metrics {
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         for (name, help, _) in NETWORK_METRICS {
             make.list_gauge(name, help, &["namespace", "network"]);
+        }
+        for (name, help, _) in PARTNER_METRICS {
+            make.list_gauge(name, help, &["namespace", "network", "partner"]);
         }
         let start = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Self {
@@ -190,24 +215,41 @@ impl Metrics {
             self.conditions.with_label_values(&[condition, status]).set(count as i64);
         }
         let mut text = self.registry.encode();
-        for metric in &NETWORK_METRICS {
-            write(&mut text, metric, &known);
+        let networks = || known.iter().take(NETWORKS_MAX);
+        for (name, help, value) in NETWORK_METRICS {
+            let series = networks().filter_map(|(key, known)| Some((key, None, value(known)?)));
+            write(&mut text, name, help, series);
+        }
+        for (name, help, value) in PARTNER_METRICS {
+            let series = networks().flat_map(|(key, known)| {
+                let partners = known.metrics.iter().flat_map(|metrics| &metrics.partners);
+                partners.filter_map(move |it| Some((key, Some(it.trust_domain.as_str()), value(it)?)))
+            });
+            write(&mut text, name, help, series);
         }
         text
     }
 }
 
-/// Writes one metric of all networks. Names in Kubernetes need no escaping in label values.
-fn write(text: &mut String, (name, help, value): &NetworkMetric, known: &BTreeMap<NetworkRef, Known>) {
-    let mut lines =
-        known.iter().take(NETWORKS_MAX).filter_map(|(key, known)| Some((key, value(known)?))).peekable();
-    if lines.peek().is_none() {
+/// Writes the series of one metric: network, partner and value. Names in Kubernetes and trust domains need no escaping in label values.
+fn write<'a>(
+    text: &mut String,
+    name: &str,
+    help: &str,
+    series: impl Iterator<Item = (&'a NetworkRef, Option<&'a str>, i64)>,
+) {
+    let mut series = series.peekable();
+    if series.peek().is_none() {
         return;
     }
     // Writing to a String cannot fail.
     let _ = write!(text, "# HELP {PREFIX}{name} {help}\n# TYPE {PREFIX}{name} gauge\n");
-    for (NetworkRef { namespace, network }, value) in lines {
-        let _ = writeln!(text, "{PREFIX}{name}{{namespace=\"{namespace}\",network=\"{network}\"}} {value}");
+    for (NetworkRef { namespace, network }, partner, value) in series {
+        let partner = partner.map(|partner| format!(",partner=\"{partner}\"")).unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "{PREFIX}{name}{{namespace=\"{namespace}\",network=\"{network}\"{partner}}} {value}"
+        );
     }
 }
 
@@ -232,6 +274,7 @@ mod tests {
             authority_end_unix_ms: Some(1_967_225_600_000),
             is_authority_changing: true,
             conditions: vec![("Ready".to_owned(), false), ("Degraded".to_owned(), true)],
+            partners: Vec::new(),
         };
         metrics.record_reconcile(&key, &outcome(Some(found), None), Duration::from_millis(3));
         let broken = || Some(ReconcileError::Inconsistent("it is a test".to_owned()));

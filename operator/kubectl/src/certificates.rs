@@ -21,8 +21,8 @@ const ROOT_WARNS_MS: u64 = 3 * 365 * 24 * 3600 * 1000;
 /// `rotate`.
 #[derive(Debug, Clone, Args)]
 pub(super) struct RotateArgs {
-    /// Continue a rotation without this lost peer, which cannot link until it gets its new files
-    #[arg(long, value_name = "PEER")]
+    /// Continue a rotation without this lost peer, or the partner with this trust domain; it cannot link until it gets the new root
+    #[arg(long, value_name = "PEER|PARTNER")]
     without: Option<String>,
 }
 
@@ -139,6 +139,19 @@ pub(super) async fn rotate(
     let (networks, change) = (cluster.networks(), Patch::Merge(&change));
     cluster.call("changing the network", networks.patch(&network, &params, &change)).await?;
     let shown = escape::text(&network);
+    let spec = &held.data["spec"];
+    if args.without.is_none() && (spec["partners"][0].is_object() || spec["tls"]["federated"][0].is_string())
+    {
+        let waits = if spec["tls"]["federated"][0].is_string() {
+            "the rotation may not wait for those that only spec.tls.federated lists"
+        } else {
+            "the rotation waits for them"
+        };
+        writeln!(
+            console.err,
+            "{PROGRAM}: partners need the new root, and {waits}: in a moment, send them what `{PROGRAM} partner show {shown}` prints"
+        )?;
+    }
     Ok(writeln!(
         console.out,
         "the operator replaces the authority of {shown}, link by link; `{PROGRAM} status {shown}` says how far it is"

@@ -12,6 +12,7 @@ mod dashboard;
 mod failure;
 mod forward;
 mod join;
+mod partner;
 mod preflight;
 mod status;
 
@@ -128,6 +129,9 @@ enum Verb {
     /// The applications that call the network over TLS, and what they need to connect
     #[command(subcommand)]
     Application(application::ApplicationVerb),
+    /// Join this network with its installations in other regions or organisations
+    #[command(subcommand)]
+    Partner(partner::PartnerVerb),
     /// List bans: who is banned, by whom, and until when
     Bans,
     /// Ban a peer or an address: in the network's manifest, or temporarily at its running peers
@@ -218,6 +222,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
         Verb::Cursors(verb) => cursors::cursors(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Application(verb) => application::run(&cluster, &verb, console).await,
+        Verb::Partner(verb) => Box::pin(partner::run(&cluster, &verb, console)).await,
         Verb::Bans => sorcha_client::bans::list(&cluster.selected_peer().await?, console).await,
         Verb::Ban(args) => bans::ban(&cluster, &args, console).await,
         Verb::Unban(args) => bans::unban(&cluster, &args, console).await,

@@ -86,6 +86,7 @@ async fn one(
         ("Degraded", "degraded", "False"),
         ("CertificatesReady", "certificates", "True"),
         ("Linked", "links", "True"),
+        ("PartnersLinked", "partners", "True"),
         ("Warnings", "warnings", "False"),
     ] {
         if let Some(condition) = status.condition(kind).filter(|condition| condition.status != usual) {
@@ -107,6 +108,10 @@ async fn one(
         writeln!(console.out)?;
         console
             .table(&["REGISTER", "MEMBERS", "WRITERS", "DECLARATION"], status.registers.iter().map(row))?;
+    }
+    if !status.partners.is_empty() {
+        writeln!(console.out)?;
+        super::partner::table(console, &status.partners)?;
     }
     if peers.is_empty() {
         return Ok(());

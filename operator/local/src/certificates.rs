@@ -9,12 +9,12 @@ use jiff::Timestamp;
 use sorcha_cli::Failure;
 use sorcha_pki::authority::ROOT_VALIDITY;
 use sorcha_pki::files::{
-    AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, TRUST_FILE, read, read_authority, write_authority,
-    write_identity,
+    AUTHORITY_KEY_FILE, CERTIFICATE_FILE, KEY_FILE, RETIRED_FILE, TRUST_FILE, read, read_authority,
+    write_authority, write_identity,
 };
 use sorcha_pki::{Authority, Denied, IssueRequest, SigningKey, SpiffeId, certificates_from_pem, describe};
 
-use super::state::file_failure;
+use super::state::{file_failure, write_if_changed};
 
 pub(super) fn load_or_create_authority(
     directory: &Path,
@@ -80,6 +80,20 @@ pub(super) fn ensure_certificate(
         .map_err(|error| failed(format!("spec.tls.federated: {error}")))?;
     write_identity(directory, &issued, &trust).map_err(|error| failed(error.to_string()))?;
     Ok(true)
+}
+
+/// Writes the retired roots of partners into a peer's folder, or removes them.
+pub(super) fn write_retired_roots(directory: &Path, roots: &str) -> Result<(), Failure> {
+    let (file, marker) =
+        (directory.join(RETIRED_FILE), "# Written by `sorcha-operator local` from spec.partners.\n");
+    if !roots.is_empty() {
+        return write_if_changed(&file, format!("{marker}{roots}").as_bytes(), 0o644).map(drop);
+    }
+    // A file without the marker is the user's.
+    if read(&file).is_ok_and(|content| content.starts_with(marker.as_bytes())) {
+        std::fs::remove_file(&file).map_err(|error| file_failure("removing", &file, error))?;
+    }
+    Ok(())
 }
 
 /// The peer's certificates issued before this time are revoked. None if all are revoked: a new one would not help.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use sorcha_crds::SorchaPeerNetworkStatus;
+use sorcha_crds::{PartnerStatus, SorchaPeerNetworkStatus};
 use sorcha_operator_plan::step::PeerAddress;
 use sorcha_operator_services::Signer;
 use sorcha_operator_services::dashboard::{DashboardError, NetworkMember, NetworkMembers, NetworkSource};
@@ -25,6 +25,7 @@ pub struct LocalNetwork(Arc<Mutex<State>>);
 struct State {
     running: Option<RunningNetwork>,
     identity: Option<Arc<Identity>>,
+    partners: Vec<PartnerStatus>,
 }
 
 /// A network whose peers run on this machine.
@@ -60,6 +61,16 @@ impl LocalNetwork {
         state.identity(&running)
     }
 
+    /// The peers of the running network.
+    pub(crate) fn peers(&self) -> Vec<NetworkMember> {
+        self.0.lock().running.as_ref().map(|running| running.peers.clone()).unwrap_or_default()
+    }
+
+    /// Replaces the partners that the dashboard shows.
+    pub(crate) fn set_partners(&self, partners: Vec<PartnerStatus>) {
+        self.0.lock().partners = partners;
+    }
+
     /// Replaces what the dashboard shows.
     pub fn update(&self, running: RunningNetwork) {
         self.0.lock().running = Some(running);
@@ -92,6 +103,10 @@ impl NetworkSource for LocalNetwork {
         let running = running.filter(|it| network.namespace == NAMESPACE && network.network == it.network);
         let running = running.ok_or_else(|| DashboardError::no_network(network))?;
         let identity = state.identity(&running).map_err(DashboardError::Unavailable)?;
-        Ok(NetworkMembers { identity, status: SorchaPeerNetworkStatus::default(), peers: running.peers })
+        let status = SorchaPeerNetworkStatus {
+            partners: state.partners.clone(),
+            ..SorchaPeerNetworkStatus::default()
+        };
+        Ok(NetworkMembers { identity, status, peers: running.peers })
     }
 }

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
-use sorcha_crds::RegisterStatus;
+use sorcha_crds::{PartnerStatus, RegisterStatus};
 
 use super::endpoints::Endpoint;
 
@@ -137,6 +137,12 @@ pub(super) enum Event {
         reason: String,
         message: String,
         registers: Vec<RegisterStatus>,
+    },
+    /// A partner was linked or lost; reason and message as in the condition `PartnersLinked`.
+    Partners {
+        reason: String,
+        message: String,
+        partners: Vec<PartnerStatus>,
     },
     /// Something other than a peer failed; the network continues.
     Warning {

@@ -3,6 +3,9 @@
 
 use jiff::Timestamp;
 use sorcha_cli::Failure;
+use sorcha_config::PARTNERS_FILE;
+use sorcha_crds::{Partner, PartnerFile};
+use sorcha_operator_plan::partners::ADDRESSES_SHOWN;
 use sorcha_operator_plan::processes::{PeerProcess, ProcessPlan};
 
 use super::certificates::{self, PeerTrust};
@@ -18,15 +21,33 @@ pub(super) fn write_plan(
     now: Timestamp,
 ) -> Result<Vec<String>, Failure> {
     // Refuses another trust domain before any file is changed.
-    certificates::load_or_create_authority(&state.ca(), &plan.trust_domain, now)?;
+    let authority = certificates::load_or_create_authority(&state.ca(), &plan.trust_domain, now)?;
+    write_partner_file(state, plan, authority.certificate_pem())?;
     for process in plan.peers.iter().chain(&plan.leaving) {
         let folder = PeerFolder(&process.directory);
         create_directory(&folder.state())?;
         let config = format!("{HEADING}{}", process.config.to_yaml());
         write_if_changed(&folder.config(), config.as_bytes(), 0o644)?;
         write_if_changed(&folder.denied(), process.denied.as_bytes(), 0o644)?;
+        write_if_changed(&folder.config().with_file_name(PARTNERS_FILE), process.partners.as_bytes(), 0o644)?;
+        // Before `ca.crt` loses a retired root, so that its transactions stay valid throughout.
+        create_directory(&folder.tls())?;
+        certificates::write_retired_roots(&folder.tls(), &process.retired_partner_roots)?;
     }
     renew_certificates(state, &plan.trust_domain, plan.peers.iter().chain(&plan.leaving), now)
+}
+
+/// Writes what partners add to their `spec.partners`, as `kubectl sorcha partner show` prints it in a cluster.
+fn write_partner_file(state: &StateDirectory, plan: &ProcessPlan, root: &str) -> Result<(), Failure> {
+    let first = plan.peers.iter().take(ADDRESSES_SHOWN);
+    let partner = Partner {
+        trust_domain: plan.trust_domain.clone(),
+        addresses: first.flat_map(|peer| peer.config.texts("advertise")).collect(),
+        roots: vec![root.to_owned()],
+        retired_roots: Vec::new(),
+    };
+    let file = PartnerFile { network_id: Some(plan.network_id.clone()), partners: vec![partner] };
+    write_if_changed(&state.partner_file(), file.to_yaml().as_bytes(), 0o644).map(drop)
 }
 
 /// Issues certificates that are missing or no longer usable. Returns the peers whose certificate was renewed.

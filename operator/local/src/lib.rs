@@ -18,6 +18,7 @@ mod lock;
 mod log;
 mod observe;
 mod options;
+mod partners;
 mod peer;
 mod port_reservation;
 mod process;

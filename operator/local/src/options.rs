@@ -60,6 +60,7 @@ Events of --output json, one object per line on stdout; `event` names the kind:
   renewed            peer: it has a new certificate
   declared           message: what a new declaration of a private register changes
   registers          reason, message, registers[name, number, members, writers]: their state has changed
+  partners           reason, message, partners[trustDomain, linked, state, lastContact, behind]: their state has changed
   warning            message
   stopping           reason
   stopped            seconds, killed

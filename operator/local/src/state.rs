@@ -10,7 +10,7 @@ use sorcha_cli::Failure;
 const NO_HOME: &str =
     "neither XDG_STATE_HOME nor HOME is set; say where the network's state goes with --state-dir";
 
-/// The directory of one network: `ca/`, `endpoints.json`, `prometheus.json`, `supervisor.lock` and a folder per peer.
+/// The directory of one network: `ca/`, `endpoints.json`, `partner.yaml`, `prometheus.json`, `supervisor.lock` and a folder per peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StateDirectory {
     root: PathBuf,
@@ -37,6 +37,11 @@ impl StateDirectory {
 
     pub(super) fn endpoints(&self) -> PathBuf {
         self.root.join("endpoints.json")
+    }
+
+    /// This network's entry for the `spec.partners` of others.
+    pub(super) fn partner_file(&self) -> PathBuf {
+        self.root.join("partner.yaml")
     }
 
     pub(super) fn lock(&self) -> PathBuf {

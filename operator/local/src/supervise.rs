@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use sorcha_cli::Failure;
+use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::check::check_processes;
 use sorcha_operator_plan::names::PORT_DASHBOARD;
 use sorcha_operator_plan::processes::{Notice, PeerProcess, ProcessPlan, declares_registers};
@@ -35,6 +36,7 @@ use super::watch::FileWatcher;
 use super::{binary, endpoints, files, leftover, lock};
 use crate::dashboard::{LocalNetwork, RunningNetwork, local_member};
 use crate::enrolment::LocalIdentitySource;
+use crate::partners::watch_partners;
 use crate::registers::{RegistersTarget, keep_declared};
 
 /// Capacity of the queue of peer updates. When it is full, the peers' tasks wait.
@@ -86,6 +88,7 @@ pub async fn run(options: Options) -> Result<(), Failure> {
         trust_domain: String::new(),
         is_rejected: false,
         registers,
+        applied: watch::Sender::new(manifest.network.clone()),
         manifest,
         options,
         binary,
@@ -98,6 +101,9 @@ pub async fn run(options: Options) -> Result<(), Failure> {
     supervisor.serve_dashboard(&mut servers).await;
     supervisor.start()?;
     supervisor.serve_enrolment(&mut servers).await;
+    let (applied, source) = (supervisor.applied.subscribe(), supervisor.dashboard_source.clone());
+    let root_file = supervisor.state.ca().join(sorcha_pki::files::TRUST_FILE);
+    servers.spawn(watch_partners(applied, source, root_file, events_sender.clone()));
     servers.spawn(keep_declared(registers_target, supervisor.dashboard_source.clone(), events_sender));
     // Dropping `servers` ends them.
     supervisor.supervise(updates, events, manifest_watcher, signals, kill_sender).await
@@ -141,6 +147,8 @@ struct Supervisor {
     is_rejected: bool,
     /// What the task that declares private registers works towards.
     registers: watch::Sender<RegistersTarget>,
+    /// The last valid manifest, for the task that watches the partners.
+    applied: watch::Sender<Validated>,
 }
 
 impl Supervisor {
@@ -279,6 +287,7 @@ impl Supervisor {
         let plan = self.plan(&manifest, None)?;
         self.prepare(&plan)?;
         self.manifest = manifest;
+        self.applied.send_replace(self.manifest.network.clone());
         self.enrolment.update(self.manifest.network.clone());
         let (from, to) = (self.fleet.peer_count(), plan.peers.len());
         // Removed peers are marked on disk first: if this process dies, the next run still lets them hand over their transactions.

@@ -101,13 +101,17 @@ mod tests {
     use super::*;
 
     /// Fields that apply in local mode although they are not peer settings.
-    const APPLIED: [&str; 20] = [
+    const APPLIED: [&str; 24] = [
         "spec.bans",
         "spec.bootstrap.addresses",
         "spec.hold",
         "spec.networkId",
         "spec.onlyListedRegisters",
         "spec.openRegisters",
+        "spec.partners[].addresses",
+        "spec.partners[].retiredRoots",
+        "spec.partners[].roots",
+        "spec.partners[].trustDomain",
         "spec.pools[].hold",
         "spec.pools[].name",
         "spec.pools[].replicas",

@@ -12,6 +12,7 @@ pub mod denied;
 pub mod kubernetes;
 mod model;
 pub mod names;
+pub mod partners;
 mod peer_config;
 mod plan;
 pub mod processes;

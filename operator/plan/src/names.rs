@@ -27,7 +27,7 @@ pub const ANNOTATION_HANDED_OVER: &str = "sorcha.org/handed-over";
 pub const ANNOTATION_UNUSED: &str = "sorcha.org/unused-at-version";
 /// Annotation of a manifest: a new value requests a rotation of the certificate authority.
 pub const ANNOTATION_ROTATE: &str = "sorcha.org/rotate-authority";
-/// Annotation of a manifest: names of peers, separated by commas, that a rotation does not wait for.
+/// Annotation of a manifest: names of peers and trust domains of partners, separated by commas, that a rotation does not wait for.
 pub const ANNOTATION_ROTATE_WITHOUT: &str = "sorcha.org/rotate-authority-without";
 /// Annotation of pods: digest of their directory for applications. Changing it makes the kubelet write that directory at once.
 pub const ANNOTATION_APPLICATIONS: &str = "sorcha.org/applications-digest";

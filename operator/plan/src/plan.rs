@@ -10,7 +10,7 @@ use crate::kubernetes::{Objects, Sizes};
 use crate::model::finding::Finding;
 use crate::model::members::{Member, Members};
 use crate::model::network::{Invalid, Validated};
-use crate::model::observed::ObservedNetwork;
+use crate::model::observed::{ObservedNetwork, RootChange};
 use crate::model::registers::RegistersState;
 use crate::model::step::{ApplicationsPlan, AuthorityPlan, CertificatePlan, Step};
 
@@ -41,6 +41,9 @@ pub struct NetworkPlan {
 const REQUEUE_STARTING: Duration = Duration::from_secs(3);
 const REQUEUE_UNHEALTHY: Duration = Duration::from_secs(30);
 const REQUEUE_HEALTHY: Duration = Duration::from_secs(60);
+/// Time to the next reconcile of a network with partners, whose state no watch reports: while one is awaited, and otherwise (guesses).
+const REQUEUE_PARTNER_AWAITED: Duration = Duration::from_secs(10);
+const REQUEUE_PARTNERS: Duration = Duration::from_secs(20);
 /// A pod younger than this is starting, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
 
@@ -63,6 +66,7 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         has_active_peers && observed.registers.as_ref().is_some_and(RegistersState::is_pending);
     let requeue = [
         Some(requeue_after(&members, observed)),
+        requeue_for_partners(network, observed, &members).filter(|_| has_active_peers),
         issuing.requeue_after,
         reload.requeue_after,
         awaits_root.then_some(REQUEUE_UNHEALTHY),
@@ -114,6 +118,21 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     let requeue = [plan.requeue_after, rollout.requeue_after, scale.requeue_after];
     plan.requeue_after = requeue.into_iter().flatten().min();
     Ok(plan)
+}
+
+fn requeue_for_partners(
+    network: &Validated,
+    observed: &ObservedNetwork,
+    members: &Members<'_>,
+) -> Option<Duration> {
+    let has_partners = network.active_partners().next().is_some();
+    let is_announced =
+        observed.authority.root.usable().is_some_and(|root| root.change == RootChange::NextTrusted);
+    if members.has_unlinked_partner || is_announced && !network.federated_roots().is_empty() {
+        Some(REQUEUE_PARTNER_AWAITED)
+    } else {
+        has_partners.then_some(REQUEUE_PARTNERS)
+    }
 }
 
 /// When to reconcile again, by the health of the peers.

@@ -10,7 +10,7 @@ use sorcha_config::ConfigFile;
 
 pub use crate::coverage::Notice;
 use crate::model::network::Validated;
-use crate::{coverage, denied, names, peer_config};
+use crate::{coverage, denied, names, partners, peer_config};
 
 /// Preferred distance between the ports of two peers.
 pub const PORTS_STRIDE: u16 = 20;
@@ -99,6 +99,10 @@ pub struct PeerProcess {
     pub denied: String,
     /// Roots of other organisations that it trusts, as PEM.
     pub federated: String,
+    /// Retired roots of partners, as PEM.
+    pub retired_partner_roots: String,
+    /// The file `partners` beside its configuration.
+    pub partners: String,
 }
 
 impl Ports {
@@ -149,7 +153,20 @@ pub fn plan_processes(network: &Validated, machine: &ObservedMachine) -> Result<
         let uri = network.peer_uri(&name);
         let (pool, denied, federated) = (pool.to_owned(), denied.clone(), federated.clone());
         let bootstrap = network.spec.bootstrap.addresses.clone();
-        Ok(PeerProcess { name, pool, ordinal, uri, directory, ports, config, bootstrap, denied, federated })
+        Ok(PeerProcess {
+            name,
+            pool,
+            ordinal,
+            uri,
+            directory,
+            ports,
+            config,
+            bootstrap,
+            denied,
+            federated,
+            retired_partner_roots: network.retired_partner_roots(),
+            partners: partners::file_text(network),
+        })
     });
     let mut peers = peers.collect::<Result<Vec<_>, _>>()?;
     let leaving = peers.split_off(wanted.len());

@@ -28,6 +28,7 @@ pub fn find(network: &Validated) -> Vec<Problem> {
         let earlier = network.pools[..index].iter();
         warnings.extend(earlier.filter_map(|other| shared_node_port(&path, pool, other)));
     }
+    warnings.extend(retired_but_federated(network));
     let private = wanted_register::wanted(network);
     for (index, application) in network.spec.applications.iter().enumerate() {
         let Application { write, write_private, read, .. } = application;
@@ -52,6 +53,22 @@ fn bans_behind_gateway(network: &Validated, pool: &Pool) -> Option<Problem> {
         pool.name
     );
     Some(Problem::new(format!("spec.bans[{index}]"), message))
+}
+
+/// Retired roots of partners that `spec.tls.federated` still trusts for links.
+fn retired_but_federated(network: &Validated) -> Vec<Problem> {
+    let is_same = |one: &str, other: &str| one.split_whitespace().eq(other.split_whitespace());
+    let federated = network.spec.tls.federated.iter().enumerate();
+    let warnings = federated.filter_map(|(index, root)| {
+        let partner =
+            network.partners().find(|it| it.retired_roots.iter().any(|retired| is_same(retired, root)))?;
+        let message = format!(
+            "is a retired root of partner {}, and still lets its peers link: remove it here.",
+            partner.trust_domain
+        );
+        Some(Problem::new(format!("spec.tls.federated[{index}]"), message))
+    });
+    warnings.collect()
 }
 
 /// Why an application's right for this register will not do what it seems to at the peers of its pool.

@@ -1,13 +1,14 @@
 //! Validates a `SorchaPeerNetwork` manifest completely. It applies the rules of the planner crate, and adds a check that the planner cannot
-//! make: the root certificates of other organisations in `spec.tls.federated` must parse.
+//! make: the root certificates of other organisations in `spec.tls.federated` and `spec.partners` must parse.
 
-use sorcha_crds::{Problem, SorchaPeerNetwork};
+use sorcha_crds::{Partner, Problem, SorchaPeerNetwork};
 use sorcha_operator_plan::{Invalid, Validated};
 use sorcha_pki::TrustBundle;
 
 /// Validates a manifest. The error lists all problems.
 pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
-    let unreadable = federated_problems(&manifest.spec.tls.federated);
+    let mut unreadable = federated_problems(&manifest.spec.tls.federated);
+    unreadable.extend(partner_problems(&manifest.spec.partners));
     match sorcha_operator_plan::validate(manifest) {
         Ok(network) if unreadable.is_empty() => Ok(network),
         Ok(_) => Err(Invalid { problems: unreadable }),
@@ -18,12 +19,41 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     }
 }
 
-/// Validates a manifest, but leaves out federated roots that cannot be parsed, so that peers still get certificates. None if
+/// Validates a manifest, but leaves out invalid roots of other trust domains, so that peers still get certificates. None if
 /// anything else is wrong.
 pub fn validate_for_enrolment(manifest: &SorchaPeerNetwork) -> Option<Validated> {
     let mut network = sorcha_operator_plan::validate(manifest).ok()?;
     network.spec.tls.federated.retain(|pem| TrustBundle::from_pem(pem.as_bytes()).is_ok());
+    for Partner { trust_domain, roots, retired_roots, .. } in &mut network.spec.partners {
+        roots.retain(|pem| root_fault(pem, trust_domain).is_none());
+        retired_roots.retain(|pem| root_fault(pem, trust_domain).is_none());
+    }
     Some(network)
+}
+
+/// Reports each root of a partner that cannot be parsed, or that would let peers of another trust domain in.
+fn partner_problems(partners: &[Partner]) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (index, partner) in partners.iter().enumerate() {
+        for (field, roots) in [("roots", &partner.roots), ("retiredRoots", &partner.retired_roots)] {
+            problems.extend(roots.iter().enumerate().filter_map(|(at, pem)| {
+                Some(Problem::new(
+                    format!("spec.partners[{index}].{field}[{at}]"),
+                    root_fault(pem, &partner.trust_domain)?,
+                ))
+            }));
+        }
+    }
+    problems
+}
+
+fn root_fault(pem: &str, trust_domain: &str) -> Option<String> {
+    match TrustBundle::from_pem(pem.as_bytes()) {
+        Err(error) => Some(format!("{error}.")),
+        Ok(bundle) => bundle.trust_domains().find(|domain| *domain != trust_domain).map(|other| {
+            format!("is a root of {other}, not of {trust_domain}: correct trustDomain, or give that root an entry of its own.")
+        }),
+    }
 }
 
 /// Refuses a `--namespace` that differs from the namespace which the manifest names.
@@ -53,6 +83,19 @@ mod tests {
     use sorcha_pki::authority::ROOT_VALIDITY;
 
     use super::{validate, validate_for_enrolment};
+
+    #[test]
+    fn a_root_of_another_trust_domain_than_its_partner_is_refused_and_never_reaches_a_peer() {
+        let authority = Authority::generate("c.example", Timestamp::now(), ROOT_VALIDITY).expect("a root");
+        let mut manifest = load(QUICKSTART).expect("the example is right");
+        let roots = vec![authority.certificate_pem().to_owned()];
+        let partner =
+            sorcha_crds::Partner { trust_domain: "b.example".to_owned(), roots, ..Default::default() };
+        manifest.spec.partners = vec![partner];
+        let error = validate(&manifest).expect_err("the root is of c.example").to_string();
+        assert!(error.starts_with("spec.partners[0].roots[0]: is a root of c.example"), "{error}");
+        assert_eq!(validate_for_enrolment(&manifest).expect("the rest is right").federated_roots(), "");
+    }
 
     #[test]
     fn a_federated_root_that_cannot_be_parsed_is_named() {

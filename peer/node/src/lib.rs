@@ -6,6 +6,7 @@
 //! | `driver/` | the main loop: passes inputs to the core, and carries out its effects |
 //! | `members/` | keeps and exchanges the roster of a network without an operator |
 //! | `registers/` | signs the changes of the private registers that this peer owns |
+//! | `partners` | dials the addresses of other trust domains, and asks their peers for reports |
 //! | `presence/` | decides which other peers are connected, and collects their reports |
 //! | `telemetry/` | metrics, traces, readiness, and the log lines of the core's events |
 //! | `handle/` | [`handle::NodeHandle`]: commands to the driver, and the state that the APIs read |
@@ -18,6 +19,7 @@ pub mod certificates;
 pub mod driver;
 pub mod handle;
 pub mod members;
+pub mod partners;
 pub mod presence;
 pub mod registers;
 pub mod telemetry;

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use sorcha_cli::console::Failure;
-use sorcha_config::{Config, DENIED_FILE, LoadedConfig};
+use sorcha_config::{Config, DENIED_FILE, LoadedConfig, PARTNERS_FILE};
 use sorcha_peer_node::certificates::sources::CertificateSources;
 use sorcha_peer_node::handle::NodeHandle;
 use tokio::runtime::{Builder, Runtime};
@@ -46,8 +46,8 @@ pub(crate) fn run(file: &Path, loaded: LoadedConfig, sha256: [u8; 32]) -> Result
     }
     let warnings = warnings.iter().map(ToString::to_string).collect();
     let addresses = Some(file.with_file_name(sorcha_config::addresses_file(&config.name)));
-    let file =
-        ConfigFile { sha256, settings, warnings, denied: Some(file.with_file_name(DENIED_FILE)), addresses };
+    let [denied, partners] = [DENIED_FILE, PARTNERS_FILE].map(|name| Some(file.with_file_name(name)));
+    let file = ConfigFile { sha256, settings, warnings, partners, denied, addresses };
     let result = run_on_new_runtime(config, file);
     log::flush();
     Ok(result?)

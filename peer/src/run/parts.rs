@@ -19,6 +19,7 @@ use sorcha_peer_node::driver::{Batch, Completions, Driver, Effects, InputChannel
 use sorcha_peer_node::handle::history::EventHistory;
 use sorcha_peer_node::handle::{Command, NodeHandle, OwnLabels};
 use sorcha_peer_node::members::RosterExchange;
+use sorcha_peer_node::partners::Partners;
 use sorcha_peer_node::telemetry::metrics::Metrics;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_peer_store::{RecoveredState, Store, StoreOptions};
@@ -84,6 +85,7 @@ pub(super) struct Parts {
     /// Sends inputs to the core.
     pub(super) completions: Completions,
     pub(super) ban_file: BanFile,
+    pub(super) partners: Partners,
     /// Only in a network without an operator.
     pub(super) roster_exchange: Option<RosterExchange>,
 }
@@ -126,10 +128,12 @@ pub(super) fn connect_parts(
     let registers = settings::register_settings(config, &tls, own_labels);
     let node = node.with_ban_file(ban_file.clone()).with_registers(registers);
 
+    let partners = Partners::new(config.heartbeat_interval);
     let operator = OperateService {
         node: node.clone(),
         tls: Arc::clone(&tls),
         readiness: readiness.clone(),
+        partners: partners.clone(),
         config_sha256: file.sha256,
         transport: Arc::default(),
     };
@@ -143,6 +147,7 @@ pub(super) fn connect_parts(
         peer_address,
         completions: Completions::default(),
         ban_file,
+        partners,
         roster_exchange,
     };
 

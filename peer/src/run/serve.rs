@@ -94,13 +94,14 @@ impl RunningPeer {
         );
 
         let stopping = CancellationToken::new();
-        let reports = Arc::new(Reports::new(
+        let reports = Reports::new(
             parts.node.clone(),
             parts.transport.clone(),
             parts.readiness.clone(),
             listeners.admin_address.clone(),
             config.heartbeat_interval,
-        ));
+        );
+        let reports = Arc::new(reports.with_roots(Arc::clone(&parts.tls)));
         let tasks = BackgroundTasks::spawn(config, file, &parts, sources, &reports, &stopping);
         let apis =
             listeners.serve(config, &file.settings, &parts, reports, &stopping, || started(&parts.node))?;

@@ -27,6 +27,8 @@ pub(crate) struct ConfigFile {
     pub settings: Vec<Setting>,
     /// Its ignored and doubtful values.
     pub warnings: Vec<String>,
+    /// The file `partners` beside it.
+    pub partners: Option<PathBuf>,
     /// The file `denied` beside it.
     pub denied: Option<PathBuf>,
     /// The file `<name>.addresses` beside it.

@@ -45,6 +45,7 @@ impl BackgroundTasks {
         let mut abortable =
             vec![spawn_certificates(config, parts, sources), tokio::spawn(Arc::clone(reports).serve())];
         abortable.extend(spawn_membership(config, parts, reports));
+        abortable.extend(spawn_partners(config, file, parts));
         abortable.push(tokio::spawn(maintain_declarations(node.clone(), Arc::clone(tls))));
         let reach = spawn_address_detection(config, parts, stopping);
         abortable.extend(spawn_addresses_file(config, file, parts));
@@ -87,6 +88,13 @@ fn spawn_membership(config: &Config, parts: &Parts, reports: &Arc<Reports>) -> O
         proxy: config.proxy.clone(),
     };
     Some(tokio::spawn(maintain_membership(exchange, context)))
+}
+
+/// A network with a roster has no partners, and its membership sets the bootstrap addresses.
+fn spawn_partners(config: &Config, file: &ConfigFile, parts: &Parts) -> Option<JoinHandle<()>> {
+    let path = file.partners.clone().filter(|_| parts.roster_exchange.is_none())?;
+    let (bootstrap, transport) = (config.bootstrap.clone(), parts.transport.clone());
+    Some(tokio::spawn(parts.partners.clone().follow_file(path, bootstrap, transport)))
 }
 
 fn spawn_address_detection(config: &Config, parts: &Parts, stopping: &CancellationToken) -> JoinHandle<()> {

@@ -129,6 +129,7 @@ impl World {
             node: node.clone(),
             tls: Arc::clone(&tls),
             readiness: Readiness::default(),
+            partners: sorcha_peer_node::partners::Partners::default(),
             config_sha256: [7; 32],
             transport: Arc::default(),
         };
@@ -458,7 +459,7 @@ async fn only_the_operator_may_call_operate_and_it_is_not_listed_as_a_peer() {
     assert_eq!((&first.config_digest[..], first.bundle_digest.len()), (&[7; 32][..], 32));
 
     let test = operator.test(v1::TestRequest {}).await.expect("published").into_inner();
-    let asked = v1::GetReportRequest { links: true, arrival_of: test.id };
+    let asked = v1::GetReportRequest { links: true, arrival_of: test.id, partners: false };
     let seen = report(operator.get_report(asked).await.expect("a report"));
     assert_eq!(
         seen.links.iter().map(|link| link.uri.as_str()).collect::<Vec<_>>(),

@@ -83,12 +83,13 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
         return Err(format!("its root is not valid before {:.0}: look at the clocks.", details.not_before));
     }
     let mut bundle = authority.certificate_pem().to_owned();
-    let mut change = RootChange::None;
+    let (mut change, mut next_root) = (RootChange::None, String::new());
     if let Some(next) = stored.value(NEXT) {
         let key = wanted(NEXT_KEY)?;
         let next = Authority::from_pem(next, key).map_err(|error| format!("{NEXT}: {error}."))?;
         bundle += next.certificate_pem();
         change = RootChange::NextTrusted;
+        next_root = hex::encode(Sha256::digest(next.certificate()));
     } else if let Some(previous) = roots(stored, PREVIOUS)?.first() {
         bundle += &certificate_to_pem(previous);
         change = RootChange::PreviousTrusted { root: hex::encode(Sha256::digest(previous)) };
@@ -98,6 +99,7 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
         bundle,
         retired: roots(stored, RETIRED)?.iter().map(|root| certificate_to_pem(root)).collect(),
         root: hex::encode(Sha256::digest(authority.certificate())),
+        next_root,
         not_before_unix_ms: details.not_before.as_millisecond(),
         not_after_unix_ms: details.not_after.as_millisecond(),
         is_own: is_own(&stored.metadata),

@@ -48,7 +48,10 @@ pub(super) struct TrustFiles {
 impl TrustFiles {
     pub(super) fn of(authority: &SigningRoot, plan: &CertificatePlan) -> Self {
         let live = authority.trusted_with(&plan.federated);
-        Self { live: live.into_bytes(), retired: authority.retired.clone().into_bytes() }
+        Self {
+            live: live.into_bytes(),
+            retired: authority.retired_with(&plan.retired_partner_roots).into_bytes(),
+        }
     }
 
     fn in_secret(stored: &StoredSecret) -> Self {

@@ -9,12 +9,10 @@ use jiff::Timestamp;
 use sorcha_operator_plan::names::PORT_ADMIN;
 use sorcha_operator_plan::observed::{ObservedDiskSpace, ObservedPeer};
 use sorcha_operator_plan::step::PeerAddress;
-use sorcha_operator_services::peers::{Connections, PeerError, printable};
+use sorcha_operator_services::peers::{Connections, PeerError, printable, read_report};
 use sorcha_operator_services::registers::Declarer;
 use sorcha_proto::v1::operate_client::OperateClient;
-use sorcha_proto::v1::{
-    DrainRequest, DrainResponse, GetReportRequest, PeerReport, ReloadRequest, ResumeRequest,
-};
+use sorcha_proto::v1::{DrainRequest, DrainResponse, GetReportRequest, ReloadRequest, ResumeRequest};
 use tokio::sync::Semaphore;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -34,8 +32,8 @@ const DRAINS_MAX: usize = 16;
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for a drain. The next call continues it.
 const DRAIN_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Maximum response size. A report has about 500 bytes.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
+/// Maximum response size. A report has about 500 bytes, and up to a kilobyte more for each partner and each failed dial.
+const ANSWER_BYTES_MAX: usize = 256 * 1024;
 
 /// Calls the peers of all networks.
 pub(crate) struct Peers {
@@ -71,9 +69,11 @@ impl Peers {
         peer: &PeerAddress,
     ) -> Result<ObservedPeer, PeerError> {
         let answer = self.call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| {
-            client.get_report(Request::new(GetReportRequest::default())).await
+            client
+                .get_report(Request::new(GetReportRequest { partners: true, ..GetReportRequest::default() }))
+                .await
         });
-        observed(peer, &answer.await?)
+        read_report(peer, &answer.await?)
     }
 
     /// Reads the disk space of the peer at this address. The error is a message.
@@ -98,7 +98,7 @@ impl Peers {
         let answer = self.call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| {
             client.reload(Request::new(request.clone())).await
         });
-        observed(peer, &answer.await?)
+        read_report(peer, &answer.await?)
     }
 
     /// Tells a peer to accept no more transactions and to hand over all it holds to peers other than `leaving`. Returns when that
@@ -134,7 +134,7 @@ impl Peers {
         let answer = self.call(scope, peer, &self.calls, CALL_TIMEOUT, async |mut client| {
             client.resume(Request::new(ResumeRequest {})).await
         });
-        observed(peer, &answer.await?)
+        read_report(peer, &answer.await?)
     }
 
     /// Connections that are open.
@@ -159,31 +159,4 @@ impl Peers {
         };
         self.connections.call(peer, self.port, &identity, within, ask).await
     }
-}
-
-/// The fields of a report that decisions need.
-fn observed(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPeer, PeerError> {
-    if report.uri != peer.uri {
-        let why = format!("it reports as {}", printable(&report.uri));
-        return Err(PeerError::Broken { pod: peer.pod.clone(), why });
-    }
-    let some = |text: &str| (!text.is_empty()).then(|| printable(text));
-    Ok(ObservedPeer {
-        software: printable(&report.software),
-        state: printable(&report.state),
-        peers_known: report.peers_known,
-        peers_linked: report.peers_linked,
-        outbox: report.outbox,
-        quarantined_origins: report.quarantined_origins.iter().map(|origin| printable(origin)).collect(),
-        is_caught_up: report.caught_up,
-        store_fault: some(&report.store_fault),
-        config_digest: hex::encode(&report.config_digest),
-        bundle_digest: hex::encode(&report.bundle_digest),
-        denied_digest: hex::encode(&report.denied_digest),
-        certificate_not_after_unix_ms: report.certificate_not_after_unix_ms,
-        issuer: hex::encode(&report.issuer_digest),
-        link_roots: report.link_root_digests.iter().map(hex::encode).collect(),
-        reload_fault: some(&report.reload_fault),
-        has_operator_registers: report.has_operator_registers,
-    })
 }

@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tonic::{Request, Response, Status};
 
-use super::{Peers, observed};
+use super::{Peers, read_report};
 use crate::ca::CaScope;
 use crate::ca::tests::{Network, with_authority};
 
@@ -263,7 +263,7 @@ proptest! {
         let [uri, software, state, store_fault, reload_fault] = texts;
         let uri = if other { uri } else { URI.to_owned() };
         let report = v1::PeerReport { uri, software, state, store_fault, reload_fault, ..v1::PeerReport::default() };
-        match observed(&peer, &report) {
+        match read_report(&peer, &report) {
             Ok(seen) => {
                 let texts = [Some(seen.software), Some(seen.state), seen.store_fault, seen.reload_fault];
                 prop_assert!(texts.iter().flatten().all(|text| fits(text)), "{texts:?}");

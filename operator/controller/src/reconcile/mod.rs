@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use sorcha_crds::PartnerStatus;
 use sorcha_operator_kube::{ErrorClass, Objects};
 use sorcha_operator_plan::ClaimHistory;
 use sorcha_operator_plan::observed::{FailureReason, ForeignObject, RefusedObject};
@@ -113,6 +114,8 @@ pub(crate) struct NetworkMetrics {
     pub(crate) is_authority_changing: bool,
     /// Conditions by type, and whether they are true.
     pub(crate) conditions: Vec<(String, bool)>,
+    /// `status.partners`.
+    pub(crate) partners: Vec<PartnerStatus>,
 }
 
 impl NetworkMetrics {

@@ -404,6 +404,7 @@ fn metrics_of_status(status: &SorchaPeerNetworkStatus) -> NetworkMetrics {
         wanted: status.pools.iter().map(|pool| count(pool.wanted)).sum(),
         ready: count(status.peers_ready),
         conditions: status.conditions.iter().map(|it| (it.type_.clone(), it.status == "True")).collect(),
+        partners: status.partners.clone(),
         ..NetworkMetrics::default()
     }
 }

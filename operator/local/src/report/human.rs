@@ -118,7 +118,10 @@ pub(super) fn describe(event: &Event) -> String {
         Event::Renewed { peer } => format!("{peer} has a new certificate\n"),
         Event::Declared { message } => format!("{message}\n"),
         Event::Registers { reason, message, .. } if reason == "AllDeclared" => format!("{message}\n"),
-        Event::Warning { message } | Event::Registers { message, .. } => format!("warning: {message}\n"),
+        Event::Partners { reason, message, .. } if reason == "AllPartnersLinked" => format!("{message}\n"),
+        Event::Warning { message } | Event::Registers { message, .. } | Event::Partners { message, .. } => {
+            format!("warning: {message}\n")
+        }
         Event::Stopping { reason } => format!("{reason}: stopping all peers (again: kill them at once)\n"),
         Event::Stopped { seconds, killed } => match killed {
             0 => format!("stopped after {seconds:.2} s; no process is left\n"),

@@ -142,6 +142,7 @@ fn plan_secret(network: &Validated, observed: &ObservedNetwork, pool: &str, want
         secret: names::tls_secret(&network.name, pool),
         pool: pool.to_owned(),
         federated: network.federated_roots(),
+        retired_partner_roots: network.retired_partner_roots(),
         ..CertificatePlan::default()
     };
     for ordinal in 0..wanted.max(running) {

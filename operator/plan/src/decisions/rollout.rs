@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::decisions::Decision;
 use crate::model::finding::FindingKind;
 use crate::model::members::{Member, Members};
+use crate::model::observed::ObservedPeer;
 use crate::model::step::Step;
 use crate::names;
 use crate::wording::{count_peers, in_parentheses};
@@ -19,6 +20,9 @@ use crate::wording::{count_peers, in_parentheses};
 const UNHEALTHY_MS: i64 = 5 * 60 * 1000;
 /// A pod that is not ready for this long has failed, even without a known reason, in milliseconds (a guess).
 const STARTING_MS: i64 = 2 * 60 * 1000;
+/// How long a peer tries to hand over private transactions while a partner is down, in milliseconds (a guess: linked members take them
+/// within a second).
+const PRIVATE_DRAIN_MS: i64 = 10 * 1000;
 /// Time to the next reconcile while peers are replaced: each wait takes seconds.
 const REQUEUE_AFTER: Duration = Duration::from_secs(2);
 
@@ -68,10 +72,26 @@ pub(crate) fn decide(
         }
     } else if hangs(candidate) {
         rollout.steps.extend(replace(candidate, "it has neither been ready nor answered for minutes"));
+    } else if members.has_unlinked_partner && holds_only_private(candidate, now_unix_ms) {
+        let because = "what only it holds waits for a partner, and its volume keeps that";
+        rollout.steps.extend(replace(candidate, because));
     } else {
         drain_or_replace(&mut rollout, candidate, now_unix_ms, drain_deadline_ms, done, total);
     }
     rollout
+}
+
+/// Whether the peer has drained for a while, and what is left is of private registers. All own peers are linked to it by then, so the
+/// other members of those registers belong to partners.
+fn holds_only_private(member: &Member<'_>, now_unix_ms: i64) -> bool {
+    let drain = member.pod.and_then(|pod| pod.drain.as_ref());
+    let is_left = |report: &ObservedPeer| {
+        report.state == "draining"
+            && report.outbox > 0
+            && report.own_peers.is_some_and(|own| own.outbox_open == 0)
+    };
+    drain.is_some_and(|drain| now_unix_ms - drain.since_unix_ms >= PRIVATE_DRAIN_MS)
+        && member.report().is_some_and(is_left)
 }
 
 fn is_being_deleted(member: &Member<'_>) -> bool {

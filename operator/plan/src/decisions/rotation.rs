@@ -2,7 +2,9 @@
 //!
 //! There are three steps. `Announce` adds the next root to the trust bundle. `Switch` makes it sign, once all peers trust it. `Retire` ends
 //! the trust in the previous root, once all peers use certificates of the new root. Steps wait for the peers' reports, not for a time.
+//! `Switch` also waits for the peers of partners, which would otherwise quarantine everything that is signed from then on.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use sorcha_crds::{Delivery, DurationText};
@@ -66,6 +68,11 @@ pub(crate) fn decide(
             let message = "The previous certificate authority retires once the private registers are signed again; see RegistersDeclared.";
             return (None, Some(Finding::new(FindingKind::Progressing, reason, message)));
         }
+        if next == RotationStep::Switch
+            && let Some(message) = describe_awaited_partners(network, authority, members)
+        {
+            return (None, Some(Finding::new(FindingKind::Progressing, "AuthorityAwaitsPartners", message)));
+        }
         return (Some(next), None);
     }
     let mut message = format!("The certificate authority is being rotated: {awaited}.");
@@ -84,6 +91,47 @@ pub(crate) fn decide(
         );
     }
     (None, Some(Finding::new(FindingKind::Progressing, reason, message)))
+}
+
+/// Names the partners that are not known to trust the next root, and says what to do; `None` if there are none.
+///
+/// A trust domain of `spec.tls.federated` may have no peers at all, so it is awaited only if its peers say that they lack the root.
+fn describe_awaited_partners(
+    network: &Validated,
+    authority: &SigningRoot,
+    members: &Members<'_>,
+) -> Option<String> {
+    let reports = members.reports();
+    let views = || reports.iter().flat_map(|report| &report.partners);
+    let listed: BTreeSet<&String> = network.active_partners().map(|partner| &partner.trust_domain).collect();
+    let domains: BTreeSet<&String> =
+        views().map(|view| &view.trust_domain).chain(listed.iter().copied()).collect();
+    let mut awaited = Vec::new();
+    for domain in domains.into_iter().filter(|domain| !network.rotate_without.contains(domain)) {
+        let views = || views().filter(|view| view.trust_domain == *domain);
+        let answers = || views().filter_map(|view| view.trusted_roots.as_ref());
+        let why = if answers().any(|roots| !roots.contains(&authority.next_root)) {
+            "does not trust it yet"
+        } else if !listed.contains(domain) {
+            continue;
+        } else if views().any(|view| view.has_silent_peers) {
+            "has peers that do not say what they trust, as before version 0.2.0"
+        } else if answers().next().is_none() {
+            "is not known to be linked"
+        } else {
+            continue;
+        };
+        awaited.push((domain, why));
+    }
+    let (first, _) = awaited.first()?;
+    let list: Vec<String> = awaited.iter().map(|(domain, why)| format!("{domain} {why}")).collect();
+    Some(format!(
+        "The next root signs once the partners trust it: {}. Send them what `kubectl sorcha partner show {name}` prints now, for their \
+         `kubectl sorcha partner add`. To continue without one, which cuts it off until it adds that: kubectl sorcha rotate --network \
+         {name} --without {first}.",
+        list.join("; "),
+        name = network.name
+    ))
 }
 
 /// Starts a rotation if the root's age or a person asks for it.

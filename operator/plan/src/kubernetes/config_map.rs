@@ -1,6 +1,6 @@
-//! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, and the file
-//! `denied` if anything is banned or revoked, and for each peer the address that its load balancer was given.
-//! All peers of the pool share it; name and advertised address come from each pod's environment.
+//! Builds the ConfigMap of a pool (a group of peers with the same settings). It holds the configuration file `peer.yaml`, the file
+//! `denied` if anything is banned or revoked, the file `partners` if there are any, and for each peer the address that its load balancer
+//! was given. All peers of the pool share it; name and advertised address come from each pod's environment.
 
 use serde_json::{Value, json};
 use sorcha_config::ConfigFile;
@@ -16,7 +16,7 @@ use crate::model::exposure::gateway_networks;
 use crate::model::network::Validated;
 use crate::model::observed::{ObservedNetwork, RenderedPool};
 use crate::names::{self, PORT_ADMIN, PORT_API, PORT_APPLICATIONS, PORT_PEER};
-use crate::{applications, denied, peer_config};
+use crate::{applications, denied, partners, peer_config};
 
 pub(super) fn build(
     network: &Validated,
@@ -36,6 +36,10 @@ pub(super) fn build(
                 data[sorcha_config::addresses_file(&peer)] = format!("{address}\n").into();
             }
         }
+    }
+    let partners = partners::file_text(network);
+    if !partners.is_empty() {
+        data[partners::FILE] = partners.into();
     }
     let name = names::pool(&network.name, &pool.name);
     let metadata = pool_metadata(&name, network, observed, pool);

@@ -24,8 +24,11 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
     if delivery::of(network, observed) == Delivery::Enrol {
         let ObservedNetwork { enrolment_server, namespace, .. } = observed;
         data[PEERS] = authority.trusted_with(&network.federated_roots()).into();
-        data[RETIRED] = authority.retired.as_str().into();
+        data[RETIRED] = authority.retired_with(&network.retired_partner_roots()).into();
         data[ENROLMENT] = format!("server {enrolment_server}\nnetwork {namespace}/{}\n", network.name).into();
+    } else if !authority.retired.is_empty() {
+        // Partners need them, and `kubectl sorcha partner show` reads no Secret.
+        data[RETIRED] = authority.retired.as_str().into();
     }
     let metadata = metadata(&names::trust_bundle(&network.name), network, observed);
     Some(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}))

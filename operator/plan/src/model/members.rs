@@ -47,6 +47,8 @@ pub(crate) struct Members<'a> {
     answering: usize,
     /// By pool: replicas that its StatefulSet has or needs ([`set_size`]).
     sizes: BTreeMap<&'a str, u32>,
+    /// No peer has a link to one of the partners.
+    pub(crate) has_unlinked_partner: bool,
     now_unix_ms: i64,
 }
 
@@ -110,7 +112,16 @@ impl<'a> Members<'a> {
             }
         }
         let answering = all.iter().filter(|it| it.is_wanted && it.report().is_some()).count();
-        Self { all, answering, sizes, now_unix_ms: observed.now_unix_ms }
+        let is_linked = |domain: &str| {
+            all.iter().filter_map(|member| member.report()?.partner(domain)).any(|partner| partner.is_linked)
+        };
+        let has_unlinked_partner = network.active_partners().any(|partner| !is_linked(&partner.trust_domain));
+        Self { all, answering, sizes, has_unlinked_partner, now_unix_ms: observed.now_unix_ms }
+    }
+
+    /// The reports of all peers that answer.
+    pub(crate) fn reports(&self) -> Vec<&'a ObservedPeer> {
+        self.all.iter().filter_map(Member::report).collect()
     }
 
     /// Replicas that the StatefulSet of a pool has, or needs when it is created again.
@@ -163,8 +174,18 @@ impl<'a> Members<'a> {
 
     /// Describes a peer's missing links (connections to other peers); `None` if it has enough. Below `GRID_PEERS_MIN` peers it needs a link
     /// to every other peer. In a larger network it must be online and know all of them.
+    ///
+    /// Peers of partners neither count nor are missed. A peer's `state` depends on them, so it is not used if there are any.
     pub(crate) fn missing_links(&self, report: &ObservedPeer) -> Option<String> {
         let others = self.answering.saturating_sub(1);
+        if let Some(own) = report.own_peers.filter(|own| own.known < report.peers_known) {
+            let is_linked = if own.is_full_mesh && others + 1 < GRID_PEERS_MIN {
+                own.linked as usize >= others
+            } else {
+                own.reachable as usize >= others && (others == 0 || report.peers_linked > 0)
+            };
+            return (!is_linked).then(|| format!("is linked to {} of {others} others", own.linked));
+        }
         let linked = if others + 1 < GRID_PEERS_MIN {
             report.peers_linked as usize >= others
         } else {

@@ -8,6 +8,7 @@ pub(crate) mod finding;
 pub(crate) mod members;
 pub(crate) mod network;
 pub mod observed;
+pub(crate) mod partners;
 pub(crate) mod registers;
 pub mod step;
 pub(crate) mod wanted_register;

@@ -3,7 +3,7 @@
 //! A pool is a group of peers with the same settings; the top-level fields of the spec form the default pool. An open register is a named
 //! series of transactions that any peer may store, and a pool's `hold` limits which of them its peers store.
 
-use sorcha_crds::{Pool, Problem, SorchaPeerNetworkSpec};
+use sorcha_crds::{Partner, Pool, Problem, SorchaPeerNetworkSpec};
 
 use crate::names;
 
@@ -28,7 +28,7 @@ pub struct Validated {
     pub generation: Option<i64>,
     /// Value of [`crate::names::ANNOTATION_ROTATE`]; empty if it is missing.
     pub rotate_authority: String,
-    /// Peers named by [`crate::names::ANNOTATION_ROTATE_WITHOUT`].
+    /// Peers and partners named by [`crate::names::ANNOTATION_ROTATE_WITHOUT`].
     pub rotate_without: Vec<String>,
     /// `spec.networkId`, by default the name.
     pub network_id: String,
@@ -63,6 +63,10 @@ pub(crate) fn pool_path(index: usize) -> String {
     index.checked_sub(1).map_or_else(|| "spec".to_owned(), |index| format!("spec.pools[{index}]"))
 }
 
+fn join_pem<'a>(roots: impl Iterator<Item = &'a String>) -> String {
+    roots.flat_map(|pem| [pem.trim(), "\n"]).collect()
+}
+
 impl Validated {
     /// The pool of this name.
     pub fn pool(&self, name: &str) -> Option<&Pool> {
@@ -74,9 +78,24 @@ impl Validated {
         names::peer_uri(&self.spec.tls.trust_domain, &self.network_id, peer)
     }
 
-    /// The roots of other organisations that peers trust, as one PEM text.
+    /// The entries of `spec.partners`, without this network's own.
+    pub fn partners(&self) -> impl Iterator<Item = &Partner> {
+        self.spec.partners.iter().filter(|partner| partner.trust_domain != self.spec.tls.trust_domain)
+    }
+
+    /// The partners whose peers may link.
+    pub fn active_partners(&self) -> impl Iterator<Item = &Partner> {
+        self.partners().filter(|partner| !partner.is_retired())
+    }
+
+    /// The roots of `spec.tls.federated` and of the partners, as one PEM text.
     pub fn federated_roots(&self) -> String {
-        self.spec.tls.federated.iter().flat_map(|pem| [pem.trim(), "\n"]).collect()
+        join_pem(self.spec.tls.federated.iter().chain(self.partners().flat_map(|partner| &partner.roots)))
+    }
+
+    /// The retired roots of the partners, as one PEM text.
+    pub fn retired_partner_roots(&self) -> String {
+        join_pem(self.partners().flat_map(|partner| &partner.retired_roots))
     }
 
     /// Whether the manifest asks for at least one peer that stores all open registers.

@@ -16,6 +16,7 @@ use sorcha_crds::Delivery;
 use crate::model::applications::ObservedApplications;
 use crate::model::exposure::{ObservedExposure, RouteSupport};
 use crate::model::network::Validated;
+pub use crate::model::partners::{FailedDial, ObservedPartner, OwnPeers};
 use crate::model::registers::RegistersState;
 
 /// Default image of the peers: the one of this version.
@@ -254,9 +255,22 @@ pub struct ObservedPeer {
     pub reload_fault: Option<String>,
     /// It is a member of a private register (transactions that only listed peers get) that the operator has declared.
     pub has_operator_registers: bool,
+    /// The peers of its own trust domain; none for versions that do not know partners.
+    pub own_peers: Option<OwnPeers>,
+    /// The other trust domains whose roots it trusts.
+    pub partners: Vec<ObservedPartner>,
+    /// Why it thinks that another process runs under its identity.
+    pub duplicate: Option<String>,
+    /// Its bootstrap addresses whose last dial failed.
+    pub failed_dials: Vec<FailedDial>,
 }
 
 impl ObservedPeer {
+    /// What it reports about the partner with this trust domain.
+    pub(crate) fn partner(&self, trust_domain: &str) -> Option<&ObservedPartner> {
+        self.partners.iter().find(|partner| partner.trust_domain == trust_domain)
+    }
+
     /// Whether it is of version 0.1, whose store later versions import at their first start.
     pub(crate) fn has_earlier_store(&self) -> bool {
         self.software.starts_with("sorcha-peer/0.1.")
@@ -363,6 +377,8 @@ pub struct SigningRoot {
     pub retired: String,
     /// SHA-256 of this root (DER), hex.
     pub root: String,
+    /// SHA-256 of the next root (DER), hex; empty unless one is announced.
+    pub next_root: String,
     /// Start of its validity.
     pub not_before_unix_ms: i64,
     /// End of its validity.
@@ -379,6 +395,11 @@ impl SigningRoot {
     /// The content of the peers' `ca.crt`, with these roots of other organisations (PEM).
     pub fn trusted_with(&self, federated: &str) -> String {
         self.bundle.clone() + federated
+    }
+
+    /// The content of the peers' `retired.crt`, with these retired roots of partners (PEM).
+    pub fn retired_with(&self, of_partners: &str) -> String {
+        self.retired.clone() + of_partners
     }
 }
 

@@ -185,6 +185,8 @@ pub struct CertificatePlan {
     pub valid_from: BTreeMap<String, i64>,
     /// Roots of other organisations that peers trust, as PEM.
     pub federated: String,
+    /// Retired roots of partners, as PEM.
+    pub retired_partner_roots: String,
 }
 
 /// What is written to the Secrets for applications.

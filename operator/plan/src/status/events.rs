@@ -43,8 +43,8 @@ fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
         ("Degraded" | "Warnings", "True") | ("Exposed", "False") => Some(true),
         ("Degraded", "False") => was("True").then_some(false),
         ("CertificatesReady", "False") => (condition.reason != "Issuing").then_some(true),
-        ("Linked", "False") => was("True").then_some(true),
-        ("Linked", "True") => was("False").then_some(false),
+        ("Linked" | "PartnersLinked", "False") => was("True").then_some(true),
+        ("Linked" | "PartnersLinked", "True") => was("False").then_some(false),
         ("RegistersDeclared", _) => {
             (condition.reason != "DeclarationPending").then_some(condition.reason != "AllDeclared")
         }

@@ -20,7 +20,7 @@ use crate::model::network::{Invalid, Validated};
 use crate::model::observed::{FailureReason, ObservedNetwork, ObservedPool};
 use crate::plan::NetworkPlan;
 use crate::wording::{count_peers, without_full_stop};
-use crate::{names, warnings};
+use crate::{names, partners, warnings};
 
 pub use self::events::{Note, events};
 
@@ -50,6 +50,17 @@ pub fn status(
         verdicts.push(("RegistersDeclared", verdict));
     }
     verdicts.extend(exposed.map(|verdict| ("Exposed", verdict)));
+    let partners_before = before.map(|status| status.partners.as_slice()).unwrap_or_default();
+    let partners::PartnersState { partners, are_linked, reason, message } =
+        partners::assess(network, &members.reports(), partners_before, observed.now_unix_ms);
+    if !reason.is_empty() {
+        let verdict = match are_linked {
+            Some(true) => yes(reason, message),
+            Some(false) => no(reason, message),
+            None => unknown(reason, message),
+        };
+        verdicts.push(("PartnersLinked", verdict));
+    }
     verdicts.extend(report.warnings().map(|verdict| ("Warnings", verdict)));
     let pools = report.pools(plan);
     let default = pools.iter().find(|pool| pool.name == names::POOL).cloned().unwrap_or_default();
@@ -62,6 +73,7 @@ pub fn status(
         selector: Some(names::selector_text(&network.name)),
         pools,
         addresses: exposure::addresses(network, observed),
+        partners,
         registers: observed.registers.as_ref().map(|state| state.registers.clone()).unwrap_or_default(),
         conditions: conditions::build(verdicts, before, network.generation, observed.now_unix_ms),
     }
@@ -121,7 +133,8 @@ fn status_without_plan(
         ("Degraded", yes(reason, message)),
     ];
     let mut conditions = conditions::build(verdicts, before, generation, now_unix_ms);
-    let kept = ["CertificatesReady", "Linked", "RegistersDeclared", "Exposed", "Warnings"].into_iter();
+    let kept = ["CertificatesReady", "Linked", "RegistersDeclared", "Exposed", "PartnersLinked", "Warnings"]
+        .into_iter();
     conditions.extend(kept.filter_map(|type_| before?.condition(type_).cloned()));
     SorchaPeerNetworkStatus {
         observed_generation: generation,
@@ -167,6 +180,14 @@ impl Report<'_> {
         }
         if !(self.observed.refused.is_empty() && self.observed.foreign.is_empty()) {
             return no("ObjectsMissing", "Some objects could not be applied; see Degraded.");
+        }
+        let is_displaced =
+            |it: &&Member<'_>| it.report().is_some_and(|it| it.duplicate.is_some() && it.state == "offline");
+        if let Some(Member { name, .. }) = self.members.wanted().find(is_displaced) {
+            return no(
+                "DuplicateIdentity",
+                format!("Another process has displaced peer {name}; see Degraded."),
+            );
         }
         let outdated = self.members.wanted().filter(|member| member.is_outdated).count();
         if outdated > 0 {

@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use sorcha_registers::trust_domain_of;
+
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members, SCHEDULING_MS, SILENT_MS};
 use crate::model::network::Validated;
 use crate::model::observed::{FailureReason, ObservedNetwork, RefusedObject, RootChange};
+use crate::partners;
 use crate::wording::{count_peers, without_full_stop};
 
 /// A pod that is not ready for this long is reported even without a known reason, in milliseconds (a guess).
@@ -42,6 +45,9 @@ pub(super) fn find(network: &Validated, observed: &ObservedNetwork, members: &Me
     found.extend(find_unconfirmed_deletions(members, observed.now_unix_ms));
     found.extend(find_peer_problems(members, observed.now_unix_ms));
     found.extend(find_quarantined(network, observed, members));
+    found.extend(find_quarantined_of_partners(network, members));
+    let own_roots = observed.authority.root.usable().map(|root| root.trusted_with(&root.retired));
+    found.extend(partners::find_shared_identity(network, &members.reports(), &own_roots.unwrap_or_default()));
     found.extend(observed.failure.as_ref().map(failed));
     found
 }
@@ -222,6 +228,21 @@ fn find_quarantined(
         first.name
     );
     Some(trouble("TransactionsQuarantined", message))
+}
+
+/// Reports quarantined transactions of a trust domain that the peers have roots for: it signs under a root that they lack.
+fn find_quarantined_of_partners(network: &Validated, members: &Members<'_>) -> Option<Finding> {
+    let is_revoked = |origin: &str| network.spec.revoked.iter().any(|revoked| revoked.peer == origin);
+    let domains = members.reports().into_iter().flat_map(|report| {
+        let origins = report.quarantined_origins.iter().filter(|origin| !is_revoked(origin));
+        origins.map(|origin| trust_domain_of(origin)).filter(|domain| report.partner(domain).is_some())
+    });
+    let domain = domains.min()?;
+    let message = format!(
+        "Transactions of {domain} are quarantined, probably because it has replaced its certificate authority: add what `kubectl sorcha \
+         partner show` prints there. `sorcha-peer quarantine` lists them with the reason."
+    );
+    Some(trouble("PartnerQuarantined", message))
 }
 
 /// Peers that run but do not answer, or whose store fails.

@@ -4,6 +4,7 @@
 
 mod applications;
 mod expose;
+mod partners;
 mod pod_template;
 mod rules;
 
@@ -28,6 +29,7 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     let refused: Vec<String> = problems.iter().map(|problem| problem.path.clone()).collect();
     let namespace = manifest.metadata.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
     let broken_rules = rules::problems(spec).into_iter().chain(applications::problems(spec, namespace));
+    let broken_rules = broken_rules.chain(partners::problems(spec));
     problems.extend(broken_rules.filter(|problem| !refused.contains(&problem.path)));
     if !problems.is_empty() {
         return Err(Invalid { problems });
@@ -75,7 +77,9 @@ fn peer_problems(network: &Validated) -> Vec<Problem> {
 /// Checks each pool's `hold`, the list of open registers (named series of transactions) that its peers store. Reports names that peers
 /// would refuse, and pools that have no peer with all open registers to connect to.
 fn hold_problems(network: &Validated) -> Vec<Problem> {
-    let is_complete = network.has_full_peer() || !network.spec.bootstrap.addresses.is_empty();
+    let is_complete = network.has_full_peer()
+        || !network.spec.bootstrap.addresses.is_empty()
+        || network.active_partners().next().is_some();
     let mut problems = Vec::new();
     for (index, pool) in network.pools.iter().enumerate() {
         let Some(labels) = &pool.hold else { continue };

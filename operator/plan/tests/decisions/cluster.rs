@@ -182,6 +182,7 @@ impl Cluster {
             RotationStep::Announce { request } => {
                 (authority.change, authority.answered_request) = (RootChange::NextTrusted, request.clone());
                 authority.bundle = format!("{} {next}", authority.root);
+                authority.next_root = next.to_string();
             }
             RotationStep::Switch => {
                 let before = std::mem::replace(&mut authority.root, next.to_string());
@@ -467,7 +468,7 @@ impl Cluster {
                     link_roots: vec![issuer.to_owned()],
                     denied_digest: String::new(),
                     certificate_not_after_unix_ms: not_after,
-                    reload_fault: None,
+                    ..ObservedPeer::default()
                 })
             });
         }

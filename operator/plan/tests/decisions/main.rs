@@ -5,6 +5,7 @@ mod cluster;
 mod enrolment;
 mod import_room;
 mod missing_sets;
+mod partners;
 mod replacing;
 mod rotation;
 mod scaling;

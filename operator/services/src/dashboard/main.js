@@ -2,6 +2,7 @@
 
 import { overview } from "./overview.js";
 import { $, clock, el, say } from "./page.js";
+import { partners } from "./partners.js";
 import { peers } from "./peers.js";
 import { picture } from "./picture.js";
 import { json, watch } from "./source.js";
@@ -16,7 +17,7 @@ let [answered, error] = [Date.now(), ""];
 
 const path = () => `/v1/networks/${which.value.split("/").map(encodeURIComponent).join("/")}`;
 const showTest = test(path);
-const shown = [overview(), picture(), peers(showTest.after), showTest.show];
+const shown = [overview(), partners(), picture(), peers(showTest.after), showTest.show];
 
 function freshness() {
   const old = !document.hidden && Date.now() - answered > OLD_MS;

@@ -46,6 +46,7 @@ const FILES: &[File] = &[
     ("", HTML, include_str!("index.html")),
     ("main.js", SCRIPT, include_str!("main.js")),
     ("overview.js", SCRIPT, include_str!("overview.js")),
+    ("partners.js", SCRIPT, include_str!("partners.js")),
     ("picture.js", SCRIPT, include_str!("picture.js")),
     ("peers.js", SCRIPT, include_str!("peers.js")),
     ("test.js", SCRIPT, include_str!("test.js")),

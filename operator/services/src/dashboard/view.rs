@@ -79,6 +79,7 @@ impl Poll {
             "name": network.network,
             "atUnixMs": Timestamp::now().as_millisecond(),
             "conditions": conditions.collect::<Vec<_>>(),
+            "partners": self.members.status.partners,
             "peers": peers.collect::<Vec<_>>(),
         })
     }
@@ -152,8 +153,11 @@ impl Dashboard {
         member: &NetworkMember,
         arrival_of: &[u8],
     ) -> Result<PeerReport, String> {
-        let request =
-            GetReportRequest { links: arrival_of.is_empty(), arrival_of: arrival_of.to_vec().into() };
+        let request = GetReportRequest {
+            links: arrival_of.is_empty(),
+            arrival_of: arrival_of.to_vec().into(),
+            partners: false,
+        };
         self.call(members, member, async |mut client| client.get_report(request).await).await
     }
 

@@ -169,7 +169,7 @@ impl CertificateIssuer {
         let response = EnrolResponse {
             certificate,
             trust: signer.seen.trusted_with(&network.federated_roots()),
-            retired: signer.seen.retired.clone(),
+            retired: signer.seen.retired_with(&network.retired_partner_roots()),
         };
         Ok(IssuedCertificate { response, uri, expires: issue.not_after.min(signer.authority.not_after()) })
     }

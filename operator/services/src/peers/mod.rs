@@ -3,7 +3,9 @@
 mod connection;
 mod error;
 mod identity;
+mod report;
 
 pub use connection::Connections;
 pub use error::{PeerError, TEXT_CHARACTERS_MAX, printable};
 pub use identity::Identity;
+pub use report::read_report;

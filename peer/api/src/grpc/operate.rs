@@ -15,6 +15,7 @@ use sorcha_peer_core::view::RegisterView;
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{PeerInfo, Transport};
 use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_node::partners::Partners;
 use sorcha_peer_node::telemetry::readiness::Readiness;
 use sorcha_proto::v1::operate_server::{Operate, OperateServer};
 use sorcha_proto::{declaration, v1};
@@ -23,8 +24,8 @@ use tonic::server::NamedService;
 use tonic::{Request, Response, Status};
 
 use crate::error::{ApiError, ErrorKind, GrpcResult};
-use crate::manage::drain;
 use crate::manage::outbox::parse_id;
+use crate::manage::{drain, partners};
 use crate::store_reads::read_store;
 use crate::view;
 
@@ -32,6 +33,8 @@ use crate::view;
 const LINKS_MAX: usize = 4_096;
 /// Origins of quarantined transactions in a report (`operate.proto`).
 const ORIGINS_MAX: usize = 64;
+/// Failed dials in a report (`operate.proto`).
+const FAILED_DIALS_MAX: usize = 32;
 /// Registers in one page of a report, and declarations in one request (`operate.proto`).
 const REGISTERS_MAX: usize = 32;
 /// Peers of other trust domains in a report (`operate.proto`).
@@ -52,6 +55,8 @@ pub struct OperateService {
     pub tls: Arc<TlsState>,
     /// For the uptime.
     pub readiness: Readiness,
+    /// The other trust domains.
+    pub partners: Partners,
     /// SHA-256 of the configuration file in use.
     pub config_sha256: [u8; 32],
     /// Set after the transport has started, because the transport needs this service's routes to start.
@@ -169,6 +174,7 @@ impl OperateService {
         let quarantined_origins =
             if status.quarantined == 0 { Vec::new() } else { self.quarantined_origins().await? };
         let has_operator_registers = status.registers.of_operator > 0;
+        let failed_dials = partners::failed_dials(&status).into_iter().take(FAILED_DIALS_MAX).collect();
         let link_root_digests = self.link_roots().await;
         let (identity, tls, store) = (self.node.identity(), self.tls.current(), self.node.store().stats());
         Ok(v1::PeerReport {
@@ -202,6 +208,10 @@ impl OperateService {
             has_operator_registers,
             private_transactions: store.transactions.saturating_sub(store.open_transactions),
             partial: self.node.is_partial(),
+            own_peers: None,
+            partners: Vec::new(),
+            duplicate: status.duplicate.unwrap_or_default(),
+            failed_dials,
         })
     }
 }
@@ -209,8 +219,13 @@ impl OperateService {
 #[tonic::async_trait]
 impl Operate for OperateService {
     async fn get_report(&self, request: Request<v1::GetReportRequest>) -> GrpcResult<v1::PeerReport> {
-        let v1::GetReportRequest { links, arrival_of } = self.authorize(request)?;
+        let v1::GetReportRequest { links, arrival_of, partners } = self.authorize(request)?;
         let mut report = self.report().await?;
+        if partners && let Some(transport) = self.transport.get() {
+            let credentials = self.tls.current();
+            let (own, others) = partners::report(&self.node, &self.partners, transport, &credentials).await?;
+            (report.own_peers, report.partners) = (Some(own), others);
+        }
         if links {
             report.links = self.links().await?;
         }

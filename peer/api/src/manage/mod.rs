@@ -4,5 +4,6 @@ pub(crate) mod bans;
 pub(crate) mod drain;
 pub(crate) mod members;
 pub(crate) mod outbox;
+pub(crate) mod partners;
 pub(crate) mod ping;
 pub(crate) mod status;

@@ -31,6 +31,7 @@ async fn every_method_refuses_a_caller_without_a_certificate() {
         node: peer.node.clone(),
         tls: Arc::new(TlsState::load(&directory, uri, now).expect("loaded")),
         readiness: peer.readiness.clone(),
+        partners: sorcha_peer_node::partners::Partners::default(),
         config_sha256: [0; 32],
         transport: Arc::default(),
     };

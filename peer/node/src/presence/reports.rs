@@ -12,6 +12,7 @@ use futures::future::join_all;
 use prost::Message as _;
 use sorcha_peer_core::presence::PresenceRules;
 use sorcha_peer_core::view::{PeerView, StatusView};
+use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{ReportRequest, Transport, printable};
 use sorcha_peer_system::clock::wall_now;
 use sorcha_proto::v1;
@@ -39,6 +40,7 @@ pub struct Reports {
     readiness: Readiness,
     admin_address: String,
     heartbeat: Duration,
+    tls: Option<Arc<TlsState>>,
     /// The cached round for `collect(false)` and for `collect(true)`.
     rounds: [Mutex<Option<Arc<Round>>>; 2],
 }
@@ -62,7 +64,13 @@ impl Reports {
         admin_address: String,
         heartbeat: Duration,
     ) -> Self {
-        Self { node, transport, readiness, admin_address, heartbeat, rounds: Default::default() }
+        Self { node, transport, readiness, admin_address, heartbeat, tls: None, rounds: Default::default() }
+    }
+
+    /// Makes reports name the trusted roots, which a partner's operator waits for before it replaces its own.
+    #[must_use]
+    pub fn with_roots(self, tls: Arc<TlsState>) -> Self {
+        Self { tls: Some(tls), ..self }
     }
 
     /// The known peers, and the rules that decide which of them are connected.
@@ -86,7 +94,7 @@ impl Reports {
         let (peers, rules) = self.peers().await?;
         let of_linked_peers = indirect && rules.is_full_mesh && peers.iter().any(|peer| peer.link.is_none());
         let asked = peers.iter().filter(|peer| rules.is_responsive(peer));
-        let answers = join_all(asked.map(|peer| self.ask(peer, of_linked_peers))).await;
+        let answers = join_all(asked.map(|peer| ask_peer(&self.transport, peer, of_linked_peers))).await;
         let (mut others, mut forwarded) = (BTreeMap::new(), BTreeMap::new());
         for (uri, reports) in answers.into_iter().flatten() {
             others.extend(reports.own.map(|report| (uri, report)));
@@ -104,16 +112,11 @@ impl Reports {
         Ok(round)
     }
 
-    async fn ask(&self, peer: &PeerView, of_linked_peers: bool) -> Option<(String, v1::Reports)> {
-        let link = peer.link.as_ref()?;
-        let wait = ANSWER_TIMEOUT * (1 + u32::from(of_linked_peers)) + 2 * link.rtt.unwrap_or_default();
-        let asking = self.transport.request_reports(link.link, v1::ReportRequest { of_linked_peers });
-        Some((peer.uri.clone(), timeout(wait, asking).await.ok()??))
-    }
-
     fn own_report(&self, status: StatusView) -> v1::Report {
         let store = self.node.store().stats();
         let problem = status.store_fault.or(status.duplicate).or(status.clock.fault);
+        let credentials = self.tls.as_ref().map(|tls| tls.current());
+        let roots = credentials.iter().flat_map(|it| it.bundle.roots());
         v1::Report {
             transactions: store.open_transactions,
             floor_unix_ms: store.floor.as_unix_ms(),
@@ -124,6 +127,7 @@ impl Reports {
                 .map_or(0, |it| it.not_after.as_unix_ms()),
             problem: problem.or_else(|| self.readiness.certificate_fault(wall_now())).unwrap_or_default(),
             admin_address: self.admin_address.clone(),
+            root_digests: roots.map(|root| root.sha256().to_vec().into()).collect(),
         }
     }
 
@@ -169,4 +173,16 @@ impl Reports {
         self.transport.send_reports(link, answer);
         Ok(())
     }
+}
+
+/// Asks a linked peer, and returns its URI with the answer. `None` if it does not answer in time.
+pub(crate) async fn ask_peer(
+    transport: &Transport,
+    peer: &PeerView,
+    of_linked_peers: bool,
+) -> Option<(String, v1::Reports)> {
+    let link = peer.link.as_ref()?;
+    let wait = ANSWER_TIMEOUT * (1 + u32::from(of_linked_peers)) + 2 * link.rtt.unwrap_or_default();
+    let asking = transport.request_reports(link.link, v1::ReportRequest { of_linked_peers });
+    Some((peer.uri.clone(), timeout(wait, asking).await.ok()??))
 }

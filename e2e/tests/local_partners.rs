@@ -1,0 +1,113 @@
+//! Partners in local mode: several supervisors on one machine, and released peers as partners.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use serde_json::{Value, json};
+use sorcha_e2e::network::Network;
+use sorcha_e2e::peer::Solo;
+use sorcha_e2e::{all_released_programs, wait};
+
+const SOON: Duration = Duration::from_secs(90);
+
+/// A manifest with these lines, as `partner.yaml` has them, below `partners`.
+fn manifest(site: &str, entries: &str) -> String {
+    let partners: String = entries.lines().flat_map(|line| ["  ", line, "\n"]).collect();
+    format!(
+        "apiVersion: sorcha.org/v1alpha1\nkind: SorchaPeerNetwork\nmetadata:\n  name: solo\nspec:\n  replicas: 2\n  site: {site}\n  \
+         tls: {{trustDomain: {site}.example}}\n  partners:{}\n{partners}",
+        if entries.is_empty() { " []" } else { "" }
+    )
+}
+
+fn start(site: &str) -> anyhow::Result<Network> {
+    let directory = tempfile::tempdir()?;
+    std::fs::write(directory.path().join("network.yaml"), manifest(site, ""))?;
+    Network::start_in(directory)
+}
+
+fn entry(network: &Network) -> anyhow::Result<String> {
+    let file = std::fs::read_to_string(network.path().join("state/solo/partner.yaml"))?;
+    Ok(file.split_once("partners:\n").context("it has a list")?.1.to_owned())
+}
+
+fn await_state(network: &Network, state: &str) -> anyhow::Result<Value> {
+    let has_state = |event: &Value| {
+        event["partners"].as_array().is_some_and(|all| all.iter().all(|it| it["state"] == state))
+    };
+    wait::until(&format!("all partners are {state}"), SOON, || {
+        network.events("partners").pop().filter(has_state)
+    })
+    .with_context(|| format!("{:?} {:?}", network.events("partners"), network.events("manifest-rejected")))
+}
+
+#[test]
+fn three_sites_join_by_one_list_without_a_restart() -> anyhow::Result<()> {
+    let names = ["us", "uk", "sg"];
+    let mut sites = vec![start(names[0])?, start(names[1])?, start(names[2])?];
+    let list = sites.iter().map(entry).collect::<anyhow::Result<String>>()?;
+    for (site, name) in sites.iter().zip(names) {
+        std::fs::write(site.manifest_file(), manifest(name, &list))?;
+    }
+    for site in &sites {
+        let event = await_state(site, "Linked")?;
+        ensure!(event["partners"].as_array().map(Vec::len) == Some(2), "the own entry is skipped: {event}");
+        ensure!(site.events("started").len() == 2, "a peer has restarted");
+    }
+    let id = sites[0].submit("peers-0", "to all sites")?;
+    sites[2].await_held("peers-1", &[id], SOON)?;
+
+    sites.truncate(1);
+    let event = await_state(&sites[0], "NotLinked")?;
+    ensure!(event["partners"][0]["lastContact"].is_string(), "{event}");
+    Ok(())
+}
+
+#[test]
+fn a_released_peer_is_a_partner() -> anyhow::Result<()> {
+    for released in all_released_programs!("a_released_peer_is_a_partner") {
+        let site = start("us")?;
+        let old = Solo::prepare_in("old.example", "old-0")?.by(&released.peer);
+        let trust = old.path().join("tls/ca.crt");
+        let root = std::fs::read_to_string(&trust)?;
+        std::fs::write(
+            trust,
+            root.clone() + &std::fs::read_to_string(site.path().join("state/solo/ca/ca.crt"))?,
+        )?;
+        let _running = old.start()?;
+        let entry =
+            json!({ "trustDomain": "old.example", "addresses": [old.peer_address()], "roots": [root] });
+        std::fs::write(site.manifest_file(), manifest("us", &format!("- {entry}")))?;
+        await_state(&site, "Linked")?;
+        let id = old.submit("from a release")?.ok()?.json()?["id"]
+            .as_str()
+            .context("submit prints an id")?
+            .to_owned();
+        site.await_held("peers-1", &[id], SOON)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn two_sites_without_a_link_count_as_linked_through_a_third() -> anyhow::Result<()> {
+    let (us, uk, sg) = (start("us")?, start("uk")?, start("sg")?);
+    let without_addresses = |site: &Network| -> anyhow::Result<String> {
+        let entry = entry(site)?;
+        Ok(entry.lines().filter(|line| !line.contains("addresses:")).flat_map(|line| [line, "\n"]).collect())
+    };
+    let list = without_addresses(&us)? + &entry(&uk)? + &without_addresses(&sg)?;
+    std::fs::write(uk.manifest_file(), manifest("uk", &list))?;
+    // On one machine every peer can be dialled, so bans stand in for the missing route.
+    for (site, name, other) in [(&us, "us", "sg"), (&sg, "sg", "us")] {
+        let bans = [0, 1].map(|ordinal| format!("spiffe://{other}.example/solo/solo-peers-{ordinal}"));
+        std::fs::write(site.manifest_file(), format!("{}  bans: {}\n", manifest(name, &list), json!(bans)))?;
+    }
+    wait::until("sg is linked through uk", SOON, || {
+        let event = us.events("partners").pop()?;
+        (event["reason"] == "AllPartnersLinked" && event["partners"][1]["state"] == "LinkedIndirectly")
+            .then_some(())
+    })
+    .with_context(|| format!("{:?}", us.events("partners")))?;
+    let id = us.submit("peers-0", "through uk")?;
+    sg.await_held("peers-0", &[id], SOON)
+}

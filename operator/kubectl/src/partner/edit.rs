@@ -1,0 +1,161 @@
+//! `partner add`, `retire` and `remove`: change `spec.partners`, after the checks that the operator would make.
+
+use std::path::Path;
+
+use kube::ResourceExt as _;
+use kube::api::{Patch, PatchParams};
+use serde_json::json;
+use sorcha_cli::{Console, Failure, escape};
+use sorcha_crds::{Partner, PartnerFile, SorchaPeerNetwork};
+use sorcha_operator_services::manifest::validate;
+
+use super::show::{network_id, read_own_roots};
+use crate::cluster::Cluster;
+use crate::{MANAGER, PROGRAM};
+
+/// A change of the list. Partners are named by their trust domain.
+pub(super) enum Change<'a> {
+    Add(PartnerFile),
+    Retire(&'a str),
+    Remove(&'a str),
+}
+
+pub(super) fn read_file(path: &Path) -> Result<PartnerFile, Failure> {
+    let text = sorcha_text::read_text_input(path).map_err(Failure::usage)?;
+    let refuse = |why: &str| {
+        let path = path.display();
+        Failure::Usage(format!("{path} is not what `{PROGRAM} partner show` prints: {why}"))
+    };
+    let file: PartnerFile = serde_saphyr::from_str(&text)
+        .map_err(|error| refuse(error.to_string().lines().next().unwrap_or_default()))?;
+    if file.partners.is_empty() { Err(refuse("it lists no partner")) } else { Ok(file) }
+}
+
+pub(super) async fn apply(
+    cluster: &Cluster,
+    mut network: SorchaPeerNetwork,
+    change: Change<'_>,
+    is_print: bool,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let name = network.name_any();
+    let outcomes = match change {
+        Change::Add(file) => {
+            let own = read_own_roots(cluster, &network).await?;
+            add(&mut network, &own, file)?
+        }
+        Change::Retire(domain) => {
+            let index = find(&network, domain)?;
+            let partner = &mut network.spec.partners[index];
+            partner.retired_roots.splice(..0, std::mem::take(&mut partner.roots));
+            partner.addresses.clear();
+            vec![format!(
+                "{domain} is retired from {name}: its transactions stay valid, and its peers cannot link"
+            )]
+        }
+        Change::Remove(domain) => {
+            let index = find(&network, domain)?;
+            network.spec.partners.remove(index);
+            vec![format!(
+                "{domain} is removed from {name}: peers that lack its transactions no longer accept them"
+            )]
+        }
+    };
+    if is_print {
+        let list = PartnerFile { network_id: None, partners: network.spec.partners }.to_yaml();
+        let indented: String = list.lines().flat_map(|line| ["  ", line, "\n"]).collect();
+        return console.print(&format!("spec:\n{indented}"));
+    }
+    // The API server refuses the patch if another client has changed the spec meanwhile. Writes of the status do not count.
+    let partners = &network.spec.partners;
+    let patch = json!([
+        {"op": "test", "path": "/metadata/generation", "value": network.metadata.generation},
+        {"op": "add", "path": "/spec/partners", "value": partners},
+    ]);
+    let patch = serde_json::from_value(patch).map_err(Failure::failed)?;
+    let params = PatchParams { field_manager: Some(MANAGER.to_owned()), ..PatchParams::default() };
+    let (networks, patch) = (cluster.networks(), Patch::<()>::Json(patch));
+    let stored = cluster.call("changing spec.partners", networks.patch(&name, &params, &patch)).await?;
+    if !partners.is_empty() && !stored.data["spec"]["partners"].is_array() {
+        return Err(Failure::Refused("this cluster's definition of SorchaPeerNetwork has no spec.partners: upgrade the operator's chart".to_owned()));
+    }
+    for outcome in outcomes {
+        writeln!(console.out, "{}", escape::text(&outcome))?;
+    }
+    for warning in sorcha_crds::doubtful_values(&network.spec).iter().filter(|it| it.path == "spec.site") {
+        writeln!(console.err, "{PROGRAM}: warning: {warning}")?;
+    }
+    Ok(())
+}
+
+/// Adds or replaces the entries of a file, and returns a line for each. `own` has the network's own roots.
+fn add(network: &mut SorchaPeerNetwork, own: &Partner, file: PartnerFile) -> Result<Vec<String>, Failure> {
+    let (name, own_id) = (network.name_any(), network_id(network));
+    if let Some(id) = file.network_id.filter(|id| *id != own_id) {
+        return Err(Failure::Refused(format!(
+            "the file is of the network id '{id}', and {name} has '{own_id}': peers link only within one id, which cannot be changed. \
+             Create one of the two anew with the other's spec.networkId (docs/operating/partners.md)"
+        )));
+    }
+    let has_others = file.partners.iter().any(|partner| partner.trust_domain != own.trust_domain);
+    let mut outcomes = Vec::new();
+    for partner in file.partners {
+        let domain = partner.trust_domain.clone();
+        if domain == own.trust_domain {
+            check_own_entry(&name, own, &partner, has_others)?;
+            continue;
+        }
+        let partners = &mut network.spec.partners;
+        outcomes.push(match partners.iter_mut().find(|known| known.trust_domain == domain) {
+            Some(known) if *known == partner => format!("partner {domain} of {name} is unchanged"),
+            Some(known) => {
+                *known = partner;
+                format!("partner {domain} of {name} is updated")
+            }
+            None => {
+                partners.push(partner);
+                format!(
+                    "{domain} is a partner of {name} now; it links once it has added {} too",
+                    own.trust_domain
+                )
+            }
+        });
+    }
+    let problems = validate(network).err().map(|invalid| invalid.problems).unwrap_or_default();
+    match problems.iter().find(|problem| problem.path.starts_with("spec.partners")) {
+        Some(problem) => Err(Failure::Usage(problem.to_string())),
+        None => Ok(outcomes),
+    }
+}
+
+/// An entry with the network's own trust domain is skipped, if it is its own and one of several.
+fn check_own_entry(name: &str, own: &Partner, entry: &Partner, has_others: bool) -> Result<(), Failure> {
+    let is_own = |root: &String| {
+        own.roots
+            .iter()
+            .chain(&own.retired_roots)
+            .any(|known| known.split_whitespace().eq(root.split_whitespace()))
+    };
+    if !own.roots.is_empty() && !entry.roots.iter().any(is_own) {
+        return Err(Failure::Refused(format!(
+            "the file is of another network with the trust domain of {name}, {}, so peers of both would have the same identities. Create \
+             one of the two anew with another spec.tls.trustDomain (docs/operating/partners.md)",
+            own.trust_domain
+        )));
+    }
+    if has_others {
+        return Ok(());
+    }
+    Err(Failure::Usage(format!(
+        "the file describes {name} itself: add it in the partner's cluster, with --context"
+    )))
+}
+
+fn find(network: &SorchaPeerNetwork, domain: &str) -> Result<usize, Failure> {
+    let partners = &network.spec.partners;
+    partners.iter().position(|partner| partner.trust_domain == domain).ok_or_else(|| {
+        let known: Vec<&str> = partners.iter().map(|partner| partner.trust_domain.as_str()).collect();
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Failure::Usage(format!("{} has no partner '{domain}'; it has {known}", network.name_any()))
+    })
+}

@@ -1,0 +1,139 @@
+//! `partner`: joins a network with its installations in other clusters. `show` prints what they need, and `edit` changes `spec.partners`.
+
+mod edit;
+mod show;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use kube::ResourceExt as _;
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape};
+use sorcha_crds::{PartnerStatus, SorchaPeerNetwork};
+use sorcha_operator_kube::StoredManifest;
+
+use crate::PROGRAM;
+use crate::cluster::{Cluster, Network, status_of};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum PartnerVerb {
+    /// Print what partners need to link to this network: trust domain, addresses and roots, all public
+    Show {
+        #[command(flatten)]
+        network: NetworkName,
+        /// An address at which partners reach a peer, instead of those that the network exposes; may be repeated
+        #[arg(long = "address", value_name = "HOST:PORT")]
+        addresses: Vec<String>,
+    },
+    /// Add the partners of a file that `partner show` printed, or update them; no peer restarts
+    Add {
+        #[command(flatten)]
+        network: NetworkName,
+        /// The file, or - for standard input
+        #[arg(short, long = "file", value_name = "FILE")]
+        file: PathBuf,
+        #[command(flatten)]
+        options: EditOptions,
+    },
+    /// List the partners: linked or not, last contact, and how far behind
+    List {
+        #[command(flatten)]
+        network: NetworkName,
+    },
+    /// Retire a partner that has left: its transactions stay valid, and its peers cannot link
+    Retire {
+        /// Its trust domain
+        partner: String,
+        #[command(flatten)]
+        options: EditOptions,
+    },
+    /// Remove a partner with its roots: peers that lack its transactions no longer accept them
+    Remove {
+        /// Its trust domain
+        partner: String,
+        #[command(flatten)]
+        options: EditOptions,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct NetworkName {
+    /// Network [default: the only one]
+    name: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct EditOptions {
+    /// Change nothing, and print the new list for the manifest, such as one kept in Git
+    #[arg(long)]
+    print: bool,
+}
+
+pub(super) async fn run(
+    cluster: &Cluster,
+    verb: &PartnerVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let name = match verb {
+        PartnerVerb::Show { network, .. }
+        | PartnerVerb::Add { network, .. }
+        | PartnerVerb::List { network } => network.name.as_deref(),
+        PartnerVerb::Retire { .. } | PartnerVerb::Remove { .. } => None,
+    };
+    let network = cluster.pick(name.or(cluster.global.network.as_deref()), cluster.list_networks().await?)?;
+    let (change, options) = match verb {
+        PartnerVerb::List { .. } => return list(cluster, &network, console),
+        PartnerVerb::Show { addresses, .. } => {
+            return show::show(cluster, &decode(&network)?, addresses, console).await;
+        }
+        PartnerVerb::Add { file, options, .. } => (edit::Change::Add(edit::read_file(file)?), options),
+        PartnerVerb::Retire { partner, options } => (edit::Change::Retire(partner), options),
+        PartnerVerb::Remove { partner, options } => (edit::Change::Remove(partner), options),
+    };
+    Box::pin(edit::apply(cluster, decode(&network)?, change, options.print, console)).await
+}
+
+/// The typed manifest. It need not be valid, so that a wrong partner can be removed.
+fn decode(network: &Network) -> Result<SorchaPeerNetwork, Failure> {
+    serde_json::from_value::<sorcha_crds::SorchaPeerNetworkSpec>(network.data["spec"].clone()).map_err(
+        |error| {
+            Failure::Failed(format!(
+                "this version of the plugin cannot read the manifest of {}: {error}",
+                network.name_any()
+            ))
+        },
+    )?;
+    Ok(StoredManifest::read(network.clone()).object)
+}
+
+fn list(cluster: &Cluster, network: &Network, console: &mut Console<'_>) -> Result<(), Failure> {
+    let status = status_of(network);
+    if cluster.global.output != Format::Table {
+        return console.value(cluster.global.output, &status.partners);
+    }
+    if status.partners.is_empty() {
+        let name = escape::text(&network.name_any());
+        return Ok(writeln!(
+            console.out,
+            "the status of {name} lists no partner; `{PROGRAM} partner add` adds one"
+        )?);
+    }
+    table(console, &status.partners)?;
+    if let Some(condition) = status.condition("PartnersLinked").filter(|it| it.status != "True") {
+        writeln!(console.out, "\n{}", escape::text(&condition.message))?;
+    }
+    Ok(())
+}
+
+/// Prints a row for each partner.
+pub(super) fn table(console: &mut Console<'_>, partners: &[PartnerStatus]) -> Result<(), Failure> {
+    let row = |partner: &PartnerStatus| {
+        let state = match partner.known_link() {
+            Some(is_linked) => Cell::toned(&partner.state, if is_linked { Tone::Good } else { Tone::Bad }),
+            None => Cell::new(&partner.state),
+        };
+        let contact = partner.last_contact.as_deref().unwrap_or(if partner.linked { "now" } else { "-" });
+        let behind = partner.behind.map_or_else(|| "-".to_owned(), |count| count.to_string());
+        vec![Cell::new(&partner.trust_domain), state, Cell::new(contact), Cell::new(behind)]
+    };
+    console.table(&["PARTNER", "STATE", "LAST CONTACT", "BEHIND"], partners.iter().map(row))
+}

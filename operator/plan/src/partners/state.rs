@@ -1,0 +1,155 @@
+//! Judges each partner over the reports of all own peers: in a network of several sites, most peers have no link to a given partner.
+
+use k8s_openapi::jiff::Timestamp;
+use sorcha_crds::{Partner, PartnerStatus};
+
+use crate::model::network::Validated;
+use crate::model::observed::{FailedDial, ObservedPartner, ObservedPeer};
+use crate::wording::without_full_stop;
+
+/// `status.partners` and the condition `PartnersLinked`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PartnersState {
+    /// In the order of the manifest.
+    pub partners: Vec<PartnerStatus>,
+    /// Whether all partners that may link are linked; `None` if that is unknown.
+    pub are_linked: Option<bool>,
+    /// In CamelCase; empty if no partner may link, and there is no condition.
+    pub reason: &'static str,
+    /// As sentences.
+    pub message: String,
+}
+
+/// The state of one partner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LinkState {
+    Linked,
+    LinkedIndirectly,
+    NotLinked,
+    /// Its peers are linked, but refuse what ours sign now.
+    RootNotTrusted,
+    Retired,
+    Unknown,
+}
+
+impl LinkState {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Linked => "Linked",
+            Self::LinkedIndirectly => "LinkedIndirectly",
+            Self::NotLinked => "NotLinked",
+            Self::RootNotTrusted => "RootNotTrusted",
+            Self::Retired => "Retired",
+            Self::Unknown => "Unknown",
+        }
+    }
+}
+
+/// The state of all partners. `before` keeps the time of the last contact, which peers forget.
+pub fn assess(
+    network: &Validated,
+    reports: &[&ObservedPeer],
+    before: &[PartnerStatus],
+    now_unix_ms: i64,
+) -> PartnersState {
+    let (mut partners, mut problems) = (Vec::new(), Vec::new());
+    for partner in network.partners() {
+        let views: Vec<(&ObservedPeer, &ObservedPartner)> =
+            reports.iter().filter_map(|peer| Some((*peer, peer.partner(&partner.trust_domain)?))).collect();
+        let state = link_state(partner, reports, &views);
+        let linked = matches!(state, LinkState::Linked | LinkState::LinkedIndirectly);
+        let before = before.iter().find(|it| it.trust_domain == partner.trust_domain);
+        let last_contact = before.and_then(|it| it.last_contact.clone()).or_else(|| {
+            let last_seen = views.iter().filter_map(|(_, view)| view.last_seen_unix_ms).max();
+            let unix_ms = last_seen.or(before.filter(|it| it.linked).map(|_| now_unix_ms))?;
+            Some(Timestamp::from_second(unix_ms.div_euclid(1000)).ok()?.to_string())
+        });
+        // A peer that still catches up holds too little to compare with.
+        let lags = views.iter().filter(|(peer, _)| peer.is_caught_up).filter_map(|(_, view)| view.behind);
+        partners.push(PartnerStatus {
+            trust_domain: partner.trust_domain.clone(),
+            linked,
+            state: state.as_str().to_owned(),
+            last_contact: last_contact.filter(|_| !linked),
+            behind: lags.min().and_then(|lag| i64::try_from(lag).ok()),
+        });
+        problems.extend(describe_problem(network, partner, state, &views));
+    }
+    let (are_linked, reason, message) = if network.active_partners().next().is_none() {
+        (None, "", String::new())
+    } else if reports.is_empty() {
+        (None, "PeersSilent", "No peer has reported its links to partners yet.".to_owned())
+    } else if reports.iter().all(|peer| peer.own_peers.is_none()) {
+        let message = "The peers trust the partners' roots, but their version neither dials nor reports partners: set spec.image to \
+                       version 0.2.0 or later.";
+        (None, "PeersOutdated", message.to_owned())
+    } else if problems.is_empty() {
+        (Some(true), "AllPartnersLinked", "Every partner is linked.".to_owned())
+    } else {
+        (Some(false), "PartnersApart", problems.join(" "))
+    };
+    PartnersState { partners, are_linked, reason, message }
+}
+
+fn link_state(
+    partner: &Partner,
+    reports: &[&ObservedPeer],
+    views: &[(&ObservedPeer, &ObservedPartner)],
+) -> LinkState {
+    let is_distrusted = |(peer, view): &(&ObservedPeer, &ObservedPartner)| {
+        view.trusted_roots.as_ref().is_some_and(|roots| !roots.contains(&peer.issuer))
+    };
+    if partner.is_retired() {
+        LinkState::Retired
+    } else if reports.iter().all(|peer| peer.own_peers.is_none()) {
+        LinkState::Unknown
+    } else if views.iter().any(is_distrusted) {
+        LinkState::RootNotTrusted
+    } else if views.iter().any(|(_, view)| view.is_linked) {
+        LinkState::Linked
+    } else if views.iter().any(|(_, view)| view.is_linked_indirectly) {
+        LinkState::LinkedIndirectly
+    } else {
+        LinkState::NotLinked
+    }
+}
+
+/// What is wrong with a partner and what to do; `None` if nothing is.
+fn describe_problem(
+    network: &Validated,
+    partner: &Partner,
+    state: LinkState,
+    views: &[(&ObservedPeer, &ObservedPartner)],
+) -> Option<String> {
+    let domain = &partner.trust_domain;
+    let exchange = format!("`kubectl sorcha partner show {}`", network.name);
+    let failed_dial = views.iter().filter_map(|(_, view)| view.failed_dial.as_ref()).min();
+    Some(match (state, failed_dial) {
+        (LinkState::RootNotTrusted, _) => format!(
+            "Partner {domain} does not trust this network's root, and quarantines its new transactions: have it add what {exchange} prints."
+        ),
+        (LinkState::NotLinked, _) if views.is_empty() => {
+            format!(
+                "Partner {domain} is not linked: its roots have not reached the peers yet, which takes up to two minutes."
+            )
+        }
+        (LinkState::NotLinked, Some(dial)) => format!(
+            "Partner {domain} is not linked: {}. Check that it runs, and that each side has added what {exchange} prints at the other.",
+            describe_dial(dial)
+        ),
+        (LinkState::NotLinked, None) if partner.addresses.is_empty() => format!(
+            "Partner {domain} is not linked, and has no addresses, so its peers have to dial: check that it runs, and has added what \
+             {exchange} prints, with an address."
+        ),
+        (LinkState::NotLinked, None) => {
+            format!("Partner {domain} is not linked: its peers do not answer. Check that it runs.")
+        }
+        _ => return None,
+    })
+}
+
+/// The address and the error of the first transport. Those of the fallback transports follow it, and mostly repeat it.
+fn describe_dial(FailedDial { address, error }: &FailedDial) -> String {
+    let first = without_full_stop(error.split("; by ").next().unwrap_or_default());
+    if first.contains(address) { first.to_owned() } else { format!("{address}: {first}") }
+}

@@ -1,0 +1,62 @@
+//! Converts a peer's report into the input of the planner.
+
+use sorcha_operator_plan::observed::{FailedDial, ObservedPartner, ObservedPeer, OwnPeers};
+use sorcha_operator_plan::step::PeerAddress;
+use sorcha_proto::v1::{self, PeerReport};
+
+use super::error::{PeerError, printable};
+
+/// The fields of a report that decisions need.
+pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPeer, PeerError> {
+    if report.uri != peer.uri {
+        let why = format!("it reports as {}", printable(&report.uri));
+        return Err(PeerError::Broken { pod: peer.pod.clone(), why });
+    }
+    let some = |text: &str| (!text.is_empty()).then(|| printable(text));
+    Ok(ObservedPeer {
+        software: printable(&report.software),
+        state: printable(&report.state),
+        peers_known: report.peers_known,
+        peers_linked: report.peers_linked,
+        outbox: report.outbox,
+        quarantined_origins: report.quarantined_origins.iter().map(|origin| printable(origin)).collect(),
+        is_caught_up: report.caught_up,
+        store_fault: some(&report.store_fault),
+        config_digest: hex::encode(&report.config_digest),
+        bundle_digest: hex::encode(&report.bundle_digest),
+        denied_digest: hex::encode(&report.denied_digest),
+        certificate_not_after_unix_ms: report.certificate_not_after_unix_ms,
+        issuer: hex::encode(&report.issuer_digest),
+        link_roots: report.link_root_digests.iter().map(hex::encode).collect(),
+        reload_fault: some(&report.reload_fault),
+        has_operator_registers: report.has_operator_registers,
+        own_peers: report.own_peers.map(|own| OwnPeers {
+            known: own.known,
+            linked: own.linked,
+            reachable: own.reachable,
+            is_full_mesh: report.rows <= 1,
+            outbox_open: own.outbox_open,
+        }),
+        partners: report.partners.iter().map(read_partner).collect(),
+        duplicate: some(&report.duplicate),
+        failed_dials: report.failed_dials.iter().map(read_dial).collect(),
+    })
+}
+
+fn read_partner(partner: &v1::ReportedPartner) -> ObservedPartner {
+    ObservedPartner {
+        trust_domain: printable(&partner.trust_domain),
+        is_linked: partner.linked > 0,
+        is_linked_indirectly: partner.indirect > 0,
+        has_silent_peers: partner.silent > 0,
+        trusted_roots: (partner.answering > 0)
+            .then(|| partner.trusted_root_digests.iter().map(hex::encode).collect()),
+        behind: partner.behind,
+        last_seen_unix_ms: i64::try_from(partner.last_seen_unix_ms).ok().filter(|unix_ms| *unix_ms > 0),
+        failed_dial: partner.failed_dial.as_ref().map(read_dial),
+    }
+}
+
+fn read_dial(dial: &v1::FailedDial) -> FailedDial {
+    FailedDial { address: printable(&dial.address), error: printable(&dial.error) }
+}
