@@ -60,7 +60,12 @@ struct Submission {
     status: SubmissionStatus,
     /// When the state changed.
     since_unix_ms: u64,
+    /// Of the last outcome that was applied.
+    outcome_order: OutcomeOrder,
 }
+
+/// When the home has published an outcome, and its number there. Catching up brings outcomes in any order.
+pub(crate) type OutcomeOrder = (u64, u64);
 
 /// The submissions of one register that are not sealed.
 #[derive(Debug, Default)]
@@ -86,7 +91,8 @@ impl Submissions {
             state: SubmissionState::Sent,
             reason: String::new(),
         };
-        self.by_id.insert(id.to_owned(), Submission { number, status, since_unix_ms: now });
+        self.by_id
+            .insert(id.to_owned(), Submission { number, status, since_unix_ms: now, outcome_order: (0, 0) });
         self.order.insert(number, id.to_owned());
         if self.order.len() > REMEMBERED_MAX
             && let Some((_, oldest)) = self.order.pop_first()
@@ -99,13 +105,11 @@ impl Submissions {
     /// Takes a submission over from another list, unless this one knows something later about it.
     pub(crate) fn adopt(&mut self, id: &str, other: &Self) {
         let Some(adopted) = other.by_id.get(id) else { return };
-        if !self.contains(id) {
-            self.add(id, adopted.status.submitted_unix_ms);
-        }
+        let is_new = !self.contains(id) && self.add(id, adopted.status.submitted_unix_ms);
         if let Some(known) =
-            self.by_id.get_mut(id).filter(|known| known.since_unix_ms <= adopted.since_unix_ms)
+            self.by_id.get_mut(id).filter(|known| is_new || known.outcome_order < adopted.outcome_order)
         {
-            (known.status, known.since_unix_ms) = (adopted.status.clone(), adopted.since_unix_ms);
+            *known = Submission { number: known.number, status: adopted.status.clone(), ..*adopted };
         }
     }
 
@@ -115,8 +119,16 @@ impl Submissions {
         Some(known.status.submitted_unix_ms)
     }
 
-    /// Applies what the home says. Only submissions of this installation are known here.
-    pub(crate) fn update(&mut self, outcome: Outcome, now: u64) {
+    /// Applies what the home says, unless it has said something later. Only submissions of this installation are known here.
+    pub(crate) fn apply(&mut self, outcome: Outcome, order: OutcomeOrder, now: u64) {
+        if let Some(known) = self.by_id.get_mut(&outcome.transaction_id).filter(|it| it.outcome_order < order)
+        {
+            known.outcome_order = order;
+            self.update(outcome, now);
+        }
+    }
+
+    fn update(&mut self, outcome: Outcome, now: u64) {
         let Some(submission) = self.by_id.get_mut(&outcome.transaction_id) else { return };
         submission.status.state = match outcome.stage {
             Stage::Arrived => SubmissionState::Arrived,
@@ -215,6 +227,17 @@ mod tests {
         let later = shown(2 * AGE_MAX_MS + SEALED_WITHIN_MS);
         assert!(later[1].1 == "refused" && later[1].2.contains("its log says why"), "{later:?}");
         assert!(later[2].1 == "refused" && later[2].2.contains("119 minutes"), "{later:?}");
+    }
+
+    #[test]
+    fn the_latest_outcome_counts_in_any_order_of_arrival() {
+        let (mut submissions, mut earlier) = (Submissions::default(), Submissions::default());
+        assert!(submissions.add("a", 1_000) && earlier.add("a", 1_000));
+        earlier.apply(outcome("a", Stage::Refused, "expired"), (2_000, 8), 5_000);
+        earlier.apply(outcome("a", Stage::Accepted, ""), (2_000, 7), 6_000);
+        submissions.apply(outcome("a", Stage::Arrived, ""), (1_500, 6), 7_000);
+        submissions.adopt("a", &earlier);
+        assert_eq!(submissions.list(7_000)[0].reason, "expired");
     }
 
     #[test]

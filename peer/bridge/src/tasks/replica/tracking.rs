@@ -11,17 +11,21 @@ use crate::network::error::PeerError;
 use crate::network::messages::Outcome;
 use crate::network::subscription::Message;
 use crate::network::view::PeerView;
-use crate::registers::submissions::Submissions;
+use crate::registers::submissions::{OutcomeOrder, Submissions};
 use crate::tasks::backoff::Backoff;
 use crate::tasks::context::{RegisterContext, TaskError};
 
 /// Submissions are remembered across a restart for this long.
 const READ_BACK_MS: u64 = 24 * 60 * 60_000;
 
+fn order_of(outcome: &Message) -> OutcomeOrder {
+    (outcome.header.published_unix_ms, outcome.header.sequence)
+}
+
 /// Applies a message of the home if it says what became of a submission.
 pub(super) fn apply_outcome(context: &RegisterContext, message: &Message) -> bool {
     let Some(outcome) = message.parse() else { return false };
-    context.register.submissions.lock().update(outcome, message.header.received_unix_ms);
+    context.register.submissions.lock().apply(outcome, order_of(message), message.header.received_unix_ms);
     true
 }
 
@@ -47,20 +51,23 @@ pub(super) async fn read_back(context: &RegisterContext) -> Result<(), TaskError
     );
     let mut messages = bridge.peer.read_since(since, labels, origins).await?;
     // Catching up may bring an outcome before its submission.
-    let mut early_outcomes = HashMap::new();
+    let mut early_outcomes: HashMap<String, Vec<_>> = HashMap::new();
     while let Some(message) = messages.next().await? {
         let (header, body) = (&message.header, &message.body);
         if header.origin == context.home() {
             let Some(outcome) = message.parse::<Outcome>() else { continue };
             if earlier.contains(&outcome.transaction_id) {
-                earlier.update(outcome, header.received_unix_ms);
+                earlier.apply(outcome, order_of(&message), header.received_unix_ms);
             } else {
-                early_outcomes.insert(outcome.transaction_id.clone(), outcome);
+                early_outcomes
+                    .entry(outcome.transaction_id.clone())
+                    .or_default()
+                    .push((outcome, order_of(&message)));
             }
         } else if let Some(Submitted { transaction_id: id, .. }) = Submitted::parse(body) {
             earlier.add(&id, header.published_unix_ms);
-            if let Some(outcome) = early_outcomes.remove(&id) {
-                earlier.update(outcome, header.received_unix_ms);
+            for (outcome, order) in early_outcomes.remove(&id).unwrap_or_default() {
+                earlier.apply(outcome, order, header.received_unix_ms);
             }
         }
     }
