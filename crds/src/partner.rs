@@ -73,7 +73,7 @@ impl PartnerFile {
                 lines.push(format!("  {field}:{}", if roots.is_empty() { " []" } else { "" }));
                 for root in roots {
                     lines.push("  - |".to_owned());
-                    lines.extend(root.lines().map(|line| format!("    {}", line.trim())));
+                    lines.extend(root.lines().map(|line| format!("    {}", line.trim().escape_debug())));
                 }
             }
         }

@@ -86,11 +86,19 @@ pub(super) fn ensure_certificate(
 pub(super) fn write_retired_roots(directory: &Path, roots: &str) -> Result<(), Failure> {
     let (file, marker) =
         (directory.join(RETIRED_FILE), "# Written by `sorcha-operator local` from spec.partners.\n");
+    // A file without the marker is the user's.
+    let is_own = read(&file).ok().map(|content| content.starts_with(marker.as_bytes()));
     if !roots.is_empty() {
+        if is_own == Some(false) {
+            return Err(file_failure(
+                "writing",
+                &file,
+                "it has roots of your own: move them to retiredRoots in spec.partners, and delete it",
+            ));
+        }
         return write_if_changed(&file, format!("{marker}{roots}").as_bytes(), 0o644).map(drop);
     }
-    // A file without the marker is the user's.
-    if read(&file).is_ok_and(|content| content.starts_with(marker.as_bytes())) {
+    if is_own == Some(true) {
         std::fs::remove_file(&file).map_err(|error| file_failure("removing", &file, error))?;
     }
     Ok(())

@@ -3,14 +3,19 @@
 
 use sorcha_crds::{Partner, Problem, SorchaPeerNetwork};
 use sorcha_operator_plan::{Invalid, Validated};
-use sorcha_pki::TrustBundle;
+use sorcha_pki::authority::certificate_to_pem;
+use sorcha_pki::{TrustBundle, certificates_from_pem};
 
 /// Validates a manifest. The error lists all problems.
 pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     let mut unreadable = federated_problems(&manifest.spec.tls.federated);
-    unreadable.extend(partner_problems(&manifest.spec.partners));
+    let mut partners = manifest.spec.partners.clone();
+    unreadable.extend(clean_partner_roots(&mut partners));
     match sorcha_operator_plan::validate(manifest) {
-        Ok(network) if unreadable.is_empty() => Ok(network),
+        Ok(mut network) if unreadable.is_empty() => {
+            network.spec.partners = partners;
+            Ok(network)
+        }
         Ok(_) => Err(Invalid { problems: unreadable }),
         Err(mut invalid) => {
             invalid.problems.extend(unreadable);
@@ -24,36 +29,42 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
 pub fn validate_for_enrolment(manifest: &SorchaPeerNetwork) -> Option<Validated> {
     let mut network = sorcha_operator_plan::validate(manifest).ok()?;
     network.spec.tls.federated.retain(|pem| TrustBundle::from_pem(pem.as_bytes()).is_ok());
-    for Partner { trust_domain, roots, retired_roots, .. } in &mut network.spec.partners {
-        roots.retain(|pem| root_fault(pem, trust_domain).is_none());
-        retired_roots.retain(|pem| root_fault(pem, trust_domain).is_none());
-    }
+    clean_partner_roots(&mut network.spec.partners);
     Some(network)
 }
 
-/// Reports each root of a partner that cannot be parsed, or that would let peers of another trust domain in.
-fn partner_problems(partners: &[Partner]) -> Vec<Problem> {
+/// Writes each root of these partners anew, and takes those out that are wrong. Text beside a certificate comes from the partner, and
+/// could become a further root once all are joined into one file.
+pub fn clean_partner_roots(partners: &mut [Partner]) -> Vec<Problem> {
     let mut problems = Vec::new();
-    for (index, partner) in partners.iter().enumerate() {
-        for (field, roots) in [("roots", &partner.roots), ("retiredRoots", &partner.retired_roots)] {
-            problems.extend(roots.iter().enumerate().filter_map(|(at, pem)| {
-                Some(Problem::new(
-                    format!("spec.partners[{index}].{field}[{at}]"),
-                    root_fault(pem, &partner.trust_domain)?,
-                ))
-            }));
+    for (index, Partner { trust_domain, roots, retired_roots, .. }) in partners.iter_mut().enumerate() {
+        for (field, roots) in [("roots", roots), ("retiredRoots", retired_roots)] {
+            for (at, pem) in std::mem::take(roots).iter().enumerate() {
+                match clean_root(pem, trust_domain) {
+                    Ok(root) => roots.push(root),
+                    Err(fault) => {
+                        problems.push(Problem::new(format!("spec.partners[{index}].{field}[{at}]"), fault));
+                    }
+                }
+            }
         }
     }
     problems
 }
 
-fn root_fault(pem: &str, trust_domain: &str) -> Option<String> {
-    match TrustBundle::from_pem(pem.as_bytes()) {
-        Err(error) => Some(format!("{error}.")),
-        Ok(bundle) => bundle.trust_domains().find(|domain| *domain != trust_domain).map(|other| {
-            format!("is a root of {other}, not of {trust_domain}: correct trustDomain, or give that root an entry of its own.")
-        }),
+fn clean_root(pem: &str, trust_domain: &str) -> Result<String, String> {
+    let certificates = certificates_from_pem(pem.as_bytes()).map_err(|error| format!("{error}."))?;
+    let [certificate] = certificates.as_slice() else {
+        return Err(format!("has {} certificates: give each root an item of its own.", certificates.len()));
+    };
+    let root = certificate_to_pem(certificate);
+    let bundle = TrustBundle::from_pem(root.as_bytes()).map_err(|error| format!("{error}."))?;
+    if let Some(other) = bundle.trust_domains().find(|domain| *domain != trust_domain) {
+        return Err(format!(
+            "is a root of {other}, not of {trust_domain}: correct trustDomain, or give that root an entry of its own."
+        ));
     }
+    Ok(root)
 }
 
 /// Refuses a `--namespace` that differs from the namespace which the manifest names.
@@ -95,6 +106,25 @@ mod tests {
         let error = validate(&manifest).expect_err("the root is of c.example").to_string();
         assert!(error.starts_with("spec.partners[0].roots[0]: is a root of c.example"), "{error}");
         assert_eq!(validate_for_enrolment(&manifest).expect("the rest is right").federated_roots(), "");
+    }
+
+    #[test]
+    fn text_beside_the_roots_of_a_partner_never_becomes_a_root() {
+        let root = |domain| {
+            let authority = Authority::generate(domain, Timestamp::now(), ROOT_VALIDITY).expect("a root");
+            authority.certificate_pem().to_owned()
+        };
+        let (own, hidden) = (root("b.example"), root("c.example"));
+        // The second item makes the reader of a file take the characters `\n` in the first for a line end.
+        let roots = vec![format!("{own}x\\n{}\n", hidden.replace('\n', " ")), format!("{own}# -----\\n\n")];
+        let mut manifest = load(QUICKSTART).expect("the example is right");
+        manifest.spec.partners =
+            vec![sorcha_crds::Partner { trust_domain: "b.example".to_owned(), roots, ..Default::default() }];
+        for network in [validate(&manifest).ok(), validate_for_enrolment(&manifest)] {
+            assert_eq!(network.expect("both items are roots of b.example").federated_roots(), own.repeat(2));
+        }
+        manifest.spec.partners[0].roots = vec![own.repeat(2)];
+        assert!(validate(&manifest).expect_err("two in one item").to_string().contains("has 2 certificates"));
     }
 
     #[test]

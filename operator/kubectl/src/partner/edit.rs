@@ -7,7 +7,7 @@ use kube::api::{Patch, PatchParams};
 use serde_json::json;
 use sorcha_cli::{Console, Failure, escape};
 use sorcha_crds::{Partner, PartnerFile, SorchaPeerNetwork};
-use sorcha_operator_services::manifest::validate;
+use sorcha_operator_services::manifest::{clean_partner_roots, validate};
 
 use super::show::{network_id, read_own_roots};
 use crate::cluster::Cluster;
@@ -20,15 +20,25 @@ pub(super) enum Change<'a> {
     Remove(&'a str),
 }
 
-pub(super) fn read_file(path: &Path) -> Result<PartnerFile, Failure> {
+/// `is_list_wanted`: the file may have several entries. One that comes from a partner must not speak for the others.
+pub(super) fn read_file(path: &Path, is_list_wanted: bool) -> Result<PartnerFile, Failure> {
     let text = sorcha_text::read_text_input(path).map_err(Failure::usage)?;
     let refuse = |why: &str| {
         let path = path.display();
         Failure::Usage(format!("{path} is not what `{PROGRAM} partner show` prints: {why}"))
     };
-    let file: PartnerFile = serde_saphyr::from_str(&text)
+    let mut file: PartnerFile = serde_saphyr::from_str(&text)
         .map_err(|error| refuse(error.to_string().lines().next().unwrap_or_default()))?;
-    if file.partners.is_empty() { Err(refuse("it lists no partner")) } else { Ok(file) }
+    if let Some(problem) = clean_partner_roots(&mut file.partners).first() {
+        return Err(refuse(&problem.to_string()));
+    }
+    match file.partners.len() {
+        0 => Err(refuse("it lists no partner")),
+        count if count > 1 && !is_list_wanted => Err(refuse(&format!(
+            "it lists {count} partners. If you trust its source to name the roots of all, add --all"
+        ))),
+        _ => Ok(file),
+    }
 }
 
 pub(super) async fn apply(
@@ -99,18 +109,31 @@ fn add(network: &mut SorchaPeerNetwork, own: &Partner, file: PartnerFile) -> Res
     }
     let has_others = file.partners.iter().any(|partner| partner.trust_domain != own.trust_domain);
     let mut outcomes = Vec::new();
-    for partner in file.partners {
+    for mut partner in file.partners {
         let domain = partner.trust_domain.clone();
         if domain == own.trust_domain {
             check_own_entry(&name, own, &partner, has_others)?;
             continue;
         }
         let partners = &mut network.spec.partners;
-        outcomes.push(match partners.iter_mut().find(|known| known.trust_domain == domain) {
+        let known = partners.iter_mut().find(|known| known.trust_domain == domain);
+        // `partner show` does not repeat the addresses that an earlier `--address` has named.
+        if let Some(known) = known.as_ref().filter(|_| partner.addresses.is_empty() && !partner.is_retired())
+        {
+            partner.addresses.clone_from(&known.addresses);
+        }
+        outcomes.push(match known {
             Some(known) if *known == partner => format!("partner {domain} of {name} is unchanged"),
             Some(known) => {
+                let effect = if known.is_retired() && !partner.is_retired() {
+                    ", and no longer retired".to_owned()
+                } else if known.addresses == partner.addresses {
+                    String::new()
+                } else {
+                    format!("; its addresses are now [{}]", partner.addresses.join(", "))
+                };
                 *known = partner;
-                format!("partner {domain} of {name} is updated")
+                format!("partner {domain} of {name} is updated{effect}")
             }
             None => {
                 partners.push(partner);

@@ -31,6 +31,9 @@ pub(super) enum PartnerVerb {
         /// The file, or - for standard input
         #[arg(short, long = "file", value_name = "FILE")]
         file: PathBuf,
+        /// Accept a file with several partners, and trust it for the roots of all
+        #[arg(long)]
+        all: bool,
         #[command(flatten)]
         options: EditOptions,
     },
@@ -85,7 +88,9 @@ pub(super) async fn run(
         PartnerVerb::Show { addresses, .. } => {
             return show::show(cluster, &decode(&network)?, addresses, console).await;
         }
-        PartnerVerb::Add { file, options, .. } => (edit::Change::Add(edit::read_file(file)?), options),
+        PartnerVerb::Add { file, all, options, .. } => {
+            (edit::Change::Add(edit::read_file(file, *all)?), options)
+        }
         PartnerVerb::Retire { partner, options } => (edit::Change::Retire(partner), options),
         PartnerVerb::Remove { partner, options } => (edit::Change::Remove(partner), options),
     };

@@ -101,14 +101,18 @@ fn describe_awaited_partners(
     authority: &SigningRoot,
     members: &Members<'_>,
 ) -> Option<String> {
-    let reports = members.reports();
+    // An excluded peer may lack the next root itself, and would then report that no partner has it.
+    let awaited_members = members.all.iter().filter(|member| !network.rotate_without.contains(&member.name));
+    let reports: Vec<_> = awaited_members.filter_map(Member::report).collect();
     let views = || reports.iter().flat_map(|report| &report.partners);
     let listed: BTreeSet<&String> = network.active_partners().map(|partner| &partner.trust_domain).collect();
     let domains: BTreeSet<&String> =
         views().map(|view| &view.trust_domain).chain(listed.iter().copied()).collect();
     let mut awaited = Vec::new();
     for domain in domains.into_iter().filter(|domain| !network.rotate_without.contains(domain)) {
-        let views = || views().filter(|view| view.trust_domain == *domain);
+        // What a third partner passes on counts only if this one does not answer itself.
+        let is_linked = views().any(|view| view.trust_domain == *domain && view.is_linked);
+        let views = || views().filter(|view| view.trust_domain == *domain && view.is_linked == is_linked);
         let answers = || views().filter_map(|view| view.trusted_roots.as_ref());
         let why = if answers().any(|roots| !roots.contains(&authority.next_root)) {
             "does not trust it yet"

@@ -96,8 +96,10 @@ fn link_state(
     reports: &[&ObservedPeer],
     views: &[(&ObservedPeer, &ObservedPartner)],
 ) -> LinkState {
+    let is_linked = views.iter().any(|(_, view)| view.is_linked);
     let is_distrusted = |(peer, view): &(&ObservedPeer, &ObservedPartner)| {
-        view.trusted_roots.as_ref().is_some_and(|roots| !roots.contains(&peer.issuer))
+        view.is_linked == is_linked
+            && view.trusted_roots.as_ref().is_some_and(|roots| !roots.contains(&peer.issuer))
     };
     if partner.is_retired() {
         LinkState::Retired
@@ -105,7 +107,7 @@ fn link_state(
         LinkState::Unknown
     } else if views.iter().any(is_distrusted) {
         LinkState::RootNotTrusted
-    } else if views.iter().any(|(_, view)| view.is_linked) {
+    } else if is_linked {
         LinkState::Linked
     } else if views.iter().any(|(_, view)| view.is_linked_indirectly) {
         LinkState::LinkedIndirectly

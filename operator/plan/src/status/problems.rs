@@ -230,12 +230,15 @@ fn find_quarantined(
     Some(trouble("TransactionsQuarantined", message))
 }
 
-/// Reports quarantined transactions of a trust domain that the peers have roots for: it signs under a root that they lack.
+/// Reports quarantined transactions of an entry of `spec.partners` that the peers have roots for: it signs under a root that they lack.
 fn find_quarantined_of_partners(network: &Validated, members: &Members<'_>) -> Option<Finding> {
     let is_revoked = |origin: &str| network.spec.revoked.iter().any(|revoked| revoked.peer == origin);
+    let is_listed = |domain: &str| network.active_partners().any(|partner| partner.trust_domain == domain);
     let domains = members.reports().into_iter().flat_map(|report| {
         let origins = report.quarantined_origins.iter().filter(|origin| !is_revoked(origin));
-        origins.map(|origin| trust_domain_of(origin)).filter(|domain| report.partner(domain).is_some())
+        origins
+            .map(|origin| trust_domain_of(origin))
+            .filter(|domain| report.partner(domain).is_some() && is_listed(domain))
     });
     let domain = domains.min()?;
     let message = format!(

@@ -131,6 +131,17 @@ fn the_next_root_signs_only_when_every_answering_peer_of_the_partner_trusts_it()
 }
 
 #[test]
+fn what_a_third_partner_passes_on_does_not_override_a_partners_own_answer() {
+    let mut cluster = with_partner();
+    announce(&mut cluster);
+    link(&mut cluster, 0, &["1", "2"]);
+    let passed_on = &mut report(&mut cluster, 1).partners[0];
+    (passed_on.is_linked_indirectly, passed_on.trusted_roots) = (true, Some(Vec::new()));
+    assert!(switches(&cluster));
+    assert_eq!(status_now(&cluster).partners[0].state, "Linked");
+}
+
+#[test]
 fn a_federated_root_holds_up_a_rotation_only_while_its_peers_say_that_they_lack_the_next_root() {
     let mut cluster = with_partner();
     cluster.manifest.spec.tls.federated = cluster.manifest.spec.partners.remove(0).roots;
