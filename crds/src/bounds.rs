@@ -72,7 +72,7 @@ const PATTERNS: &[(&str, &str)] = &[
 const EXPOSED: &str = "an address of peers: write host:port with {ordinal} once in the host or at the end of the port, \
                        such as peer-{ordinal}.ledger.example:7450 or node.example:3045{ordinal}";
 
-/// The description of the one remaining pattern, that of `bootstrap.addresses`.
+/// The description of the one remaining pattern, that of `bootstrap.addresses` and `partners[].addresses`.
 const ADDRESS: &str = "an address: write host:port with a port from 1 to 65535, such as peers.example.org:7450, \
                        192.0.2.1:7450 or [2001:db8::1]:7450";
 
@@ -219,6 +219,7 @@ fn meaning(pattern: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::partner::BOOTSTRAP_ADDRESS;
 
     #[test]
     fn every_pattern_of_the_schema_compiles_and_is_explained() {
@@ -226,7 +227,7 @@ mod tests {
             if let Some(pattern) = schema["pattern"].as_str() {
                 assert!(Regex::new(pattern).is_ok(), "{path}");
                 let explained = PATTERNS.iter().any(|(known, _)| *known == pattern);
-                let address = path == "spec.bootstrap.addresses[]" || path.ends_with("expose.address");
+                let address = pattern == BOOTSTRAP_ADDRESS || path.ends_with("expose.address");
                 assert!(explained || address, "{path}: explain {pattern}");
             }
             check_children(path, schema);
