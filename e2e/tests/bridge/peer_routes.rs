@@ -38,7 +38,7 @@ fn a_peer_is_banned_unbanned_and_reset_by_members_of_an_organisation() -> anyhow
                 "{method} {action}: not {code}"
             );
         }
-        let (code, answer) = call(method, &format!("nobody/{action}"), Some(&member))?;
+        let (code, answer) = call(method, &format!("unknown-peer/{action}"), Some(&member))?;
         ensure!(code == 404 && answer["error"].is_string(), "{method} {action}: {code} {answer}");
     }
     ensure!(!bans()?.contains(&copy.uri()) && call("DELETE", "copy/ban", Some(&member))?.0 == 409);

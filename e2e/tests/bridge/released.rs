@@ -10,6 +10,7 @@ use crate::installation::redis::skip_without_redis;
 use crate::installation::submission::{changed, valid};
 use crate::installation::validator::SEAL_INTERVAL;
 use crate::site::{self, Sharing, Site, ensure_throughout};
+use crate::submissions::await_sealed_once;
 use crate::{A_WHILE, REGISTER, SOON};
 
 /// Makes the next start one of the released bridge, without the settings that it does not know.
@@ -19,23 +20,6 @@ pub(crate) fn use_released_bridge(site: &mut Site, released: &Released) -> anyho
         site.bridge.settings.remove(name);
     }
     Ok(())
-}
-
-/// Waits until the copy has these transactions and lists them no more; each must be in one docket.
-fn await_sealed_once(home: &Site, copy: &Site, ids: &[String]) -> anyhow::Result<()> {
-    ids.iter().try_for_each(|id| copy.await_sealed(REGISTER, id))?;
-    copy.bridge.await_register(REGISTER, "sealed submissions are not listed", |register| {
-        items(&register["submissions"])
-            .iter()
-            .all(|listed| ids.iter().all(|id| listed["transactionId"] != *id))
-    })?;
-    // A repetition would be sealed before this one.
-    copy.submit_and_await(REGISTER)?;
-    for id in ids {
-        let times = home.installation.registers.times_sealed(REGISTER, id);
-        ensure!(times == 1, "{id} is sealed {times} times");
-    }
-    copy.await_copy_of(home, REGISTER)
 }
 
 fn submit_wrong_hash(copy: &Site) -> anyhow::Result<String> {

@@ -22,7 +22,7 @@ fn start(sharing: Sharing, sealed_within: &str) -> anyhow::Result<[Site; 2]> {
 }
 
 /// Waits until the copy has these transactions and lists them no more; each must be in one docket.
-fn await_sealed_once(home: &Site, copy: &Site, ids: &[String]) -> anyhow::Result<()> {
+pub(crate) fn await_sealed_once(home: &Site, copy: &Site, ids: &[String]) -> anyhow::Result<()> {
     ids.iter().try_for_each(|id| copy.await_sealed(REGISTER, id))?;
     copy.bridge.await_register(REGISTER, "sealed submissions are not listed", |register| {
         items(&register["submissions"])

@@ -7,6 +7,7 @@ use sorcha_config::RegisterHome;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
+use super::context::RegisterContext;
 use super::{home, replica};
 use crate::bridge::Bridge;
 use crate::network::channel::{Channel, Topic, peer_name, peer_uri};
@@ -217,10 +218,12 @@ fn start(bridge: &Arc<Bridge>, register: &Arc<SharedRegister>) -> JoinSet<()> {
     let Assignment { id, home, role, activity, .. } = &register.assignment;
     tracing::info!(register = id, home, ?role, ?activity, "shared");
     let mut tasks = JoinSet::new();
-    match (register.assignment.channel(), role) {
-        (Some(channel), Role::Home) => home::start(&mut tasks, bridge, register, channel),
-        (Some(channel), Role::Replica) => replica::start(&mut tasks, bridge, register, channel),
-        (None, _) => {}
+    if let Some(channel) = register.assignment.channel().cloned() {
+        let context = RegisterContext { bridge: Arc::clone(bridge), register: Arc::clone(register), channel };
+        match role {
+            Role::Home => home::start(&mut tasks, context),
+            Role::Replica => replica::start(&mut tasks, context),
+        }
     }
     tasks
 }

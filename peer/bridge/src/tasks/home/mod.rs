@@ -16,24 +16,12 @@ use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
 use super::context::RegisterContext;
-use crate::bridge::Bridge;
-use crate::network::channel::Channel;
-use crate::registers::shared::SharedRegister;
 use blueprints::BlueprintKeeper;
 use publisher::Publisher;
 use submissions::Submitter;
 
-pub(super) fn start(
-    tasks: &mut JoinSet<()>,
-    bridge: &Arc<Bridge>,
-    register: &Arc<SharedRegister>,
-    channel: &Channel,
-) {
-    let context = RegisterContext {
-        bridge: Arc::clone(bridge),
-        register: Arc::clone(register),
-        channel: channel.clone(),
-    };
+pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
+    let RegisterContext { bridge, register, .. } = &context;
     let blueprints = Arc::new(BlueprintKeeper::new(context.clone()));
     tasks.spawn(Publisher::new(context.clone(), Arc::clone(&blueprints)).run());
     tasks.spawn(Arc::clone(&blueprints).run());

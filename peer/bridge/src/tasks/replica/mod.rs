@@ -5,29 +5,14 @@ mod reporter;
 mod requester;
 mod tracking;
 
-use std::sync::Arc;
-
 use tokio::task::JoinSet;
 
 use super::backoff::Backoff;
 use super::context::{RegisterContext, TaskError};
-use crate::bridge::Bridge;
-use crate::network::channel::Channel;
-use crate::registers::shared::SharedRegister;
 pub(super) use follower::CURSOR;
 use follower::Follower;
 
-pub(super) fn start(
-    tasks: &mut JoinSet<()>,
-    bridge: &Arc<Bridge>,
-    register: &Arc<SharedRegister>,
-    channel: &Channel,
-) {
-    let context = RegisterContext {
-        bridge: Arc::clone(bridge),
-        register: Arc::clone(register),
-        channel: channel.clone(),
-    };
+pub(super) fn start(tasks: &mut JoinSet<()>, context: RegisterContext) {
     tasks.spawn(tracking::read_back_once_caught_up(context.clone()));
     tasks.spawn(async move {
         let (register, mut backoff) = (&context.register, Backoff::new(&context.bridge));
