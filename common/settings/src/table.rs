@@ -56,7 +56,7 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "site",
         ValueKind::Text,
         "",
-        "A word for the peer's location, such as `edinburgh`, shown to other peers.",
+        "A word for the peer's location, such as `edinburgh`. A transaction crosses to the peers of one site once, so they should be near each other and able to dial each other.",
     ),
     of_file(
         "listen.peer",

@@ -164,6 +164,7 @@ fn ghost(random: &mut rand::rngs::StdRng, known: &Known) -> SignedRecord {
         leaving: false,
         software: "ghost".to_owned(),
         is_partial: false,
+        knows_sites: false,
     };
     let certificate = known.pushes.first().and_then(|push| match &push.envelope {
         Carried::Whole(envelope) => Some(envelope.certificate().clone()),

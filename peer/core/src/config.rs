@@ -21,6 +21,8 @@ pub struct ProtocolConfig {
     pub bootstrap: Vec<Address>,
     /// A label for the peer's location, shown to other peers.
     pub site: String,
+    /// Whether it spreads transactions by sites. Off only to simulate an earlier version.
+    pub knows_sites: bool,
     /// Program and version, shown to other peers.
     pub software: String,
     /// How often records are exchanged with a random peer and this peer's record is renewed.
@@ -84,6 +86,7 @@ impl Default for ProtocolConfig {
             advertise: Vec::new(),
             bootstrap: Vec::new(),
             site: String::new(),
+            knows_sites: true,
             software: String::new(),
             refresh_interval: duration("discovery.refreshInterval"),
             heartbeat_interval: duration("discovery.heartbeatInterval"),

@@ -17,6 +17,7 @@ use crate::refused_registers::RefusedRegisters;
 use crate::register::RegisterId;
 use crate::register_table::RegisterTable;
 use crate::reputation::Reputation;
+use crate::site::Sites;
 use crate::timers::{Timer, Timers};
 use crate::types::{LinkId, Now, OpId, PeerId, Time, TxId, WallTime};
 
@@ -120,6 +121,8 @@ pub(crate) struct Context {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) store: StoreStatus,
     pub(crate) registers: RegisterTable,
+    /// Kept up to date by the membership subsystem.
+    pub(crate) sites: Sites,
     pub(crate) refusals: RefusedRegisters,
     pub(crate) reputation: Reputation,
     pub(crate) timers: Timers,
@@ -152,6 +155,7 @@ impl Context {
             lifecycle: Lifecycle::default(),
             store,
             registers: RegisterTable::default(),
+            sites: Sites::default(),
             refusals: RefusedRegisters::default(),
             reputation: Reputation::default(),
             timers: Timers::default(),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::register::{RegisterId, TransactionNumber};
 use crate::sha256::sha256;
 use crate::shared_key::SharedKey;
+use crate::site::Location;
 use crate::tree;
 use crate::types::bounds::CHUNKS_PUSHED_MAX;
 use crate::types::{AGAIN_DOMAIN, Address, Hash, PeerId, TX_DOMAIN, TxId, WallTime};
@@ -313,12 +314,19 @@ pub struct Record {
     pub software: String,
     /// The peer holds only some of the open registers.
     pub is_partial: bool,
+    /// The peer can spread transactions by sites.
+    pub knows_sites: bool,
 }
 
 impl Record {
     /// The id of the peer that the record describes.
     pub fn peer(&self) -> PeerId {
         PeerId::of_uri(&self.uri)
+    }
+
+    /// Where the peer says that it is.
+    pub fn location(&self) -> Location {
+        Location::of(&self.uri, &self.site, &self.addresses)
     }
 
     /// Whether this replaces `other` of the same peer.

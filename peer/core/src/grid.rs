@@ -6,6 +6,7 @@
 //! Row = H(peer id) mod R, R a power of two near the square root of the number of peers, as in Kelips'
 //! affinity groups. Pure arithmetic over ids.
 
+use crate::site::{Location, Sites};
 use crate::types::bounds::{GRID_PEERS_MIN, ROWS_MAX};
 use crate::types::{PeerId, TxId};
 
@@ -111,8 +112,7 @@ pub(crate) fn links_expected(peers: usize, rows: u32) -> usize {
     peers / rows + 2 * LINKS_PER_ROW * (rows - 1) * 3 / 4
 }
 
-/// The rank of a peer as head for this transaction: in each row the smallest rank wins. Depends on the two ids alone, so that every peer
-/// can tell afterwards which head the origin must have chosen.
+/// The rank of a peer as head for this transaction: among equally near peers of a row, the smallest rank wins.
 pub fn rank(tx: &TxId, peer: &PeerId) -> u64 {
     mix(tx.prefix() ^ peer.prefix().rotate_left(32))
 }
@@ -136,6 +136,30 @@ fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
+/// The rows that a peer needs links into: those of its grid, and after them one for each site.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LinkRows<'a> {
+    pub(crate) grid: &'a Grid,
+    pub(crate) sites: &'a Sites,
+}
+
+impl LinkRows<'_> {
+    pub(crate) fn row(&self, peer: &PeerId, location: Location) -> u32 {
+        self.sites
+            .foreign_index(location.site)
+            .map_or_else(|| self.grid.row(peer), |site| self.grid.rows + site as u32)
+    }
+
+    /// Whether there is only the peer's own row, so that it links to every member.
+    pub(crate) fn is_single(&self) -> bool {
+        self.len() == 1
+    }
+
+    fn len(&self) -> usize {
+        self.grid.rows as usize + self.sites.len()
+    }
+}
+
 /// Links per row, counted towards `LINKS_PER_ROW`. All links to undialable peers of a row count as one at most, because such a peer
 /// reaches only part of its row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,8 +169,8 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    pub(crate) fn new(grid: &Grid) -> Self {
-        Self { links: vec![0; grid.rows as usize], has_hidden: vec![false; grid.rows as usize] }
+    pub(crate) fn new(rows: LinkRows<'_>) -> Self {
+        Self { links: vec![0; rows.len()], has_hidden: vec![false; rows.len()] }
     }
 
     pub(crate) fn add(&mut self, row: u32, is_dialable: bool) {
@@ -177,13 +201,12 @@ pub(crate) struct Picker<'a> {
 impl<'a> Picker<'a> {
     /// `linked`: peers that are linked or being dialled.
     pub(crate) fn new(me: PeerId, grid: &'a Grid, linked: &'a Tally) -> Self {
-        let best = vec![[None; LINKS_PER_ROW]; grid.rows as usize];
+        let best = vec![[None; LINKS_PER_ROW]; linked.links.len()];
         Self { me, grid, own: grid.row(&me), mates: Vec::new(), linked, best }
     }
 
-    /// A peer that may be dialled.
-    pub(crate) fn candidate(&mut self, peer: &PeerId) {
-        let row = self.grid.row(peer);
+    /// A peer that may be dialled, in this one of the [`LinkRows`].
+    pub(crate) fn candidate(&mut self, peer: &PeerId, row: u32) {
         if row == self.own {
             self.mates.push(*peer);
             return;
@@ -276,13 +299,13 @@ mod tests {
         let (me, others) = peers.split_first().expect("there are peers");
         let grid = Grid::of(8);
         let pick = |linked: &[PeerId], candidates: &[PeerId]| {
-            let mut rows = Tally::new(&grid);
+            let mut rows = Tally::new(LinkRows { grid: &grid, sites: &Sites::default() });
             for peer in linked {
                 rows.add(row(peer, 8), true);
             }
             let mut picker = Picker::new(*me, &grid, &rows);
             for peer in candidates {
-                picker.candidate(peer);
+                picker.candidate(peer, row(peer, 8));
             }
             picker.wanted()
         };

@@ -42,6 +42,7 @@ mod registers;
 mod reputation;
 pub mod sha256;
 mod shared_key;
+pub mod site;
 mod submission;
 mod sync;
 #[cfg(test)]

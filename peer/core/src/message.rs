@@ -13,6 +13,7 @@ use crate::envelope::{Carried, Envelope, SignedRecord};
 use crate::payload::{Codings, Payload};
 use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
 use crate::sha256::sha256;
+use crate::site::SiteId;
 use crate::types::{Hash, PeerId, TxId, WallTime};
 
 /// A numbered message of a session.
@@ -334,12 +335,14 @@ pub struct Push<E = Arc<Envelope>> {
     pub body: Option<Payload>,
     /// Row count of the sender.
     pub rows: u32,
-    /// The receiver passes it on to its row.
+    /// The receiver passes it on to its row; if it comes from another site, to its site.
     pub head: bool,
     /// Hop count, 1 from the origin; 0 if it was requested after an announcement or by reconciliation.
     pub hops: u32,
     /// Chunks may follow without a request. The size of the body tells which: see [`Push::chunk_delivery`].
     pub chunks_follow: bool,
+    /// Sites that the sender has no link to. The receiver pushes to a head in each.
+    pub onward: Box<[SiteId]>,
 }
 
 /// How the chunks of a body reach the receiver of a push.
@@ -367,10 +370,20 @@ impl Push {
 }
 
 impl<E> Push<E> {
+    /// A push that its receiver does not pass on.
+    pub fn plain(envelope: E, body: Option<Payload>, rows: u32, hops: u32) -> Self {
+        Self { envelope, body, rows, head: false, hops, chunks_follow: false, onward: Box::default() }
+    }
+
+    /// Whether the receiver passes it on.
+    pub fn is_relayed(&self) -> bool {
+        self.head || !self.onward.is_empty()
+    }
+
     /// This push with another envelope, or with the same envelope in another form.
     pub fn with<F>(self, envelope: F) -> Push<F> {
-        let Self { envelope: _, body, rows, head, hops, chunks_follow } = self;
-        Push { envelope, body, rows, head, hops, chunks_follow }
+        let Self { envelope: _, body, rows, head, hops, chunks_follow, onward } = self;
+        Push { envelope, body, rows, head, hops, chunks_follow, onward }
     }
 }
 

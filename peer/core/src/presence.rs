@@ -39,7 +39,7 @@ impl PresenceRules {
     /// The rules of a peer with this status. `heartbeat`: its `discovery.heartbeatInterval`.
     pub fn new(status: &StatusView, heartbeat: Duration, now: WallTime) -> Self {
         let has_private_registers = status.registers.held + status.registers.removed > 0;
-        Self { heartbeat, is_full_mesh: status.rows <= 1, has_private_registers, now }
+        Self { heartbeat, is_full_mesh: status.rows <= 1 && status.sites == 1, has_private_registers, now }
     }
 
     /// Whether the peer is linked and answers pings.

@@ -32,7 +32,7 @@ pub(crate) fn envelope(number: u64, body_bytes: usize) -> Arc<Envelope> {
 /// A push of that envelope with its body.
 pub(crate) fn push(number: u64, body_bytes: usize) -> Push {
     let body = Some(Bytes::from(vec![number as u8; body_bytes]).into());
-    Push { envelope: envelope(number, body_bytes), body, rows: 1, head: false, hops: 1, chunks_follow: false }
+    Push::plain(envelope(number, body_bytes), body, 1, 1)
 }
 
 /// A record of the peer with this name.
@@ -49,6 +49,7 @@ pub(crate) fn record(name: &str, incarnation: u64, sequence: u64) -> Arc<SignedR
             leaving: false,
             software: String::new(),
             is_partial: false,
+            knows_sites: false,
         },
         signed: Bytes::from(format!("{name} {incarnation} {sequence}")),
         signature: Bytes::new(),

@@ -43,6 +43,8 @@ pub struct StatusView {
     pub peers_known: usize,
     /// Peers with an established link.
     pub peers_linked: usize,
+    /// Sites that have a grid of their own; 1 if the network has one grid.
+    pub sites: usize,
     /// Row count of the grid; 1 if every peer is sent everything.
     pub rows: u32,
     /// This peer's row.

@@ -92,6 +92,7 @@ impl Script {
             leaving: false,
             software: String::new(),
             is_partial: false,
+            knows_sites: false,
         };
         let signed = Bytes::from(format!("{record:?}"));
         let (signature, certificate) = (Bytes::from_static(b"s"), Bytes::from_static(b"c"));

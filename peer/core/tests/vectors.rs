@@ -136,6 +136,7 @@ fn sync() -> Value {
                 leaving: false,
                 software,
                 is_partial: false,
+                knows_sites: false,
             }
         });
     let mut digest = Fingerprint::default();

@@ -43,6 +43,7 @@ pub fn status_view() -> StatusView {
         state: State::Online,
         peers_known: 2,
         peers_linked: 1,
+        sites: 1,
         rows: 1,
         row: 0,
         addresses: vec![Address::new("127.0.0.1:7450")],

@@ -247,6 +247,7 @@ impl InjectedFaultsArgs {
             seed: self.seed,
             peers: None,
             malicious: None,
+            sites: false,
             registers: false,
             seconds: 60,
             mix: None,

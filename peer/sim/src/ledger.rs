@@ -107,13 +107,15 @@ pub struct Journey {
     /// When it was submitted.
     pub submitted: Micros,
     /// The peer at which it was submitted.
-    origin: usize,
+    pub origin: usize,
     /// When it became durable at each peer; `None` while it has not.
     held: Vec<Option<Micros>>,
     /// Body bytes that were sent, by pushes and chunks.
     pub payload_sent: u64,
     /// The part of `payload_sent` that the origin sent.
     pub payload_of_origin: u64,
+    /// The part of `payload_sent` that went from one region to another.
+    pub payload_between_regions: u64,
     /// The part of `payload_sent` that arrived at a running peer.
     pub payload_arrived: u64,
     /// Hops of the first copy, summed over the peers that got it by gossip.
@@ -161,8 +163,20 @@ pub struct Ledger {
     pub pings: Vec<Micros>,
     /// Bytes of the frames that each peer sent and received; counted only if a scenario sets it to `Some`.
     pub traffic: Option<BTreeMap<usize, u64>>,
+    /// Body bytes that went from one region to another, of any transaction.
+    pub payload_between_regions: u64,
     /// Chunks that arrived at each peer.
     pub chunks: BTreeMap<usize, u64>,
+}
+
+/// The transaction whose body a message carries, and how much of it; an empty body counts as one byte.
+fn body_in(message: &Message) -> Option<(TxId, u64)> {
+    let (id, bytes) = match message {
+        Message::Push(push) => (push.envelope.id(), push.body.as_ref()?.len()),
+        Message::Chunk { id, data, .. } => (*id, data.len()),
+        _ => return None,
+    };
+    Some((id, bytes.max(1) as u64))
 }
 
 impl Ledger {
@@ -179,14 +193,17 @@ impl Ledger {
     }
 
     /// A frame was put on a link.
-    pub fn on_sent(&mut self, peer: usize, message: &Message, bytes: u32) {
+    pub fn on_sent(&mut self, peer: usize, message: &Message, bytes: u32, crosses_regions: bool) {
         let kind = Kind::of(message);
         self.sent.entry(kind).or_default().add(Count { frames: 1, bytes: u64::from(bytes) });
         if GOSSIP.contains(&kind) {
             *self.egress.entry(peer).or_default() += 1;
         }
+        self.payload_between_regions +=
+            body_in(message).filter(|_| crosses_regions).map_or(0, |(_, bytes)| bytes);
         if let Some((journey, bytes)) = self.carried(message) {
             journey.payload_sent += bytes;
+            journey.payload_between_regions += if crosses_regions { bytes } else { 0 };
             journey.payload_of_origin += if peer == journey.origin { bytes } else { 0 };
         }
     }
@@ -210,14 +227,9 @@ impl Ledger {
         }
     }
 
-    /// The transaction whose body a message carries, and how much of it; an empty body counts as one byte.
     fn carried(&mut self, message: &Message) -> Option<(&mut Journey, u64)> {
-        let (id, bytes) = match message {
-            Message::Push(push) => (push.envelope.id(), push.body.as_ref()?.len()),
-            Message::Chunk { id, data, .. } => (*id, data.len()),
-            _ => return None,
-        };
-        Some((self.journeys.get_mut(&id)?, bytes.max(1) as u64))
+        let (id, bytes) = body_in(message)?;
+        Some((self.journeys.get_mut(&id)?, bytes))
     }
 
     /// Records a submission and returns its token.

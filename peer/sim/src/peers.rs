@@ -95,6 +95,12 @@ pub struct Machine {
     pub bootstrap: Vec<usize>,
     /// It is behind a NAT: it dials, and cannot be dialled.
     pub behind_nat: bool,
+    /// Its `site`.
+    pub site: &'static str,
+    /// The name by which its own region dials it, if it is in a cluster.
+    pub cluster_name: Option<Address>,
+    /// Whether `address` can be dialled.
+    pub is_exposed: bool,
     /// If set, it receives transactions but relays none.
     pub withholds: Option<Withholding>,
     /// The open registers that it holds.
@@ -159,6 +165,7 @@ impl Machine {
             bootstrap,
             disk: Disk::new(injected),
             is_steady: true,
+            is_exposed: true,
             // Different on every machine, so that one peer's monotonic time is meaningless to another.
             monotonic_start: 3_600_000_000 + number as u64 * 1_000_003,
             ..Self::default()
@@ -181,7 +188,9 @@ impl Machine {
         match &self.clique {
             _ if self.behind_nat => Vec::new(),
             Some(clique) => clique.advertised(self.number, &self.address),
-            None => vec![self.address.clone()],
+            None => {
+                self.cluster_name.iter().chain(self.is_exposed.then_some(&self.address)).cloned().collect()
+            }
         }
     }
 
@@ -218,9 +227,15 @@ pub fn address_of(number: usize) -> Address {
     Address::new(format!("10.{}.{}.{}:7450", number >> 16 & 255, number >> 8 & 255, number & 255))
 }
 
+/// The name of a machine within its cluster.
+pub fn cluster_name_of(number: usize) -> Address {
+    Address::new(address_of(number).as_str().replace(':', ".svc:"))
+}
+
 /// The machine that an address belongs to, whether or not there is one of that number.
 pub fn number_of(address: &Address) -> Option<usize> {
-    let octets = address.as_str().strip_prefix("10.")?.strip_suffix(":7450")?;
+    let host = address.as_str().strip_prefix("10.")?.strip_suffix(":7450")?;
+    let octets = host.strip_suffix(".svc").unwrap_or(host);
     octets.split('.').try_fold(0, |number, octet| Some(number << 8 | usize::from(octet.parse::<u8>().ok()?)))
 }
 

@@ -10,6 +10,7 @@ use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::ban::{Ban, BannedBy, Subject};
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::types::{Address, WallTime};
+use sorcha_peer_sim::network::geography::Geography;
 use sorcha_peer_sim::scenario::bulk::{CatchUp, SlowLine};
 use sorcha_peer_sim::scenario::discovery::Discovery;
 use sorcha_peer_sim::scenario::reach::{Faults, Reach};
@@ -30,6 +31,7 @@ fn soak_hashes(seeds: u64, registers: bool) -> String {
         peers: None,
         seconds: 15,
         malicious: None,
+        sites: false,
         registers,
         mix: None,
         injected: None,
@@ -66,6 +68,7 @@ fn transactions_in_a_grid() {
         repair_rounds: 2,
         delay_ms: 60.0,
         sigma: 0.5,
+        geography: Geography::default(),
         faults: Faults { drop: 0.05, ..faults },
         bandwidth_bps: 0,
         download_bps: 0,

@@ -26,6 +26,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         peers: None,
         seconds: 20,
         malicious: None,
+        sites: false,
         registers: true,
         mix: None,
         injected,

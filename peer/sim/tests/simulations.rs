@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use sorcha_peer_sim::injected_fault::InjectedFault;
+use sorcha_peer_sim::network::geography::Geography;
 use sorcha_peer_sim::scenario::cells;
 use sorcha_peer_sim::scenario::reach::report::ReachReport;
 use sorcha_peer_sim::scenario::reach::{Faults, Reach};
@@ -20,6 +21,7 @@ fn reach(peers: usize) -> Reach {
         repair_rounds: 1,
         delay_ms: 60.0,
         sigma: 0.5,
+        geography: Geography::default(),
         faults: Faults::default(),
         bandwidth_bps: 0,
         download_bps: 0,
@@ -41,6 +43,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         peers: Some(8),
         seconds: 20,
         malicious: None,
+        sites: false,
         registers: false,
         mix: None,
         injected,

@@ -15,6 +15,7 @@ use sorcha_peer_core::message::{
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::RegisterId;
+use sorcha_peer_core::site::{SITES_MAX, SiteId};
 use sorcha_peer_core::types::bounds::{
     ADDRESS_BYTES_MAX, BODY_BYTES_MAX, CERTIFICATE_BYTES_MAX, CHUNK_BYTES, CHUNKS_PER_REQUEST_MAX,
     DETAIL_BYTES_MAX, FRAME_BYTES_MAX, HEADER_BYTES_MAX, IDS_PER_FRAME_MAX, LABEL_BYTES_MAX,
@@ -173,6 +174,7 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             leaving: proto.leaving,
             software: proto.software,
             is_partial: proto.is_partial,
+            knows_sites: proto.knows_sites,
         },
         signed,
         signature,
@@ -229,7 +231,9 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
                 Err(error) => return Ok(garbled(envelope.id(), None, &error)),
             };
             let (head, hops, chunks_follow) = (push.head, push.hops, push.chunks_follow);
-            Message::Push(Push { envelope, body, rows, head, hops, chunks_follow })
+            at_most("push.onward_sites", push.onward_sites.len(), SITES_MAX)?;
+            let onward = push.onward_sites.into_iter().map(SiteId).collect();
+            Message::Push(Push { envelope, body, rows, head, hops, chunks_follow, onward })
         }
         Body::Announce(announce) => Message::Announce {
             salt: announce.salt,

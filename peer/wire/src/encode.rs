@@ -76,6 +76,7 @@ pub fn encode_record(record: &Record) -> Bytes {
         leaving: record.leaving,
         software: record.software.clone(),
         is_partial: record.is_partial,
+        knows_sites: record.knows_sites,
     }
     .encode_to_vec()
     .into()
@@ -93,6 +94,7 @@ pub(crate) fn push_to_proto(push: &Push<Carried>) -> v1::Push {
         head: push.head,
         hops: push.hops,
         chunks_follow: push.chunks_follow,
+        onward_sites: push.onward.iter().map(|site| site.0).collect(),
     }
 }
 

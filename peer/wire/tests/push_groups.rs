@@ -51,8 +51,7 @@ fn push(sequence: u64, Traits { origin, private, is_referring, ack, body_bytes }
         Carried::Whole(Arc::new(envelope))
     };
     let body = Some(Bytes::from(vec![1; body_bytes]).into());
-    let push =
-        Push { envelope, body, rows: 4, head: sequence.is_multiple_of(3), hops: 1, chunks_follow: false };
+    let push = Push { head: sequence.is_multiple_of(3), ..Push::plain(envelope, body, 4, 1) };
     Frame { sequence, ack, ack_bits: 5, message: Message::Push(push) }
 }
 

@@ -13,6 +13,7 @@ use sorcha_peer_core::message::{
 };
 use sorcha_peer_core::payload::{Codings, Payload};
 use sorcha_peer_core::register::{OpenRegisters, RegisterId, Scope};
+use sorcha_peer_core::site::SiteId;
 use sorcha_peer_core::types::{Address, Hash, PeerId, TxId, WallTime, bounds};
 use sorcha_peer_wire::{
     decode_frame, decode_header, decode_record_bytes, encode_frame, encode_header, encode_record,
@@ -217,11 +218,18 @@ fn message() -> impl Strategy<Value = Message> {
         }),
         (proptest::sample::select(reasons.to_vec()), "[ -~]{0,60}")
             .prop_map(|(reason, detail)| Message::Goodbye { reason, detail }),
-        (with_body(), rows(), any::<bool>(), any::<u32>(), any::<bool>()).prop_map(
-            |((envelope, body), rows, head, hops, chunks_follow)| {
-                Message::Push(Push { envelope, body, rows, head, hops, chunks_follow })
-            }
-        ),
+        (
+            with_body(),
+            rows(),
+            any::<bool>(),
+            any::<u32>(),
+            any::<bool>(),
+            proptest::collection::vec(any::<u32>(), 0..3)
+        )
+            .prop_map(|((envelope, body), rows, head, hops, chunks_follow, sites)| {
+                let onward = sites.into_iter().map(SiteId).collect();
+                Message::Push(Push { envelope, body, rows, head, hops, chunks_follow, onward })
+            }),
         (any::<u64>(), shorts()).prop_map(|(salt, short_ids)| Message::Announce { salt, short_ids }),
         (ids(), any::<u64>(), shorts(), any::<bool>())
             .prop_map(|(ids, salt, short_ids, whole)| { Message::Fetch { ids, salt, short_ids, whole } }),
@@ -416,6 +424,7 @@ fn record_at(address: &str) -> SignedRecord {
         leaving: false,
         software: String::new(),
         is_partial: false,
+        knows_sites: false,
     };
     let (signed, nothing) = (encode_record(&record), Bytes::new());
     SignedRecord { peer: record.peer(), record, signed, signature: nothing.clone(), certificate: nothing }
@@ -545,8 +554,7 @@ fn fields_of_a_later_version_survive_relaying() {
     let signed = Bytes::from(signed);
     let decoded = decode_header(signed.clone()).expect("tolerated");
     let envelope = Arc::new(Envelope::new(decoded, signed.clone(), Bytes::new(), Bytes::from_static(b"c")));
-    let push =
-        Push { envelope: envelope.clone(), body: None, rows: 1, head: false, hops: 1, chunks_follow: false };
+    let push = Push::plain(envelope.clone(), None, 1, 1);
     let frame = Frame { sequence: 1, ack: 0, ack_bits: 0, message: push.into() };
     let Message::Push(relayed) = decode_frame(encode_frame(&frame)).expect("a frame").message else {
         panic!("not a push")

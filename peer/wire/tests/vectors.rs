@@ -95,6 +95,7 @@ fn record_as_signed() -> Record {
         leaving: false,
         software: "sorcha-peer/0.1.0".into(),
         is_partial: false,
+        knows_sites: false,
     }
 }
 
@@ -160,14 +161,9 @@ fn sync_frame(id: TxId) -> Sync {
 fn frames() -> Vec<(&'static str, Value, Frame)> {
     let id = envelope().id();
     let hex_id = id.to_string();
-    let chunks_follow = false;
     let plain = |envelope: Arc<Envelope>, body, rows, head, hops| Push {
-        envelope,
-        body,
-        rows,
         head,
-        hops,
-        chunks_follow,
+        ..Push::plain(envelope, body, rows, hops)
     };
     let push = |envelope, body, rows, head, hops| Message::from(plain(envelope, body, rows, head, hops));
     let short = repeated(LINE, SHORT_BYTES);
@@ -487,16 +483,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
         packed
     };
     let lz4 = v1::Coding::Lz4Block.into();
-    let push = |body_bytes: &Bytes| {
-        Message::from(Push {
-            envelope: unsigned(body_bytes, 1),
-            body: None,
-            rows: 1,
-            head: false,
-            hops: 1,
-            chunks_follow: false,
-        })
-    };
+    let push = |body_bytes: &Bytes| Message::from(Push::plain(unsigned(body_bytes, 1), None, 1, 1));
     let packed_push = |plain_bytes: usize, packed: Vec<u8>| {
         let mut frame = frame(push(&repeated(b"a", plain_bytes)));
         if let Some(FrameBody::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {
@@ -510,14 +497,7 @@ fn odd_frames() -> Vec<(&'static str, &'static str, Vec<u8>)> {
     more.extend([0xc0, 0x02, 0x05]);
     let certificate = signed("/origin/certificate");
     let envelope = Envelope::new(header(), more.into(), Bytes::new(), certificate.clone());
-    let newer = Message::from(Push {
-        envelope: Arc::new(envelope),
-        body: None,
-        rows: 1,
-        head: false,
-        hops: 1,
-        chunks_follow: false,
-    });
+    let newer = Message::from(Push::plain(Arc::new(envelope), None, 1, 1));
     let proven_by = |certificate: Bytes, certificate_sha256: Bytes| {
         let mut frame = frame(push(&Bytes::new()));
         if let Some(FrameBody::Push(v1::Push { envelope: Some(envelope), .. })) = &mut frame.body {

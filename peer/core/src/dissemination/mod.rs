@@ -121,7 +121,8 @@ impl Dissemination {
     /// Pushes a transaction of this peer.
     pub(crate) fn publish(&mut self, envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
-        let went_to_all = sender.publish(envelope, body, tables, net);
+        let went_to_all = sender.publish(Arc::clone(&envelope), body, tables, net);
+        self.announcer.announce_own(&envelope, net);
         if went_to_all {
             self.announcer.send_early_if_many(net.ctx);
         }
@@ -311,10 +312,10 @@ impl Dissemination {
             Some(DisseminationOperation::Load { link, item }) => {
                 sender.server.loaded(link, item, found, tables, net);
             }
-            Some(DisseminationOperation::LoadForRow { rows, hops, holders }) => {
+            Some(DisseminationOperation::LoadForRow { rows, head, onward, hops, holders }) => {
                 if let Some(Loaded::Envelope { envelope, body }) = found {
-                    let push = Push { envelope, body, rows, head: false, hops, chunks_follow: false };
-                    sender.push_to_row(push, &holders, tables, net);
+                    let push = Push { head, onward, ..Push::plain(envelope, body, rows, hops) };
+                    sender.pass_on(push, &holders, tables, net);
                 }
             }
             _ => {}

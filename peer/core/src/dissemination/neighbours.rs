@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::envelope::Header;
 use crate::event::TransportKind;
 use crate::links::{Links, Session};
+use crate::site::SiteId;
 use crate::types::{LinkId, PeerId};
 
 /// Rounds of offers in one mean one-way delay, and the shortest round. Guess: waiting for a round adds little to a hop of three delays.
@@ -23,25 +24,64 @@ pub(crate) struct Neighbour {
     pub(crate) live: bool,
     /// Other peers can dial it, so its whole row is linked to it.
     pub(crate) reachable: bool,
+    /// Peers of other sites can dial it.
+    pub(crate) is_exposed: bool,
+    /// The site that it belongs to, if that is not this peer's.
+    pub(crate) site: SiteId,
+    /// `Duration::MAX` until it is measured.
+    pub(crate) round_trip: Duration,
 }
 
-/// Whether a transaction of an open register is spread over this link. Relayed links are left out: they would carry it through a third peer
-/// that has it already.
-pub(super) fn is_neighbour(session: &Session, header: &Header, ctx: &Context) -> bool {
+impl Neighbour {
+    pub(super) fn of(session: &Session, ctx: &Context) -> Self {
+        let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
+        Self {
+            peer: session.peer.id,
+            link: session.link,
+            rows: session.rows,
+            live: !session.is_suspect(now, interval) && !ctx.reputation.is_graylisted(&session.peer.id, now),
+            reachable: session.reachable,
+            is_exposed: session.location.is_exposed,
+            site: ctx.sites.foreign(session.location.site).map(|site| site.id).unwrap_or_default(),
+            round_trip: session.rtt.smoothed().unwrap_or(Duration::MAX),
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn answering(peer: PeerId, link: LinkId, rows: u32) -> Self {
+        let (site, round_trip) = (SiteId::default(), Duration::ZERO);
+        Self { peer, link, rows, live: true, reachable: true, is_exposed: true, site, round_trip }
+    }
+}
+
+/// Relayed links are left out: they would carry a transaction through a third peer that has it already.
+fn carries(session: &Session, header: &Header, ctx: &Context) -> bool {
     session.transport != TransportKind::Relayed && session.takes(header, ctx)
 }
 
-/// The established links over which a transaction is spread, as input for choosing push targets.
+/// Whether a transaction of an open register is spread over this link within this peer's grid.
+pub(super) fn is_neighbour(session: &Session, header: &Header, ctx: &Context) -> bool {
+    !ctx.sites.is_foreign(session.location) && carries(session, header, ctx)
+}
+
+/// The established links of this peer's grid over which a transaction is spread, as input for choosing push targets.
 pub(super) fn neighbours(header: &Header, links: &Links, ctx: &Context) -> Vec<Neighbour> {
-    let (now, interval) = (ctx.now.time, ctx.config.heartbeat_interval);
-    let neighbour = |session: &Session| Neighbour {
-        peer: session.peer.id,
-        link: session.link,
-        rows: session.rows,
-        live: !session.is_suspect(now, interval) && !ctx.reputation.is_graylisted(&session.peer.id, now),
-        reachable: session.reachable,
-    };
-    links.active().filter(|session| is_neighbour(session, header, ctx)).map(neighbour).collect()
+    links
+        .active()
+        .filter(|session| is_neighbour(session, header, ctx))
+        .map(|session| Neighbour::of(session, ctx))
+        .collect()
+}
+
+/// The same for the links to other sites.
+pub(super) fn foreign_neighbours(header: &Header, links: &Links, ctx: &Context) -> Vec<Neighbour> {
+    if !ctx.sites.is_split() {
+        return Vec::new();
+    }
+    let foreign = links
+        .active()
+        .filter(|session| ctx.sites.is_foreign(session.location) && carries(session, header, ctx));
+    foreign.map(|session| Neighbour::of(session, ctx)).collect()
 }
 
 /// The links to the other members of a transaction's private register.
@@ -54,9 +94,10 @@ pub(super) fn member_links<'a>(header: &Header, links: &'a Links, ctx: &Context)
     sessions.filter(|session| session.takes(header, ctx)).collect()
 }
 
-/// Whether this peer and the remote one exchange the chunks of a transaction.
+/// Whether this peer and the remote one exchange the chunks of a transaction. Another site requests the body, once.
 pub(super) fn exchanges_chunks(session: &Session, header: &Header, ctx: &Context) -> bool {
     session.capabilities.reads_offers
+        && !ctx.sites.is_foreign(session.location)
         && if header.private.is_some() {
             session.takes(header, ctx)
         } else {

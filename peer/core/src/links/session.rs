@@ -34,6 +34,7 @@ use crate::envelope::Header;
 use crate::event::{LinkOrigin, LinkUp, TransportKind};
 use crate::message::{Frame, LinkPeer, Message, Push};
 use crate::register::RegisterId;
+use crate::site::Location;
 use crate::types::{Address, LinkId, Now, Time, TxId};
 use crate::view::{LinkView, Size};
 
@@ -108,6 +109,8 @@ pub(crate) struct Session {
     pub(crate) asks: RequestWindow,
     /// The other side can be dialled, as far as its record says.
     pub(crate) reachable: bool,
+    /// Where its record says that it is.
+    pub(crate) location: Location,
     /// This link is or was the active link to its peer.
     pub(crate) was_active: bool,
     /// The link was opened to a bootstrap address or to check that its peer is alive, not because the grid of rows needs it.

@@ -1,7 +1,7 @@
 //! Dials *co-members*: peers that hold the same registers (named series of transactions) as this peer. `Connector` calls this after the
 //! dials for the grid, the rows of peers through which transactions spread, whose links ignore registers.
 //!
-//! Links are wanted to the other members of private registers, to the peers that keep the same cursors and, if some peers are *partial*
+//! Links are wanted to the other members of private registers, to the peers that keep the same cursors, to other sites (`site_links.rs`) and, if some peers are *partial*
 //! (hold only some open registers), to peers that hold all open registers. A co-member that cannot be dialled is reached through a relay: a
 //! peer that is linked to both.
 
@@ -9,11 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::directory::Directory;
+use super::site_links::assigned_peers;
 use crate::backoff::Retry;
 use crate::context::{Context, Operations};
 use crate::event::{DialError, Output, TransportKind};
 use crate::grid;
 use crate::links::{Links, Session};
+use crate::site::Sites;
 use crate::timers::Timer;
 use crate::types::bounds::GRID_PEERS_MIN;
 use crate::types::{OpId, PeerId, Time};
@@ -44,8 +46,8 @@ struct Target {
 #[derive(Debug, Default)]
 pub(crate) struct CoMembers {
     targets: BTreeMap<PeerId, Target>,
-    /// The version of the registers, and the checksum and partial peers of the member table, that `targets` was computed from.
-    computed_from: Option<(u64, u64, u16)>,
+    /// The version of the registers, and the checksum, partial peers and exposed peers of the member table, that `targets` was computed from.
+    computed_from: Option<(u64, u64, u16, usize)>,
     cursor_keepers: Vec<PeerId>,
     pub(crate) operations: Operations<PeerId>,
 }
@@ -78,15 +80,17 @@ fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
 
 /// Links to the peers that may relay to `peer`, best first. Those in its row come first, because `peer` is linked to every peer of its row
 /// that can be dialled.
-fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links) -> Vec<&'a Session> {
+fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links, sites: &Sites) -> Vec<&'a Session> {
     let serves = |session: &&Session| {
         session.capabilities.knows_registers && session.transport != TransportKind::Relayed
     };
     let mut relays: Vec<&Session> = links.active().filter(serves).collect();
-    let (grid, any_reachable) = (&directory.wanted_grid, relays.iter().any(|relay| relay.reachable));
-    relays.retain(|relay| relay.reachable || !any_reachable || directory.is_reachable(peer));
+    let any_reachable = relays.iter().any(|relay| relay.reachable);
+    relays.retain(|relay| relay.reachable || !any_reachable || directory.is_dialable(peer, sites));
+    let row = directory.link_row(peer, sites);
     relays.sort_by_key(|relay| {
-        (grid.row(&relay.peer.id) != grid.row(peer), grid::preference(peer, &relay.peer.id))
+        let is_hidden = sites.is_split() && !relay.location.is_exposed;
+        (directory.link_row(&relay.peer.id, sites) != row, is_hidden, grid::preference(peer, &relay.peer.id))
     });
     relays
 }
@@ -119,14 +123,15 @@ impl CoMembers {
 
     /// Recomputes the wanted links after a change. They take at most half of the links, nearest neighbours of all sets first.
     fn update_targets(&mut self, directory: &Directory, ctx: &Context) {
-        let from = (ctx.registers.version, directory.checksum(), directory.members.known.partial);
+        let exposed = ctx.sites.others().chain(ctx.sites.own()).map(|site| site.exposed).sum();
+        let from = (ctx.registers.version, directory.checksum(), directory.members.known.partial, exposed);
         if self.computed_from.replace(from) == Some(from) {
             return;
         }
         let sets = ctx.registers.holder_sets().map(|set| neighbours_in(set, &ctx.me));
         let keepers = self.cursor_keepers.iter().filter(|peer| directory.members.get(peer).is_some());
         let mut ranked: Vec<(usize, PeerId)> = sets
-            .chain([full_holders(directory, ctx), keepers.copied().collect()])
+            .chain([full_holders(directory, ctx), keepers.copied().collect(), assigned_peers(directory, ctx)])
             .flat_map(|peers| peers.into_iter().enumerate())
             .collect();
         ranked.sort_unstable();
@@ -158,8 +163,11 @@ impl CoMembers {
         }
         let (now, reached) = (ctx.now.time, links.reached());
         for (peer, target) in &mut self.targets {
-            let record = directory.members.get(peer).map(|member| &member.record.record);
-            let addresses = record.map_or(&[][..], |record| &record.addresses);
+            let member = directory.members.get(peer);
+            let record = member.map(|member| &member.record.record);
+            let ranked = member
+                .map(|member| ctx.sites.rank_addresses(member.location, &member.record.record.addresses));
+            let addresses = ranked.unwrap_or_default();
             let is_relayed =
                 links.active_link_to(peer).is_some_and(|session| session.transport == TransportKind::Relayed);
             if reached.binary_search(peer).is_ok() && (!is_relayed || addresses.is_empty()) {
@@ -177,7 +185,7 @@ impl CoMembers {
             }
             // The side that can dial the other goes first; if both or neither can, the lower id does.
             let goes_first = (addresses.is_empty(), ctx.me) < (ctx.config.advertise.is_empty(), *peer);
-            let is_for_grid = !addresses.is_empty() && directory.wanted_grid.rows <= 1;
+            let is_for_grid = !addresses.is_empty() && directory.link_rows(&ctx.sites).is_single();
             let wait = FIRST_DIAL_DELAY * (u32::from(!goes_first) + u32::from(is_for_grid));
             let is_due = *target.missing_since.get_or_insert(now) + wait <= now && target.retry.next <= now;
             let pending = self.operations.len();
@@ -187,9 +195,11 @@ impl CoMembers {
             }
             // Direct and relayed attempts alternate, each with the next address or relay.
             let attempt = target.retry.failures as usize;
-            let is_direct =
-                !addresses.is_empty() && may_dial(peer) && (is_relayed || attempt.is_multiple_of(2));
-            let relays = if is_direct || is_relayed { Vec::new() } else { relays(peer, directory, links) };
+            // A cluster name of another site is tried second.
+            let goes_direct = attempt.is_multiple_of(2) == directory.is_dialable(peer, &ctx.sites);
+            let is_direct = !addresses.is_empty() && may_dial(peer) && (is_relayed || goes_direct);
+            let relays =
+                if is_direct || is_relayed { Vec::new() } else { relays(peer, directory, links, &ctx.sites) };
             let turn = if addresses.is_empty() { attempt } else { attempt / 2 };
             let relay = relays.get(turn % relays.len().max(1)).map(|relay| relay.link);
             if !is_direct && relay.is_none() && addresses.is_empty() {

@@ -92,20 +92,23 @@ impl Connector {
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let grid = &directory.wanted_grid;
-        if grid.rows <= 1 || !is_caught_up || !links.has_visits() {
+        let rows = directory.link_rows(&ctx.sites);
+        if rows.is_single() || !is_caught_up || !links.has_visits() {
             return;
         }
-        let (mut needed, mut visits) = (Tally::new(grid), Vec::new());
+        let (mut needed, mut visits) = (Tally::new(rows), Vec::new());
         for session in links.active() {
-            let row = grid.row(&session.peer.id);
-            if session.visit && !self.co_members.wants(&session.peer.id) {
+            let row = rows.row(&session.peer.id, session.location);
+            // A peer that answers only at a bootstrap address would be dialled there again at once.
+            let is_only_way =
+                session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
+            if session.visit && !is_only_way && !self.co_members.wants(&session.peer.id) {
                 visits.push((session.link, session.peer.id, row));
             } else {
                 needed.add(row, session.reachable);
             }
         }
-        let own = grid.row(&ctx.me);
+        let own = rows.grid.row(&ctx.me);
         visits.retain(|(_, _, row)| *row != own && needed.missing(*row) == 0);
         for (link, peer, _) in visits {
             links.retire(link, GoodbyeReason::Unused, ctx);
@@ -151,6 +154,13 @@ impl Connector {
                 let bootstrap = &mut self.dial_scheduler.bootstrap;
                 let failures = bootstrap.failed(&address, error.to_string(), now, &mut ctx.rng);
                 (address, None, failures)
+            }
+            // It was not expected to answer, so that says nothing about it.
+            Some(DialPurpose::Member { peer, .. })
+                if directory.is_foreign(&peer, ctx) && !directory.is_dialable(&peer, &ctx.sites) =>
+            {
+                self.dial_scheduler.contacts.unanswered(&peer, now, &mut ctx.rng);
+                return self.dial_scheduler.lost(&peer, directory, links, ctx);
             }
             Some(DialPurpose::Member { peer, address, .. }) => {
                 let contacts = &mut self.dial_scheduler.contacts;
@@ -271,7 +281,7 @@ impl Connector {
             // If all its links were visits, this peer now dials those that its grid needs, possibly the same peers.
             dial_scheduler.contacts.note_closed(peer, session.liveness.last_received.wall, next);
         } else if session.was_active {
-            let can_be_dialled = directory.is_reachable(&peer);
+            let can_be_dialled = directory.is_dialable(&peer, &ctx.sites);
             dial_scheduler.contacts.lost(
                 peer,
                 session.liveness.last_received.wall,

@@ -10,11 +10,13 @@ use std::time::Duration;
 use super::bootstrap::Bootstrap;
 use super::directory::Directory;
 use super::failure::Contacts;
+use super::known_records::Member;
 use super::window::{DIALS_MAX, DialWindow};
 use crate::context::{Context, Operations, Phase};
 use crate::event::{Event, Output};
 use crate::grid::{Picker, Tally};
 use crate::links::Links;
+use crate::site::Sites;
 use crate::timers::Timer;
 use crate::types::{Address, OpId, PeerId, Time};
 use crate::view::{Size, State};
@@ -121,7 +123,7 @@ impl DialScheduler {
         let banned = &self.banned;
         let is_settled = |peer: &PeerId| {
             reached.binary_search(peer).is_ok()
-                || is_linked && directory.is_reachable(peer)
+                || is_linked && directory.is_dialable(peer, &ctx.sites)
                 || banned.contains(peer)
         };
         let due = self.bootstrap.due(now, slots, &ctx.config.advertise, is_settled);
@@ -137,7 +139,7 @@ impl DialScheduler {
         } else if links.linked() == 0 {
             self.note_state(None, directory, links, ctx);
         }
-        let (mut suspected, next_suspected) = self.suspected(directory, now);
+        let (mut suspected, next_suspected) = self.suspected(directory, ctx);
         let mut list = self.list.take().unwrap_or_default();
         let had_any = !list.is_empty();
         self.dial_from(&mut list, width, &reached, directory, links, ctx);
@@ -180,14 +182,13 @@ impl DialScheduler {
         if list.is_empty() {
             return;
         }
-        let mut linked = self.links_by_row(reached, directory, links);
-        let grid = &directory.wanted_grid;
-        let own = grid.row(&ctx.me);
+        let mut linked = self.links_by_row(reached, directory, links, &ctx.sites);
+        let own = directory.wanted_grid.row(&ctx.me);
         while self.dialling < width && links.len() + self.dialling < ctx.config.links_max {
             let Some(peer) = list.pop() else { break };
-            let row = grid.row(&peer);
+            let row = directory.link_row(&peer, &ctx.sites);
             let suspected = self.contacts.is_suspected(&peer);
-            let is_full = grid.rows > 1 && row != own && linked.missing(row) == 0;
+            let is_full = row != own && linked.missing(row) == 0;
             if is_full && !suspected
                 || reached.binary_search(&peer).is_ok()
                 || self.banned.contains(&peer)
@@ -204,7 +205,8 @@ impl DialScheduler {
                 // A bootstrap dial to this peer is pending. Its end sets the timer again.
                 continue;
             }
-            let address = addresses[self.contacts.dialling(peer, addresses.len())].clone();
+            let turn = self.contacts.dialling(peer, addresses.len());
+            let address = ctx.sites.rank_addresses(member.location, addresses)[turn].clone();
             linked.add(row, true);
             let purpose = DialPurpose::Member { peer, address: address.clone(), visit: is_full };
             self.begin(purpose, address, Some(peer), ctx);
@@ -226,62 +228,74 @@ impl DialScheduler {
         let higher = ctx.began.time + HIGHER_ID_WAIT;
         let waits = higher > now && !ctx.config.advertise.is_empty();
         // While the best candidates are in backoff, the grid uses others that can be dialled now.
-        let linked = self.links_by_row(reached, directory, links);
+        let linked = self.links_by_row(reached, directory, links, &ctx.sites);
         let mut ready = Picker::new(ctx.me, &directory.wanted_grid, &linked);
-        let mut waiting = Vec::new();
-        self.for_each_dialable(reached, &linked, directory, ctx, |peer, at| {
+        // Peers of a site that has no address for others may answer at their cluster names. Few are tried, and none is missed.
+        let (mut unlikely, mut waiting) = (ready.clone(), Vec::new());
+        self.for_each_candidate(reached, &linked, directory, ctx, |peer, member, row, at| {
             let at = if waits && *peer < ctx.me { at.max(higher) } else { at };
-            if at <= now { ready.candidate(peer) } else { waiting.push((*peer, at)) }
+            if !member.is_dialable(&ctx.sites) {
+                unlikely.candidate(peer, row);
+            } else if at <= now {
+                ready.candidate(peer, row);
+            } else {
+                waiting.push((*peer, row, at));
+            }
         });
         let mut all = ready.clone();
-        for (peer, _) in &waiting {
-            all.candidate(peer);
+        for (peer, row, _) in &waiting {
+            all.candidate(peer, *row);
         }
-        let wanted = all.wanted();
-        let place = |peer: &PeerId| waiting.binary_search_by_key(peer, |(peer, _)| *peer).ok();
-        let again = wanted.iter().filter_map(place).map(|place| waiting[place].1).min();
+        let (wanted, unlikely) = (all.wanted(), unlikely.wanted());
+        let place = |peer: &PeerId| waiting.binary_search_by_key(peer, |(peer, ..)| *peer).ok();
+        let unlikely_again =
+            unlikely.iter().filter_map(|peer| self.contacts.next(peer)).filter(|at| *at > now);
+        let again = wanted.iter().filter_map(place).map(|place| waiting[place].2).chain(unlikely_again).min();
         let mut list = ready.wanted();
+        list.extend(unlikely);
         list.reverse();
         (list, again, !wanted.is_empty())
     }
 
-    /// Calls `visit_member`, in id order and with the time of the next attempt, for each dialable member of a row that lacks links, unless
-    /// it is linked or being dialled. `linked`: see [`DialScheduler::links_by_row`]. Links, contacts and the member table are all sorted by
+    /// Calls `visit_member`, in id order and with its row and the time of the next attempt, for each member of a row that lacks links, unless
+    /// it has no suitable address, is linked or being dialled. `linked`: see [`DialScheduler::links_by_row`]. Links, contacts and the member table are all sorted by
     /// id, so one pass is enough.
-    fn for_each_dialable(
+    fn for_each_candidate(
         &self,
         reached: &[PeerId],
         linked: &Tally,
         directory: &Directory,
         ctx: &Context,
-        mut visit_member: impl FnMut(&PeerId, Time),
+        mut visit_member: impl FnMut(&PeerId, &Member, u32, Time),
     ) {
-        let grid = &directory.wanted_grid;
-        let own = grid.row(&ctx.me);
+        let (rows, own) = (directory.link_rows(&ctx.sites), directory.wanted_grid.row(&ctx.me));
         let (mut reached, mut contacts) = (reached.iter().peekable(), self.contacts.all.iter().peekable());
         for (peer, member) in directory.members.iter() {
-            let row = grid.row(peer);
+            let row = rows.row(peer, member.location);
             if row != own && linked.missing(row) == 0 {
                 continue;
             }
             while reached.next_if(|other| *other < peer).is_some() {}
             while contacts.next_if(|(other, _)| *other < peer).is_some() {}
-            if !member.is_reachable || reached.peek() == Some(&peer) || self.banned.contains(peer) {
+            let is_closed = || ctx.sites.foreign(member.location.site).is_some_and(|site| site.exposed == 0);
+            let has_address = member.is_dialable(&ctx.sites) || member.is_reachable && is_closed();
+            if !has_address || reached.peek() == Some(&peer) || self.banned.contains(peer) {
                 continue;
             }
             match contacts.peek().filter(|(other, _)| *other == peer) {
                 Some(_) if self.contacts.dialled.contains(peer) => {}
-                Some((_, contact)) => visit_member(peer, contact.retry.next),
-                None => visit_member(peer, Time::ZERO),
+                Some((_, contact)) => visit_member(peer, member, row, contact.retry.next),
+                None => visit_member(peer, member, row, Time::ZERO),
             }
         }
     }
 
     /// Members that may be gone and are dialled even if the grid does not need them. Returns those due now, and when the next is due.
-    fn suspected(&self, directory: &Directory, now: Time) -> (Vec<PeerId>, Option<Time>) {
+    fn suspected(&self, directory: &Directory, ctx: &Context) -> (Vec<PeerId>, Option<Time>) {
+        let now = ctx.now.time;
         let all = self.contacts.suspected().filter(|(peer, _)| !self.contacts.dialled.contains(peer));
         let (mut due, mut next) = (Vec::new(), None);
-        for (peer, contact) in all.filter(|(peer, _)| directory.is_reachable(peer)) {
+        for (peer, contact) in all.filter(|(peer, _)| directory.is_dialable(peer, &ctx.sites)) {
             if contact.retry.next <= now {
                 due.push(*peer);
             } else {
@@ -292,19 +306,18 @@ impl DialScheduler {
     }
 
     /// Counts by row the peers that are linked, in a handshake or being dialled, except for visits. `reached`: see [`Links::reached`].
-    fn links_by_row(&self, reached: &[PeerId], directory: &Directory, links: &Links) -> Tally {
-        let (grid, members) = (&directory.wanted_grid, &directory.members);
-        let mut linked = Tally::new(grid);
+    fn links_by_row(&self, reached: &[PeerId], directory: &Directory, links: &Links, sites: &Sites) -> Tally {
+        let (mut linked, members) = (Tally::new(directory.link_rows(sites)), &directory.members);
         let visited = links.visited();
         let has_hidden = members.known.hidden > 0;
         let is_hidden = |peer: &PeerId| members.get(peer).is_some_and(|member| !member.is_reachable);
         for peer in reached.iter().filter(|peer| visited.binary_search(peer).is_err()) {
-            linked.add(grid.row(peer), !(has_hidden && is_hidden(peer)));
+            linked.add(directory.link_row(peer, sites), !(has_hidden && is_hidden(peer)));
         }
         // Two peers that dial each other count as one link, and a peer that was banned meanwhile as none.
         let counts = |peer: &&PeerId| reached.binary_search(peer).is_err() && !self.banned.contains(peer);
         for peer in self.contacts.dialled.iter().filter(counts) {
-            linked.add(grid.row(peer), true);
+            linked.add(directory.link_row(peer, sites), true);
         }
         linked
     }
@@ -352,13 +365,14 @@ impl DialScheduler {
 
 /// Whether gaining or losing a link to this peer changes the dial candidates: it is in the local peer's row, or in a row that lacks links.
 fn matters_to_grid(peer: &PeerId, directory: &Directory, links: &Links, ctx: &Context) -> bool {
-    let grid = &directory.wanted_grid;
-    let row = grid.row(peer);
-    if grid.rows <= 1 || row == grid.row(&ctx.me) {
+    let (rows, row) = (directory.link_rows(&ctx.sites), directory.link_row(peer, &ctx.sites));
+    // The site of a member that was just forgotten is no longer known.
+    let is_unknown = ctx.sites.is_split() && directory.members.get(peer).is_none();
+    if row == rows.grid.row(&ctx.me) || is_unknown {
         return true;
     }
-    let there = links.active_links().iter().filter(|(other, _)| grid.row(other) == row);
-    let mut linked = Tally::new(grid);
+    let there = links.active_links().iter().filter(|(other, _)| directory.link_row(other, &ctx.sites) == row);
+    let mut linked = Tally::new(rows);
     for link in there.filter_map(|(_, link)| links.get(*link)).filter(|link| !link.visit) {
         linked.add(row, link.reachable);
     }
@@ -378,8 +392,8 @@ mod tests {
             record.peer
         });
         let (mut dial_scheduler, links) = (DialScheduler::default(), Links::default());
-        let linked = dial_scheduler.links_by_row(&reached, &directory, &links);
+        let linked = dial_scheduler.links_by_row(&reached, &directory, &links, &Sites::default());
         dial_scheduler.contacts.dialling(reached[0], 1);
-        assert_eq!(dial_scheduler.links_by_row(&reached, &directory, &links), linked);
+        assert_eq!(dial_scheduler.links_by_row(&reached, &directory, &links, &Sites::default()), linked);
     }
 }

@@ -16,10 +16,12 @@ use super::member_table::MemberTable;
 use crate::context::Context;
 use crate::envelope::SignedRecord;
 use crate::event::Event;
-use crate::grid::{self, Grid};
+use crate::grid::{self, Grid, LinkRows};
 use crate::links::Links;
 use crate::message::Marks;
+use crate::site::{Location, Seniority, Site, SiteId, Sites};
 use crate::timers::Timer;
+use crate::types::bounds::ROWS_MAX;
 use crate::types::{PeerId, Time};
 
 /// Routing switches to the new row count after this time at the latest, because some members may be unreachable. Guess: a few dial
@@ -40,6 +42,16 @@ pub(crate) struct Directory {
     wanted_since: Time,
     /// The grid that transactions are routed by. After a change of the row count it follows `wanted_grid` once the new links are up.
     pub(crate) routing_grid: Grid,
+    /// In a network of several sites: the members of this peer's, which alone are in its grid.
+    local: Option<LocalMembers>,
+}
+
+/// The other members of this peer's site.
+#[derive(Debug)]
+struct LocalMembers {
+    count: usize,
+    /// As [`super::KnownRecords::dialable`].
+    dialable: Vec<u16>,
 }
 
 impl Directory {
@@ -51,12 +63,39 @@ impl Directory {
             wanted_grid: Grid::of(1),
             wanted_since: Time::ZERO,
             routing_grid: Grid::of(1),
+            local: None,
         }
     }
 
     /// Peers in the network, as far as known, this one included.
     pub(crate) fn network_size(&self) -> usize {
         self.members.len() + 1
+    }
+
+    /// Peers in this peer's grid, this one included.
+    pub(crate) fn grid_size(&self) -> usize {
+        self.local.as_ref().map_or(self.members.len(), |local| local.count) + 1
+    }
+
+    /// The site of a member, unless that is this peer's.
+    pub(crate) fn foreign_site(&self, peer: &PeerId, ctx: &Context) -> Option<SiteId> {
+        let member = self.local.as_ref().and_then(|_| self.members.get(peer))?;
+        ctx.sites.foreign(member.location.site).map(|site| site.id)
+    }
+
+    pub(crate) fn is_foreign(&self, peer: &PeerId, ctx: &Context) -> bool {
+        self.foreign_site(peer, ctx).is_some()
+    }
+
+    /// The rows that this peer needs links into.
+    pub(super) fn link_rows<'a>(&'a self, sites: &'a Sites) -> LinkRows<'a> {
+        LinkRows { grid: &self.wanted_grid, sites }
+    }
+
+    /// The row of [`Self::link_rows`] that a member is in.
+    pub(super) fn link_row(&self, peer: &PeerId, sites: &Sites) -> u32 {
+        let member = self.local.as_ref().and_then(|_| self.members.get(peer));
+        self.link_rows(sites).row(peer, member.map_or(sites.location, |member| member.location))
     }
 
     /// Whether another member holds only some of the open registers.
@@ -108,21 +147,67 @@ impl Directory {
         self.own.as_ref().map(|(own, since)| (own.certificate.clone(), *since))
     }
 
-    /// Whether the peer is a known member with an address to dial.
-    pub(super) fn is_reachable(&self, peer: &PeerId) -> bool {
-        self.members.get(peer).is_some_and(|member| member.is_reachable)
+    /// Whether the peer is a known member that this peer can expect to dial.
+    pub(super) fn is_dialable(&self, peer: &PeerId, sites: &Sites) -> bool {
+        self.members.get(peer).is_some_and(|member| member.is_dialable(sites))
     }
 
     /// The grid for this row count.
     pub(crate) fn grid_of(&self, rows: u32, ctx: &Context) -> Grid {
         let me = (!ctx.config.advertise.is_empty()).then_some(&self.me);
-        Grid::new(rows, &self.members.known.dialable, me)
+        Grid::new(rows, self.local.as_ref().map_or(&self.members.known.dialable, |local| &local.dialable), me)
     }
 
-    /// Recomputes the wanted grid after a possible change of members. Returns whether it changed.
+    /// Recomputes the sites. Returns whether they need other links than before.
+    fn update_sites(&mut self, ctx: &mut Context) -> bool {
+        let (known, config) = (&self.members.known, &ctx.config);
+        let location = Location::of(&ctx.uri, &config.site, &config.advertise);
+        let has_others = known.sites.keys().any(|site| *site != location.site);
+        let sites = if has_others && known.without_sites == 0 && config.knows_sites {
+            let (mut claimed, me) =
+                (known.sites.clone(), Site::of_peer(location, !config.advertise.is_empty()));
+            claimed.entry(me.id).and_modify(|site| site.add(&me)).or_insert(me);
+            Sites::new(&claimed, location)
+        } else {
+            Sites::single(location)
+        };
+        let is_changed = !sites.needs_same_links(&ctx.sites);
+        ctx.sites = sites;
+        self.local = ctx.sites.is_split().then(|| self.count_local(ctx));
+        is_changed
+    }
+
+    fn count_local(&self, ctx: &mut Context) -> LocalMembers {
+        let mut local = LocalMembers { count: 0, dialable: vec![0; ROWS_MAX as usize] };
+        let (mut earliest, mut seniority) = ((ctx.incarnation, self.me), Seniority::default());
+        for (peer, member) in self.members.iter().filter(|(_, member)| !ctx.sites.is_foreign(member.location))
+        {
+            local.count += 1;
+            local.dialable[grid::row(peer, ROWS_MAX) as usize] += u16::from(member.is_reachable);
+            let start = (member.record.record.incarnation, *peer);
+            if !member.record.record.is_partial && start < (ctx.incarnation, self.me) {
+                earliest = earliest.min(start);
+                seniority = Seniority { rank: seniority.rank + 1, senior: Some(earliest.1) };
+            }
+        }
+        ctx.sites.seniority = seniority;
+        local
+    }
+
+    /// Recomputes the sites and the wanted grid after a possible change of members. Returns whether other links are needed.
     pub(super) fn update_rows(&mut self, ctx: &mut Context) -> bool {
+        let was_split = ctx.sites.is_split();
+        let (has_other_sites, has_other_grid) = (self.update_sites(ctx), self.update_grid(ctx));
+        if was_split != ctx.sites.is_split() {
+            // The old rows were of other peers.
+            self.use_wanted_rows();
+        }
+        has_other_sites || has_other_grid
+    }
+
+    fn update_grid(&mut self, ctx: &mut Context) -> bool {
         let from = self.wanted_grid.rows;
-        let to = ctx.config.rows.unwrap_or_else(|| grid::rows(self.network_size(), from));
+        let to = ctx.config.rows.unwrap_or_else(|| grid::rows(self.grid_size(), from));
         let grid = self.grid_of(to, ctx);
         if grid == self.wanted_grid {
             return false;
@@ -146,7 +231,7 @@ impl Directory {
     pub(super) fn settle_rows(&mut self, banned: &BTreeSet<PeerId>, links: &Links, ctx: &mut Context) {
         if self.routing_grid != self.wanted_grid {
             let until = self.wanted_since + GRID_SWITCH_TIMEOUT;
-            if until <= ctx.now.time || self.is_linked(banned, links) {
+            if until <= ctx.now.time || self.is_linked(banned, links, &ctx.sites) {
                 self.use_wanted_rows();
             } else {
                 ctx.wake_at(Timer::Dial, until);
@@ -155,12 +240,14 @@ impl Directory {
     }
 
     /// Whether nearly the whole own row and nearly all other rows with reachable members have a link.
-    fn is_linked(&self, banned: &BTreeSet<PeerId>, links: &Links) -> bool {
+    fn is_linked(&self, banned: &BTreeSet<PeerId>, links: &Links, sites: &Sites) -> bool {
         let own = self.wanted_grid.row(&self.me);
         // By row: has a member that can be dialled, has a link.
         let mut others = vec![(false, false); self.wanted_grid.rows as usize];
         let (mut row_members, mut linked_row_members) = (0, 0);
-        let is_wanted = |peer: &PeerId, member: &Member| member.is_reachable && !banned.contains(peer);
+        let is_wanted = |peer: &PeerId, member: &Member| {
+            member.is_reachable && !sites.is_foreign(member.location) && !banned.contains(peer)
+        };
         for (peer, _) in self.members.iter().filter(|(peer, member)| is_wanted(peer, member)) {
             let (row, linked) = (self.wanted_grid.row(peer), links.is_linked(peer));
             if row == own {
@@ -179,6 +266,6 @@ impl Directory {
 
     /// Whether this peer has fewer than half of the links expected for the network's size.
     pub(super) fn has_few_links(&self, links: &Links) -> bool {
-        links.linked() * 2 < grid::links_expected(self.network_size(), self.wanted_grid.rows)
+        links.linked() * 2 < grid::links_expected(self.grid_size(), self.wanted_grid.rows)
     }
 }

@@ -127,6 +127,15 @@ impl Contacts {
         self.all.get_mut(peer).map_or(1, |contact| contact.failed(error, now, rng))
     }
 
+    /// Backs off after a dial that had little chance.
+    pub(crate) fn unanswered(&mut self, peer: &PeerId, now: Time, rng: &mut ChaCha8Rng) {
+        self.dialled.remove(peer);
+        if let Some(contact) = self.all.get_mut(peer) {
+            contact.address = contact.address.wrapping_add(1);
+            contact.retry.failed(now, rng);
+        }
+    }
+
     /// A dial opened a link whose hello has not arrived yet.
     pub(crate) fn answered(&mut self, peer: &PeerId) {
         self.dialled.remove(peer);

@@ -15,7 +15,7 @@ use crate::event::SendPriority;
 use crate::links::Links;
 use crate::message::{Message, Missing};
 use crate::timers::Timer;
-use crate::types::bounds::{MISSED_PER_FRAME_MAX, RECORDS_PER_FRAME_MAX};
+use crate::types::bounds::{GRID_PEERS_MIN, MISSED_PER_FRAME_MAX, RECORDS_PER_FRAME_MAX};
 use crate::types::{LinkId, PeerId, Time};
 use crate::view::Size;
 
@@ -100,7 +100,9 @@ impl Gossip {
     pub(crate) fn send_batch(&mut self, directory: &Directory, links: &mut Links, ctx: &mut Context) {
         let mut all: Vec<LinkId> = links.active_links().iter().map(|(_, link)| *link).collect();
         let (mut leaving_count, mut news) = (all.len(), all.len());
-        if directory.wanted_grid.rows > 1 && all.len() > NEWS_FAN_OUT {
+        let is_large = directory.wanted_grid.rows > 1
+            || ctx.sites.is_split() && directory.network_size() >= GRID_PEERS_MIN;
+        if is_large && all.len() > NEWS_FAN_OUT {
             (leaving_count, news) = (leaving_count.min(LEAVING_FAN_OUT), NEWS_FAN_OUT);
             // `partial_shuffle` puts the chosen links at the end.
             all.partial_shuffle(&mut ctx.rng, leaving_count);

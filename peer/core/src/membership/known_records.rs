@@ -12,6 +12,7 @@ use super::marks::short_id;
 use crate::envelope::{SignedRecord, mark};
 use crate::grid;
 use crate::message::Fingerprint;
+use crate::site::{Location, Site, SiteId, Sites};
 use crate::types::bounds::{KNOWN_MEMBERS_MAX, ROWS_MAX};
 use crate::types::{Address, PeerId, Time};
 
@@ -23,6 +24,8 @@ pub(crate) struct Member {
     pub(super) received_at: Time,
     /// Whether the record has an address. Cached, so that a scan of thousands of members reads no record.
     pub(crate) is_reachable: bool,
+    /// Cached for the same reason.
+    pub(crate) location: Location,
     /// One-byte hash of the peer that first sent its record, see [`super::eviction::introducer`].
     pub(super) introducer: u8,
     /// When the first record with this certificate arrived, in whole seconds; zero if it was loaded at startup.
@@ -36,7 +39,13 @@ impl Member {
         let is_reachable = !record.record.addresses.is_empty();
         let certificate_since_s = (received_at.as_micros() / 1_000_000) as u32;
         let mark = short_id(&record);
-        Self { record, received_at, is_reachable, introducer, certificate_since_s, mark }
+        let location = record.record.location();
+        Self { record, received_at, is_reachable, location, introducer, certificate_since_s, mark }
+    }
+
+    /// Whether this peer can expect to dial it: it has an address, and one for other sites if it is in another.
+    pub(crate) fn is_dialable(&self, sites: &Sites) -> bool {
+        self.location.is_exposed || self.is_reachable && !sites.is_foreign(self.location)
     }
 
     /// The introducer and address that determine its group in a full member table.
@@ -62,6 +71,9 @@ pub struct KnownRecords {
     pub(crate) hidden: u16,
     /// Number of members that hold only some of the open registers.
     pub(crate) partial: u16,
+    /// The sites that members claim, and the number of members that cannot spread by sites.
+    pub(crate) sites: BTreeMap<SiteId, Site>,
+    pub(crate) without_sites: u16,
 }
 
 impl KnownRecords {
@@ -127,12 +139,24 @@ impl KnownRecords {
         let members = if member.is_reachable { row } else { &mut self.hidden };
         let mark = mark(peer, &member.record.record);
         let partial = u16::from(member.record.record.is_partial);
+        let (one, without_sites) = (
+            Site::of_peer(member.location, member.is_reachable),
+            u16::from(!member.record.record.knows_sites),
+        );
+        let site = self.sites.entry(one.id).or_insert(Site { id: one.id, ..Site::default() });
         if is_added {
+            site.add(&one);
+            self.without_sites += without_sites;
             self.partial += partial;
             *members += 1;
             self.digest.add(&mark);
             self.sum = self.sum.wrapping_add(peer.prefix());
         } else {
+            site.subtract(&one);
+            if site.members == 0 {
+                self.sites.remove(&one.id);
+            }
+            self.without_sites -= without_sites;
             self.partial -= partial;
             *members -= 1;
             self.digest.remove(&mark);

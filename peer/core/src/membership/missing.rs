@@ -94,7 +94,7 @@ fn suspect_member(
     ctx: &mut Context,
 ) {
     let (now, forget_after) = (ctx.now.time, ctx.config.forget_after);
-    let (known, can_be_dialled) = (&member.record.record, member.is_reachable);
+    let (known, can_be_dialled) = (&member.record.record, member.is_dialable(&ctx.sites));
     // For a dialable member a dial decides, so a newer record of the same process is ignored. Otherwise it refutes the report.
     let counts = if can_be_dialled {
         known.incarnation <= missing.incarnation
@@ -106,7 +106,8 @@ fn suspect_member(
         return;
     }
     if let Some(link) = links.active_link_to(&missing.peer).map(|session| session.link) {
-        if !can_be_dialled {
+        // Other sites cannot dial it either, and wait for its answer.
+        if !can_be_dialled || ctx.sites.is_split() && !member.location.is_exposed {
             links.send(link, SendPriority::Control, Message::Missed { peers: vec![*missing] }, ctx);
         }
         return;

@@ -33,6 +33,7 @@ mod member_table;
 mod missing;
 mod own_record;
 mod renewals;
+mod site_links;
 mod verification;
 mod window;
 
@@ -246,7 +247,7 @@ impl Membership {
             Change::Renewed => {
                 ctx.output(Output::SaveRecord { record: record.clone() });
                 self.connector.dial_scheduler.contacts.renewed(&peer, Time::ZERO);
-                if record.record.addresses.is_empty() {
+                if !self.directory.is_dialable(&peer, &ctx.sites) {
                     self.connector.dial_scheduler.contacts.note_alive(&peer);
                 }
             }
@@ -254,6 +255,7 @@ impl Membership {
         }
         if let Some(session) = links.active_link_to_mut(&peer) {
             session.reachable = !record.record.addresses.is_empty();
+            session.location = record.record.location();
             if has_new_certificate && session.dialled {
                 let (link, certificate) = (session.link, record.certificate.clone());
                 ctx.output(Output::RenewLink { link, certificate });
@@ -422,6 +424,10 @@ impl Membership {
         self.connector.dial_scheduler.contacts.linked(peer.id);
         session.was_active = true;
         session.reachable = self.directory.members.get(&peer.id).is_none_or(|member| member.is_reachable);
+        // The record in the hello is not verified yet, but it is this peer's own claim either way.
+        let claimed = hello.record.as_ref().map(|record| record.record.location());
+        let known = self.directory.members.get(&peer.id).map(|member| member.location);
+        session.location = known.or(claimed).unwrap_or(ctx.sites.location);
         let ping = session.ping(self.directory.checksum(), now);
         links.send(link, SendPriority::Control, ping, ctx);
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });

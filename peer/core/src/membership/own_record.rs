@@ -60,6 +60,7 @@ impl OwnRecord {
             leaving,
             software: ctx.config.software.clone(),
             is_partial: ctx.config.holds.is_partial(),
+            knows_sites: ctx.config.knows_sites,
         };
         self.members_forgotten = 0;
         let op = self.operations.begin(reason, ctx);

@@ -19,13 +19,16 @@ use crate::message::Message;
 use crate::types::LinkId;
 
 /// Sends this peer's renewal to its row and to one peer of every other row. Sends nothing and returns `false` if a link for that is
-/// missing.
+/// missing, or the network has several sites.
 pub(super) fn send_own(
     record: &Arc<SignedRecord>,
     directory: &Directory,
     links: &mut Links,
     ctx: &mut Context,
 ) -> bool {
+    if ctx.sites.is_split() {
+        return false;
+    }
     let (grid, now, interval) = (&directory.routing_grid, ctx.now.time, ctx.config.heartbeat_interval);
     let own_row = grid.row(&ctx.me);
     let mut targets = Vec::new();

@@ -32,7 +32,8 @@ impl<'a> Rounds<'a> {
         let Self { sync, dissemination, durability, links, ctx } = self;
         // Equal digests in pongs let a round of reconciliation be skipped. But only a round shows that this peer has caught up, or
         // that another peer holds the transactions in the outbox.
-        if !sync.agreement.skip_round(&ctx.store) || !sync.is_caught_up || durability.outbox.len() > 0 {
+        let is_needed = !sync.is_caught_up || durability.outbox.len() > 0 || sync.crossing.is_deferring();
+        if !sync.agreement.skip_round(&ctx.store) || is_needed {
             sync.enqueue_random(links, ctx);
         }
         for peer in sync.enqueue_co_members(links, ctx) {

@@ -78,6 +78,7 @@ fn push() -> impl Strategy<Value = Push> {
                 head,
                 hops,
                 chunks_follow: !with_body && hops > 1,
+                onward: Box::default(),
             }
         },
     )

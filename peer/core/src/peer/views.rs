@@ -34,6 +34,7 @@ impl Views<'_> {
             state: membership.connector.dial_scheduler.state(None, directory, links, ctx),
             peers_known,
             peers_linked: links.linked(),
+            sites: ctx.sites.len().max(1),
             rows: grid.rows,
             row: grid.row(&ctx.me),
             addresses: ctx.config.advertise.clone(),

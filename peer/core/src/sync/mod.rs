@@ -8,6 +8,7 @@
 //! keeps nothing. A gap is a long run of missing transactions, as after time offline.
 
 mod agreement;
+mod crossing;
 mod floor;
 mod gap;
 mod ranges;
@@ -17,6 +18,7 @@ mod scope;
 use rand::Rng;
 
 use self::agreement::Agreement;
+use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, SiteCrossing};
 use self::ranges::{ListedRange, Step};
 use self::schedule::Schedule;
 use crate::context::{Context, Operations};
@@ -67,6 +69,7 @@ pub(crate) struct Comparison {
 pub(crate) struct Reconciliation {
     pub(crate) schedule: Schedule,
     pub(crate) agreement: Agreement,
+    pub(crate) crossing: SiteCrossing,
     /// A round has shown that this peer holds everything that another peer held.
     pub(crate) is_caught_up: bool,
     pub(crate) operations: Operations<SyncOperation>,
@@ -109,7 +112,11 @@ impl Reconciliation {
 
     /// Queues a round with a random linked peer.
     pub(crate) fn enqueue_random(&mut self, links: &Links, ctx: &mut Context) {
-        if let Some(peer) = scope::random_partner(links, ctx) {
+        let peer = match self.crossing.next_partner(links, ctx) {
+            Partner::Peer(peer) => Some(peer),
+            partner => scope::random_partner(partner == Partner::Foreign, links, ctx),
+        };
+        if let Some(peer) = peer {
             self.schedule.enqueue(peer, false);
         }
     }
@@ -170,7 +177,20 @@ impl Reconciliation {
         // If the round received transactions, there may be more. Transactions sent are no reason for another round: the remote peer may be
         // unable to store them, and otherwise asks again itself. Nor are transactions whose push was in flight: under load every round
         // finds some.
-        if round.received > if self.is_caught_up { round.pushed } else { 0 } {
+        let has_brought = round.received > if self.is_caught_up { round.pushed } else { 0 };
+        if !round.is_private() {
+            self.crossing.round_ended(
+                &round.peer,
+                has_brought,
+                side == Side::Own && round.is_complete(),
+                links,
+                ctx,
+            );
+        }
+        if self.crossing.is_deferring() {
+            ctx.wake_in(Timer::SyncPeriodic, LOCAL_ROUND_INTERVAL);
+        }
+        if has_brought {
             self.schedule.enqueue(round.peer, round.is_private());
         } else if side == Side::Own && round.has_timed_out() && round.is_private() {
             self.enqueue_co_members(links, ctx);
@@ -369,6 +389,7 @@ impl Reconciliation {
         if !scope::is_allowed(round, ctx) {
             return self.proceed(link, side, Step::default(), false, links, ctx);
         }
+        let (is_private, requested) = (round.is_private(), round.asked);
         let (schedule, now, held_back) = (&self.schedule, ctx.now.time, transactions.intake.held_back());
         let leaves = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
@@ -382,6 +403,14 @@ impl Reconciliation {
         };
         let (asked, gap) = (gap::asked(&ranges), gap::begin(&ranges).filter(|_| side == Side::Own));
         let mut step = ranges::answer(ranges, views, &listed, wants);
+        let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
+        let is_wanting = !is_private && !step.want.is_empty();
+        if links
+            .get(link)
+            .is_some_and(|session| is_wanting && self.crossing.defers(session, count, links, ctx))
+        {
+            return self.proceed(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
+        }
         let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
         let known = |id: &_| transactions.seen.remembered(id, now);
         let is_arriving = |id: &_| known(id) == TransactionStatus::Pending;

@@ -84,7 +84,7 @@ pub(crate) struct Round {
     pub(crate) asking: bool,
     waiting: BTreeSet<TxId>,
     /// How many transactions the round has requested.
-    asked: usize,
+    pub(super) asked: usize,
     /// While a gap is filled: the time and the value of `received` when more lists were last requested after substantial progress.
     counted: (Time, u64),
     progress: Time,

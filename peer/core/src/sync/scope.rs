@@ -56,13 +56,16 @@ pub(super) fn is_best_partner(session: &Session, links: &Links) -> bool {
         || links.active().all(|other| other.capabilities.holds.is_partial())
 }
 
-/// A random linked peer to compare open registers with: one that holds them all, if there is one.
-pub(super) fn random_partner(links: &Links, ctx: &mut Context) -> Option<PeerId> {
+/// A random linked peer to compare open registers with. If possible it holds them all, and is of another site or not, as wanted.
+pub(super) fn random_partner(is_foreign: bool, links: &Links, ctx: &mut Context) -> Option<PeerId> {
     let (partial, full): (Vec<&Session>, Vec<&Session>) = links
         .active()
         .filter(|session| of(session, false, ctx).is_some())
         .partition(|session| session.capabilities.holds.is_partial());
-    if full.is_empty() { partial } else { full }.choose(&mut ctx.rng).map(|session| session.peer.id)
+    let (wanted, others): (Vec<&Session>, Vec<&Session>) = if full.is_empty() { partial } else { full }
+        .into_iter()
+        .partition(|session| ctx.sites.is_foreign(session.location) == is_foreign);
+    if wanted.is_empty() { others } else { wanted }.choose(&mut ctx.rng).map(|session| session.peer.id)
 }
 
 /// Draws linked peers at random so that they include a member of each private register, as far as `CO_MEMBERS_MAX` allows.

@@ -87,6 +87,7 @@ fn record(uri: &str) -> Record {
         leaving: false,
         software: String::new(),
         is_partial: false,
+        knows_sites: false,
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod delay;
 pub mod egress;
+pub mod geography;
 pub mod loss;
 pub mod partition;
 mod slow_start;
@@ -15,6 +16,7 @@ use sorcha_peer_core::message::Frame;
 use sorcha_peer_core::types::LinkId;
 
 use self::delay::Delay;
+use self::geography::Geography;
 use self::partition::Partition;
 use self::slow_start::CongestionWindow;
 use crate::queue::Micros;
@@ -28,6 +30,8 @@ const WAKE_AFTER_PARTITION_MAX: Micros = 2_000_000;
 pub struct Conditions {
     /// One-way delays.
     pub delay: Delay,
+    /// Regions, whose delays replace those.
+    pub geography: Geography,
     /// Share of frames that are shed.
     pub drop: f64,
     /// Share of TCP segments that are lost and sent again.
@@ -49,6 +53,7 @@ impl Default for Conditions {
     fn default() -> Self {
         Self {
             delay: Delay { mean_ms: 60.0, sigma: 0.5 },
+            geography: Geography::default(),
             drop: 0.0,
             tcp_loss: 0.0,
             bandwidth_bps: 0,
@@ -143,8 +148,13 @@ impl Network {
 
     /// Round-trip time between two peers without jitter.
     pub fn round_trip(&self, a: usize, b: usize) -> Micros {
-        let delay = &self.conditions.delay;
-        delay.base(self.seed, a, b) + delay.base(self.seed, b, a)
+        self.delay(a, b) + self.delay(b, a)
+    }
+
+    /// The delay from one peer to another without jitter.
+    pub fn delay(&self, from: usize, to: usize) -> Micros {
+        let Conditions { delay, geography, .. } = &self.conditions;
+        geography.delay(self.seed, from, to).unwrap_or_else(|| delay.base(self.seed, from, to))
     }
 
     /// Creates a link and returns the dialler's end, which is open. The acceptor's end opens when `Item::Up` arrives.
@@ -158,7 +168,7 @@ impl Network {
             self.ends.push(End {
                 peer,
                 is_open,
-                delay: self.conditions.delay.base(self.seed, peer, other),
+                delay: self.delay(peer, other),
                 sent: 0,
                 last_arrival: 0,
                 flight: VecDeque::new(),

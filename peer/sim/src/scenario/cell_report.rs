@@ -79,6 +79,8 @@ impl CellReport {
             ("lastP95Ms", most(|run| run.reach_last_ms.p95)),
             ("lastP99Ms", most(|run| run.reach_last_ms.p99)),
             ("lastMaxMs", most(|run| run.reach_last_ms.max)),
+            ("overDirect", most(|run| run.reach_90_ms.p95 / run.direct_90_ms.p95.max(0.001))),
+            ("copiesBetweenRegions", most(|run| run.copies_between_regions)),
             ("copiesSent", most(|run| run.copies_sent)),
             ("copiesArrived", most(|run| run.copies_arrived)),
             ("copiesOfOrigin", most(|run| run.copies_of_origin)),

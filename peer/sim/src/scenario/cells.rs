@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::files::{self, BadInput, default, within};
 use super::reach::{Faults, MEMBERS_MAX, Reach};
+use crate::network::geography::{Geography, REGIONS_MAX};
 use crate::world::Settings;
 
 /// One file.
@@ -59,6 +60,9 @@ pub struct MatrixFile {
     /// Members of the private register that the transactions go to; 0: an open register.
     #[serde(default)]
     pub members: usize,
+    /// Where the peers are.
+    #[serde(default)]
+    pub geography: Geography,
     /// The faults to inject.
     #[serde(default)]
     pub faults: Faults,
@@ -85,6 +89,10 @@ pub struct Bars {
     pub p95_ms: Option<f64>,
     /// p95 over transactions of the time to the last live peer, ms.
     pub last_p95_ms: Option<f64>,
+    /// That p95 to 90 %, divided by the one that the origin would reach by sending to all.
+    pub over_direct: Option<f64>,
+    /// Body copies per transaction from one region to another.
+    pub copies_between_regions: Option<f64>,
     /// Body copies sent per live peer and transaction.
     pub copies: Option<f64>,
     /// Body copies that the origin sends per transaction.
@@ -133,6 +141,7 @@ impl MatrixFile {
         for peers in &self.peers {
             within("peers", *peers as f64, 2.0, 20_000.0)?;
         }
+        within("geography.regions", self.geography.regions.into(), 0.0, REGIONS_MAX as f64)?;
         for delay_ms in &self.delay_ms {
             within("delayMs", *delay_ms, 0.1, 10_000.0)?;
         }
@@ -191,6 +200,8 @@ impl MatrixFile {
                     delay_ms: None,
                     p95_ms: bar.p95_ms.or(bars.p95_ms),
                     last_p95_ms: bar.last_p95_ms.or(bars.last_p95_ms),
+                    over_direct: bar.over_direct.or(bars.over_direct),
+                    copies_between_regions: bar.copies_between_regions.or(bars.copies_between_regions),
                     copies: bar.copies.or(bars.copies),
                     origin_copies: bar.origin_copies.or(bars.origin_copies),
                     notice_bytes: bar.notice_bytes.or(bars.notice_bytes),
@@ -211,6 +222,7 @@ impl MatrixFile {
             repair_rounds: self.repair_rounds,
             delay_ms,
             sigma: self.sigma,
+            geography: self.geography,
             faults: self.faults,
             bandwidth_bps: self.mbps * 1_000_000,
             download_bps: self.mbps * 1_000_000,

@@ -81,6 +81,8 @@ fn missed(report: &CellReport) -> Vec<String> {
         ("copies of the origin", median("copiesOfOrigin"), bars.origin_copies, "", 2),
         ("notices", median("noticeBytes"), bars.notice_bytes, " B", 0),
         ("bytes per body byte", median("wirePerBodyByte"), bars.wire_per_body_byte, "", 2),
+        ("p95 over direct", median("overDirect"), bars.over_direct, "", 2),
+        ("copies between regions", median("copiesBetweenRegions"), bars.copies_between_regions, "", 1),
         ("duration", worst("realS"), bars.real_s, " s", 0),
         ("memory", memory_gib, bars.memory_gib, " GiB", 1),
     ] {

@@ -85,6 +85,10 @@ impl World {
             bootstrap,
             self.state.settings.injected,
         ));
+        let (geography, machine) =
+            (self.state.settings.conditions.geography, &mut self.state.machines[number]);
+        (machine.site, machine.is_exposed) = (geography.label(number), geography.is_exposed(number));
+        machine.cluster_name = geography.has_clusters().then(|| crate::peers::cluster_name_of(number));
         number
     }
 
@@ -109,10 +113,11 @@ impl World {
             incarnation: next_incarnation(0, wall, machine.is_steady, entropy),
             sequence: wall.as_unix_ms(),
             addresses: machine.advertised(),
-            site: self.state.settings.config.site.clone(),
+            site: machine.site.to_owned(),
             leaving: false,
             software: self.state.settings.config.software.clone(),
             is_partial: machine.holds.is_partial(),
+            knows_sites: !machine.is_old,
         };
         seal::record(record, &machine.certificate)
     }

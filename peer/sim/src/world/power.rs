@@ -40,6 +40,8 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
     let config = ProtocolConfig {
         advertise: machine.advertised(),
         bootstrap: machine.bootstrap.iter().map(|number| address_of(*number)).collect(),
+        site: machine.site.to_owned(),
+        knows_sites: !machine.is_old,
         rows: machine.rows,
         holds: machine.holds.clone(),
         codings: if is_plain { Codings::NONE } else { state.settings.config.codings },

@@ -29,7 +29,7 @@ pub(super) fn mishandle(state: &State, peer: usize, link: LinkId, message: &mut 
             let served = |loaded| {
                 let Loaded::Envelope { envelope, body } = loaded else { return None };
                 let known = machine.registers.get(&envelope.header().private?)?;
-                let push = Push { envelope, body, rows: 1, head: false, hops: 0, chunks_follow: false };
+                let push = Push::plain(envelope, body, 1, 0);
                 known.peers().any(|former| former == asker).then_some(push)
             };
             loaded.filter_map(served).collect()

@@ -2,6 +2,7 @@
 //! schedules events; `arrivals.rs` handles them. A `LinkId` names one end of a link.
 
 use sorcha_peer_core::event::{DialError, Input};
+use sorcha_peer_core::site::is_cluster_name;
 use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
 
 use super::events::{Happening, LifeEvent, PendingDial};
@@ -11,6 +12,9 @@ use crate::network::{Item, opposite};
 use crate::peers::{Power, number_of};
 use crate::queue::Micros;
 use crate::trace::Mark;
+
+/// How long it takes to learn that a name does not exist. Guess.
+const LOOKUP_TIME: Micros = 5_000;
 
 /// Writes an item to a connection.
 pub(super) fn write(state: &mut State, peer: usize, link: LinkId, urgency: Urgency, item: Item, bytes: u32) {
@@ -72,9 +76,20 @@ pub(super) fn close_end(state: &mut State, end: LinkId) {
     }
 }
 
+/// Whether an address of `target` leads there from where `peer` is.
+pub(super) fn resolves(state: &State, peer: usize, target: usize, address: &Address) -> bool {
+    let geography = &state.network.conditions.geography;
+    let is_near = geography.region(peer) == geography.region(target);
+    is_near || !is_cluster_name(address) && state.machines[target].is_exposed
+}
+
 pub(super) fn dial(state: &mut State, peer: usize, op: OpId, address: Address, expect: Option<PeerId>) {
     state.ledger.dials += 1;
     let target = number_of(&address).filter(|number| *number < state.machines.len());
+    if target.is_some_and(|target| !resolves(state, peer, target, &address)) {
+        let error = DialError::Unreachable(format!("{address}: no such name"));
+        return fail_dial(state, peer, state.now + LOOKUP_TIME, op, error);
+    }
     let timeout = state.network.conditions.dial_timeout;
     let reached = target.filter(|target| {
         let machine = &state.machines[*target];

@@ -15,7 +15,7 @@ use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::types::{Address, LinkId, OpId};
 
 use super::state::State;
-use super::{driver, effects};
+use super::{driver, effects, transport};
 use crate::network::opposite;
 use crate::peers::number_of;
 use crate::queue::Micros;
@@ -169,7 +169,8 @@ impl WarmStart {
 
     fn connect(&mut self, state: &mut State, peer: usize, op: OpId, address: Address) -> Input {
         let target = number_of(&address)
-            .filter(|target| state.machines.get(*target).is_some_and(|to| to.runs() && !to.behind_nat));
+            .filter(|target| state.machines.get(*target).is_some_and(|to| to.runs() && !to.behind_nat))
+            .filter(|target| transport::resolves(state, peer, *target, &address));
         let Some(target) = target else {
             let error = DialError::Unreachable(format!("{address}: no answer"));
             return Input::DialFailed { op, error };

@@ -364,6 +364,7 @@ fn record(name: &str, sequence: u64) -> Arc<SignedRecord> {
         leaving: false,
         software: String::new(),
         is_partial: false,
+        knows_sites: false,
     };
     Arc::new(SignedRecord {
         peer: record.peer(),

@@ -23,7 +23,7 @@ fn pushes() -> Vec<Frame> {
             signed("/origin/certificate"),
         );
         let (envelope, body) = (Carried::Whole(Arc::new(envelope)), Some(bytes::Bytes::from(BODY).into()));
-        let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
+        let push = Push::plain(envelope, body, 1, 1);
         Frame { sequence, ack: 12, ack_bits: 5, message: Message::Push(push) }
     };
     (1..=3).zip(fields).map(push).collect()

@@ -6,6 +6,7 @@
 //! uses the cheaper announcements of `sparse.rs`. The transactions of a private register are announced only to its members.
 
 mod queue;
+mod sites;
 mod sparse;
 
 use std::time::Duration;
@@ -21,6 +22,7 @@ use super::salts::{self, SaltCache, ShortId};
 use super::tables::intake::Incoming;
 use super::tables::misses::LossEstimate;
 use crate::context::{Context, Phase};
+use crate::envelope::Envelope;
 use crate::event::SendPriority;
 use crate::grid;
 use crate::links::session::AckTiming;
@@ -65,6 +67,9 @@ impl Announcer {
             self.announce_private(incoming, short, net);
             return self.set_timer(net.ctx);
         }
+        if net.ctx.sites.is_split() {
+            sites::announce(incoming, short, &mut self.queue, misses, net);
+        }
         sparse::announce_in_row(incoming, short, &mut self.queue, misses, net);
         if sparse::arrived_by_grid(incoming, net) && uses_sparse_mode(envelope.header(), misses, net) {
             if incoming.push.head {
@@ -76,6 +81,16 @@ impl Announcer {
             self.announce_in_waves(incoming, short, misses, net);
         }
         self.set_timer(net.ctx);
+    }
+
+    /// Announces a transaction that this peer has just pushed to other sites, in case their heads fail.
+    pub(crate) fn announce_own(&mut self, envelope: &Envelope, net: &mut Network<'_>) {
+        if net.ctx.sites.is_split() {
+            let salt = self.salts.get(&net.ctx.config.network, net.ctx.now.wall);
+            let short = (salt, short_id(salt, &envelope.id()));
+            sites::announce_to_substitutes(envelope, |_| true, short, &mut self.queue, net);
+            self.set_timer(net.ctx);
+        }
     }
 
     /// In a small network with little loss: announces to the peers with the next ids.
@@ -110,7 +125,7 @@ impl Announcer {
         let is_lossy = misses.is_lossy();
         let own = grid.row(&ctx.me);
         let elsewhere = |peer: &PeerId| grid.len() <= 1 || grid.row(peer) != own;
-        let peers = directory.network_size();
+        let peers = directory.grid_size();
         let expected = grid::links_expected(peers, grid.rows);
         let first = queue::first_links(peers, links.linked(), expected);
         let wave = queue::wave_links(peers, first, is_lossy, !ctx.config.advertise.is_empty());

@@ -28,6 +28,8 @@ const WAIT_DELAYS: f64 = 1.3;
 const WAIT_DELAYS_LOSSY: f64 = 0.9;
 /// Shortest wait for an announced transaction whose push may be in flight; covers a scheduling delay. Guess.
 const FETCH_WAIT_MIN: Duration = Duration::from_millis(10);
+/// The same for an announcer in another site, and at least half its delay: a needless fetch from there costs money. Guess.
+const FOREIGN_WAIT_MIN: Duration = Duration::from_millis(50);
 /// An announcement of more ids than this shows that the network is busy. Pushes may then be queued, and fetching them would double the
 /// load just when there is too much of it. The wait grows with each further id. Guesses.
 const IDS_WITHOUT_LOAD: usize = 8;
@@ -69,7 +71,7 @@ impl Fetcher {
         // A peer that holds only some registers ignores announcements of older versions, which announce every register.
         let is_selective =
             |session: &&Session| session.capabilities.knows_registers || !ctx.config.holds.is_partial();
-        let Some(peer) = links.get(link).filter(is_selective).map(|session| session.peer.id) else { return };
+        let Some(session) = links.get(link).filter(is_selective) else { return };
         if !salts::is_salt(&ctx.config.network, ctx.now.wall, salt) {
             // The salt is of another epoch: the clocks differ by more than ten minutes. Reconciliation brings these transactions.
             return;
@@ -77,10 +79,19 @@ impl Fetcher {
         let delays = WAIT_DELAYS + (WAIT_DELAYS_LOSSY - WAIT_DELAYS) * tables.misses.lossiness();
         let load_wait =
             (WAIT_PER_ID * short_ids.len().saturating_sub(IDS_WITHOUT_LOAD) as u32).min(LOAD_WAIT_MAX);
-        let wait = links.mean_delay().mul_f64(delays).max(FETCH_WAIT_MIN) + load_wait;
+        let is_foreign = ctx.sites.is_foreign(session.location);
+        let wait_min = if is_foreign {
+            FOREIGN_WAIT_MIN.max(session.rtt.smoothed().unwrap_or_default() / 4)
+        } else {
+            FETCH_WAIT_MIN
+        };
+        let wait = links.mean_delay().mul_f64(delays).max(wait_min) + load_wait;
         for short in short_ids {
             if let Some(id) = tables.seen.by_short(salt, *short) {
-                tables.bodies.add_announcer(&id, peer);
+                // Its chunks come from the head of this site.
+                if !is_foreign {
+                    tables.bodies.add_announcer(&id, session.peer.id);
+                }
             } else {
                 let due = self.announced.announced((salt, *short), link, ctx.now.time + wait);
                 ctx.wake_at(Timer::Fetch, due);

@@ -62,7 +62,11 @@ impl Receiver {
         if !check_header(link, &push, from, net) || !check_register(link, sequence, &push, net) {
             return;
         }
-        push.head &= push.envelope.header().private.is_none();
+        if push.envelope.header().private.is_some() {
+            // Only a member in another site leaves this one to this peer.
+            (push.head, push.onward) =
+                (push.head && net.directory.is_foreign(&from, net.ctx), Box::default());
+        }
         // A frame with a body is acknowledged once the transaction is durable. A header alone promises nothing.
         let ack = push.body.is_some().then_some((link, sequence));
         let (SyncKey { published, id }, now) = (push.envelope.key(), net.ctx.now.time);
@@ -99,14 +103,15 @@ impl Receiver {
             if push.hops > 0 {
                 tables.misses.pushed(&id);
             }
-            if push.head && is_held && tables.seen.relay(&id) {
+            if push.is_relayed() && is_held && tables.seen.relay(&id) {
                 // It arrived earlier by another path, but this peer must still relay it to its row. The stored envelope is relayed, because
                 // this copy is not verified.
                 let holders = vec![from, push.envelope.header().origin];
-                let (rows, hops) = (push.rows, push.hops.saturating_add(1));
+                let (rows, head, onward, hops) =
+                    (push.rows, push.head, push.onward, push.hops.saturating_add(1));
                 let op = tables
                     .operations
-                    .begin(DisseminationOperation::LoadForRow { rows, hops, holders }, net.ctx);
+                    .begin(DisseminationOperation::LoadForRow { rows, head, onward, hops, holders }, net.ctx);
                 net.ctx.output(Output::Load { op, id, what: LoadWhat::Envelope });
             }
             return;
@@ -257,7 +262,7 @@ impl Receiver {
     ) {
         tables.seen.release(&push.envelope.id());
         // The original hop count no longer means anything, and the chunks that followed the push were dropped.
-        let push = Push { hops: 0, head: false, chunks_follow: false, ..push };
+        let push = Push::plain(push.envelope, push.body, push.rows, 0);
         self.admit(Incoming::new(push, from, None), true, tables, links, ctx);
     }
 

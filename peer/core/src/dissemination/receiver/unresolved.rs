@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::fetches::{Bounds, DueFetches, Fetches};
 use crate::message::Push;
+use crate::site::SiteId;
 use crate::types::bounds::IDS_PER_FRAME_MAX;
 use crate::types::{LinkId, Time, TxId};
 use crate::view::Size;
@@ -22,11 +23,12 @@ const BOUNDS: Bounds = Bounds {
 
 /// The routing fields of the original push, which the answer to a fetch does not repeat. `head`: this peer must relay the transaction to
 /// its row, in a grid of `rows` rows.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Route {
     rows: u32,
     head: bool,
     hops: u32,
+    onward: Box<[SiteId]>,
     /// The frame that first carried the transaction, to be acknowledged once it is durable.
     ack: Option<(LinkId, u64)>,
 }
@@ -64,8 +66,9 @@ impl UnresolvedPushes {
             due = self.fetches.announced(id, link, now);
         }
         due?;
-        let route = Route { rows: push.rows, head: push.head, hops: push.hops, ack };
-        let known = self.routes.entry(id).or_insert(route);
+        let route =
+            Route { rows: push.rows, head: push.head, hops: push.hops, onward: push.onward.clone(), ack };
+        let known = self.routes.entry(id).or_insert_with(|| route.clone());
         if route.head && !known.head || known.hops == 0 {
             *known = Route { ack: known.ack.or(ack), ..route };
         }
@@ -78,6 +81,7 @@ impl UnresolvedPushes {
         let route = self.remove(id)?;
         if push.hops == 0 || route.head && !push.head {
             (push.rows, push.head, push.hops) = (route.rows, route.head, route.hops);
+            push.onward = route.onward;
         }
         route.ack
     }

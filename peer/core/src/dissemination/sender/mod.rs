@@ -1,4 +1,4 @@
-//! Sends pushes, the messages that carry a transaction to a peer unrequested. Without a grid, and for a private register, a push that is not
+//! Sends pushes, the messages that carry a transaction to a peer unrequested. Without a grid, between sites, and for a private register, a push that is not
 //! acknowledged is sent again on `Timer::Resend`, up to `SENDS_MAX` times.
 //!
 //! `targets.rs` chooses the links along the grid: peers are arranged in rows, and a head in each row relays to the rest. A transaction of a
@@ -16,6 +16,7 @@
 mod seeder;
 mod seeding;
 mod server;
+mod site_heads;
 mod targets;
 
 use std::sync::Arc;
@@ -25,12 +26,12 @@ pub(super) use self::server::FetchRequest;
 use self::server::Server;
 use self::targets::Target;
 use super::announcer::uses_sparse_mode;
-use super::neighbours::{member_links, neighbours};
+use super::neighbours::{Neighbour, foreign_neighbours, member_links, neighbours};
 use super::tables::Tables;
 use super::tables::intake::VerifiedPart;
 use super::tables::references::carried_on;
-use crate::envelope::{Envelope, Header, Referring};
-use crate::event::SendPriority;
+use crate::envelope::{Envelope, Referring};
+use crate::event::{SendPriority, TransportKind};
 use crate::links::Session;
 use crate::links::session::{AckTiming, HEAD_SENDS, LinkPhase, SENDS_MAX};
 use crate::membership::Network;
@@ -62,17 +63,11 @@ impl Sender {
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) -> bool {
-        let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
+        let push = Push::plain(envelope, body, 1, 1);
         let (id, header) = (push.envelope.id(), push.envelope.header());
-        let origin = targets::Origin {
-            me: &net.ctx.me,
-            reachable: !net.ctx.config.advertise.is_empty(),
-            grid: &net.directory.routing_grid,
-            heads: tables.misses.heads(),
-        };
         let mut targets = match header.private {
-            Some(_) => member_targets(header, net),
-            None => targets::from_origin(&origin, &id, &neighbours(header, net.links, net.ctx)),
+            Some(_) => member_targets(&push.envelope, net),
+            None => open_targets(&push.envelope, tables.misses.heads(), net),
         };
         let goes_to_all = header.private.is_none() && net.directory.routing_grid.rows <= 1;
         self.seeder.start(&push.envelope, &mut targets, net);
@@ -81,9 +76,11 @@ impl Sender {
         goes_to_all
     }
 
-    /// Relays a verified incoming transaction to this peer's row, once, if this peer is the row's head for it.
+    /// Relays a verified incoming transaction once, if this peer is a head for it or was asked to reach other sites.
     pub(crate) fn relay(&mut self, id: &TxId, tables: &mut Tables<'_>, net: &mut Network<'_>) {
-        let Some(incoming) = tables.intake.get(id).filter(|incoming| incoming.push.head) else { return };
+        let Some(incoming) = tables.intake.get(id).filter(|incoming| incoming.push.is_relayed()) else {
+            return;
+        };
         let is_large = incoming.push.envelope.header().body_bytes > PUSH_BODY_BYTES_MAX as u64;
         let body = match &incoming.verified {
             VerifiedPart::Whole(body, _) => Some(body.clone()),
@@ -93,22 +90,25 @@ impl Sender {
         if tables.seen.relay(id) {
             let (holders, hops) = (incoming.holders.clone(), incoming.push.hops.saturating_add(1));
             let push = Push { body, hops, ..incoming.push.clone() };
-            self.push_to_row(push, &holders, tables, net);
+            self.pass_on(push, &holders, tables, net);
         }
     }
 
-    /// Relays a transaction from the head of a row to the rest of it: hop 2. `push.rows` is the row count that the origin used.
-    pub(crate) fn push_to_row(
+    /// Does what a received push asks for. `push.rows` is the row count that its sender used.
+    pub(crate) fn pass_on(
         &mut self,
         push: Push,
         holders: &[PeerId],
         tables: &mut Tables<'_>,
         net: &mut Network<'_>,
     ) {
-        let (grid, rows) = (&net.directory.routing_grid, push.rows);
-        let near = neighbours(push.envelope.header(), net.links, net.ctx);
-        let named = if rows == grid.rows { grid.clone() } else { net.directory.grid_of(rows, net.ctx) };
-        let targets = targets::from_head(&net.ctx.me, grid, &named, &push.envelope.id(), &near, holders);
+        let (id, header, heads) = (push.envelope.id(), push.envelope.header(), tables.misses.heads());
+        let mut targets = if push.head { head_targets(&push, holders, heads, net) } else { Vec::new() };
+        if !push.onward.is_empty() {
+            let mut foreign = foreign_neighbours(header, net.links, net.ctx);
+            foreign.retain(|to| push.onward.contains(&to.site) && !holders.contains(&to.peer));
+            targets.extend(site_heads::to_sites(&id, heads, &foreign));
+        }
         self.push_to(&targets, push, tables, net);
     }
 
@@ -127,12 +127,13 @@ impl Sender {
         let skips_acks = push.hops > 1
             && push.body.is_some()
             && uses_sparse_mode(push.envelope.header(), tables.misses, net);
-        for Target { link, head, rows } in targets.iter().copied() {
-            if skips_acks {
-                relay_unnumbered(link, Push { rows, head, ..push.clone() }, reference.as_ref(), net);
+        for Target { link, head, rows, onward } in targets.iter().cloned() {
+            let routed = Push { rows, head, onward, ..push.clone() };
+            if skips_acks && !crosses(link, net) {
+                relay_unnumbered(link, routed, reference.as_ref(), net);
                 continue;
             }
-            send_push(link, Push { rows, head, ..push.clone() }, reference.as_ref(), 1, net);
+            send_push(link, routed, reference.as_ref(), 1, net);
             if pushes_chunks {
                 // `true`: the chunks belong to a push, and are sent before bulk data.
                 self.server.serve_chunks(
@@ -165,9 +166,9 @@ impl Sender {
             net.links.send(link, SendPriority::Control, ping, net.ctx);
         }
         for (link, push, sends) in again {
-            if push.head && sends == HEAD_SENDS {
+            if push.is_relayed() && sends == HEAD_SENDS {
                 // The head has not acknowledged, so another peer is asked to relay too.
-                let near = neighbours(push.envelope.header(), net.links, net.ctx);
+                let near = substitutes(link, &push, net);
                 if let Some(other) = targets::another_head(&push.envelope.id(), &near, link) {
                     // Counts as the last send, so that the substitute head gets no retries.
                     send_push(other, (*push).clone(), None, SENDS_MAX, net);
@@ -184,10 +185,77 @@ impl Sender {
     }
 }
 
-/// Where the origin pushes a transaction of a private register.
-fn member_targets(header: &Header, net: &Network<'_>) -> Vec<Target> {
-    let sessions = member_links(header, net.links, net.ctx);
-    sessions.iter().map(|session| Target { link: session.link, head: false, rows: 1 }).collect()
+/// Whether a link leads to another site.
+fn crosses(link: LinkId, net: &Network<'_>) -> bool {
+    net.ctx.sites.is_split()
+        && net.links.get(link).is_some_and(|session| net.ctx.sites.is_foreign(session.location))
+}
+
+/// Where a transaction enters this peer's grid: at its origin, or at the head of the site.
+fn grid_targets(id: &TxId, heads: f64, local: &[Neighbour], net: &Network<'_>) -> Vec<Target> {
+    let (me, reachable, grid) =
+        (&net.ctx.me, !net.ctx.config.advertise.is_empty(), &net.directory.routing_grid);
+    targets::from_origin(&targets::Origin { me, reachable, grid, heads }, id, local)
+}
+
+/// Where the origin pushes a transaction of an open register. Other sites come first, because their way is longest.
+fn open_targets(envelope: &Envelope, heads: f64, net: &Network<'_>) -> Vec<Target> {
+    let (id, header) = (envelope.id(), envelope.header());
+    let (local, foreign) =
+        (neighbours(header, net.links, net.ctx), foreign_neighbours(header, net.links, net.ctx));
+    let mut targets = site_heads::to_sites(&id, heads, &foreign);
+    targets.extend(grid_targets(&id, heads, &local, net));
+    site_heads::delegate(&id, &net.ctx.sites, &local, &foreign, &mut targets);
+    targets
+}
+
+/// Where the origin pushes a transaction of a private register: to the members of its site, and to one member of each other site.
+fn member_targets(envelope: &Envelope, net: &Network<'_>) -> Vec<Target> {
+    let is_foreign = |session: &&Session| net.ctx.sites.is_foreign(session.location);
+    let (foreign, local): (Vec<_>, Vec<_>) =
+        member_links(envelope.header(), net.links, net.ctx).into_iter().partition(is_foreign);
+    // A relayed link is the last choice.
+    let rank = |session: &&Session| {
+        let to = Neighbour::of(session, net.ctx);
+        Neighbour { reachable: to.reachable && session.transport != TransportKind::Relayed, ..to }
+    };
+    let mut targets =
+        site_heads::to_sites(&envelope.id(), 1.0, &foreign.iter().map(rank).collect::<Vec<_>>());
+    targets.extend(local.iter().map(|session| Target::plain(session.link, 1)));
+    targets
+}
+
+/// Where a head relays a transaction: to its row, or to its site if the transaction comes from another.
+fn head_targets(push: &Push, holders: &[PeerId], heads: f64, net: &Network<'_>) -> Vec<Target> {
+    let (id, header, grid) = (push.envelope.id(), push.envelope.header(), &net.directory.routing_grid);
+    if header.private.is_some() {
+        let lacks = |session: &&Session| {
+            !net.ctx.sites.is_foreign(session.location) && !holders.contains(&session.peer.id)
+        };
+        let members = member_links(header, net.links, net.ctx).into_iter().filter(lacks);
+        return members.map(|session| Target::plain(session.link, 1)).collect();
+    }
+    let mut near = neighbours(header, net.links, net.ctx);
+    if push.rows <= 1 && holders.iter().any(|peer| net.directory.is_foreign(peer, net.ctx)) {
+        near.retain(|to| !holders.contains(&to.peer));
+        return grid_targets(&id, heads, &near, net);
+    }
+    let named = if push.rows == grid.rows { grid.clone() } else { net.directory.grid_of(push.rows, net.ctx) };
+    targets::from_head(&net.ctx.me, grid, &named, &id, &near, holders)
+}
+
+/// The peers that could do what the remote peer of a silent link was asked to.
+fn substitutes(link: LinkId, push: &Push, net: &Network<'_>) -> Vec<Neighbour> {
+    let header = push.envelope.header();
+    let Some(site) = net.links.get(link).and_then(|silent| net.ctx.sites.foreign(silent.location.site))
+    else {
+        let mut near = neighbours(header, net.links, net.ctx);
+        near.retain(|to| push.onward.is_empty() || to.is_exposed);
+        return near;
+    };
+    let mut foreign = foreign_neighbours(header, net.links, net.ctx);
+    foreign.retain(|to| to.site == site.id);
+    foreign
 }
 
 /// Sends a push, with the certificate by reference if the remote peer supports that. A retry carries the full certificate, in case the
@@ -202,9 +270,13 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
         return;
     }
     if push.chunk_delivery() == ChunkDelivery::Offered {
-        push.chunks_follow = net.links.get(link).is_some_and(|session| session.capabilities.reads_offers);
+        push.chunks_follow = net.links.get(link).is_some_and(|session| session.capabilities.reads_offers)
+            && !crosses(link, net);
     }
-    let may_retry = net.directory.routing_grid.rows <= 1 || header.private.is_some();
+    let may_retry = net.directory.routing_grid.rows <= 1
+        || header.private.is_some()
+        || !push.onward.is_empty()
+        || crosses(link, net);
     let retry = may_retry.then(|| (Box::new(push.clone()), sends));
     let own_id = (header.origin == net.ctx.me).then(|| push.envelope.id());
     // Only the acknowledgement of a push with a body shows that the remote peer stores the transaction.
@@ -230,7 +302,7 @@ fn relay_unnumbered(link: LinkId, push: Push, reference: Option<&Referring>, net
 /// Sends a transaction of the outbox directly to a few linked peers, which are not asked to relay it.
 pub(crate) fn push_again(envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
     let rows = net.directory.wanted_grid.rows;
-    let push = Push { envelope, body, rows, head: false, hops: 1, chunks_follow: false };
+    let push = Push::plain(envelope, body, rows, 1);
     let sessions = net.links.active().filter(|session| session.takes(push.envelope.header(), net.ctx));
     let links = sessions.map(|session| session.link);
     for link in links.take(RETRY_LINKS_MAX).collect::<Vec<_>>() {

@@ -77,7 +77,7 @@ impl Seeder {
         seeds.truncate(SEEDS_MAX.min(count as usize));
         for seed in &seeds {
             if targets.iter().all(|target| target.link != seed.link) {
-                targets.push(Target { link: seed.link, head: false, rows: net.directory.routing_grid.rows });
+                targets.push(Target::plain(seed.link, net.directory.routing_grid.rows));
             }
         }
         let seeds: Vec<PeerId> = seeds.iter().map(|seed| seed.peer.id).collect();

@@ -187,7 +187,9 @@ fn send_item(
     // `Whole`: the remote peer could not resolve the short reference that usually replaces a certificate.
     let is_whole = matches!(item, Item::Whole(_));
     // Where the receivers of a large body exchange its chunks (a swarm), this peer will offer the chunks that it has.
-    let offers_follow = session.capabilities.reads_offers && tables.bodies.has_swarm(&id);
+    let offers_follow = session.capabilities.reads_offers
+        && !net.ctx.sites.is_foreign(session.location)
+        && tables.bodies.has_swarm(&id);
     let may_send_unsynced = is_whole
         || session.capabilities.reads_offers && matches!(item, Item::Fetched(_) | Item::Announced(_));
     let found = found.or_else(|| tables.unsynced_envelope(&id).filter(|_| may_send_unsynced));
@@ -214,7 +216,7 @@ fn send_item(
             let class = if is_bulk { SendPriority::Bulk } else { SendPriority::Push };
             // 0 hops marks a repair, so that the remote peer does not count it as a push of the grid.
             let rows = net.directory.routing_grid.rows;
-            let push = Push { envelope, body, rows, head: false, hops: 0, chunks_follow: offers_follow };
+            let push = Push { chunks_follow: offers_follow, ..Push::plain(envelope, body, rows, 0) };
             (class, Message::Push(push), bytes)
         }
         (Item::Chunk(_, index), Some(Loaded::Chunk { data, proof, .. })) => {

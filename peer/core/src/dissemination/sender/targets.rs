@@ -6,9 +6,11 @@
 //! derives the row count from its own view of the membership, so the counts of two peers may differ.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::dissemination::neighbours::Neighbour;
 use crate::grid::{self, Grid};
+use crate::site::SiteId;
 use crate::types::{LinkId, PeerId, TxId};
 
 /// Established peers that a newcomer (see `is_newcomer`) asks to spread its transactions, in addition to its own pushes. Guess: one may be
@@ -19,14 +21,31 @@ const HAND_OFFS: usize = 2;
 /// and the faster of two heads beats a single one (simulated, 1,000 peers of differing views at 60 ms).
 const SIBLING_HEADS: f64 = 2.0;
 
+/// The nearest peers of a row are its heads, so that the way through a head is hardly longer than the direct one. Those whose round trip
+/// exceeds the shortest by less than this part of it, and this margin, take turns. Guesses: the noise of the measurement.
+const NEAR_DIVISOR: u32 = 8;
+const NEAR_MARGIN: Duration = Duration::from_millis(5);
+
 /// One push to be sent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) link: LinkId,
     /// The receiver must relay the push to its row.
     pub(crate) head: bool,
     /// Row count to put in the frame.
     pub(crate) rows: u32,
+    /// Sites that the receiver must push to.
+    pub(crate) onward: Box<[SiteId]>,
+}
+
+impl Target {
+    pub(super) fn plain(link: LinkId, rows: u32) -> Self {
+        Self { link, head: false, rows, onward: Box::default() }
+    }
+
+    pub(super) fn head(link: LinkId, rows: u32) -> Self {
+        Self { head: true, ..Self::plain(link, rows) }
+    }
 }
 
 /// The peer that sends a transaction first, and its inputs for choosing targets.
@@ -64,7 +83,7 @@ fn to_all(tx: &TxId, neighbours: &[Neighbour], helpers: usize) -> Vec<Target> {
     if helpers > 0 {
         ranked.sort_by_key(|to| (!to.live, !to.reachable, grid::rank(tx, &to.peer)));
     }
-    let target = |(at, to): (usize, &&Neighbour)| Target { link: to.link, head: at < helpers, rows: 1 };
+    let target = |(at, to): (usize, &&Neighbour)| Target { head: at < helpers, ..Target::plain(to.link, 1) };
     ranked.iter().enumerate().map(target).collect()
 }
 
@@ -91,13 +110,13 @@ pub(crate) fn from_head(
         // The sender cannot be dialled, so it has no link to other peers that cannot be dialled. Those that are not `live` are included:
         // they may be running, and have few other sources.
         let hidden = neighbours.iter().filter(lacks).filter(|to| !to.reachable);
-        return hidden.map(|to| Target { link: to.link, head: false, rows: 1 }).collect();
+        return hidden.map(|to| Target::plain(to.link, 1)).collect();
     }
     let open: Vec<Neighbour> = neighbours.iter().filter(lacks).filter(|to| to.live).copied().collect();
     let given = named.row(me);
     if grid.rows < named.rows {
         let mine = open.iter().filter(|to| named.row(&to.peer) == given);
-        return mine.map(|to| Target { link: to.link, head: false, rows: named.rows }).collect();
+        return mine.map(|to| Target::plain(to.link, named.rows)).collect();
     }
     let mine = grid.row(me);
     let finer = if grid.rows > named.rows { 0..grid.rows } else { 0..0 };
@@ -130,22 +149,23 @@ fn to_rows(
     serves: impl Fn(u32) -> Row,
 ) -> Vec<Target> {
     let rows = grid.rows;
-    let mut candidates: Vec<(u32, bool, bool, u64, LinkId)> = Vec::with_capacity(neighbours.len());
-    let mut targets = Vec::new();
+    let (mut candidates, mut targets) = (Vec::with_capacity(neighbours.len()), Vec::new());
     for to in neighbours {
         let row = grid.row(&to.peer);
         match serves(row) {
-            Row::All => targets.push(Target { link: to.link, head: false, rows }),
-            Row::Heads => {
-                candidates.push((row, !to.live, !to.reachable, grid::rank(tx, &to.peer), to.link));
-            }
+            Row::All => targets.push(Target::plain(to.link, rows)),
+            Row::Heads => candidates.push((row, to)),
             Row::None => {}
         }
     }
-    candidates.sort_unstable();
-    for row in candidates.chunk_by(|one, other| one.0 == other.0) {
+    candidates.sort_unstable_by_key(|(row, to)| (*row, !to.live, !to.reachable, to.round_trip, to.link));
+    for row in candidates.chunk_by_mut(|one, other| one.0 == other.0) {
+        let near = row[0].1.round_trip.saturating_add(row[0].1.round_trip / NEAR_DIVISOR + NEAR_MARGIN);
+        row.sort_by_key(|(_, to)| {
+            (!to.live, !to.reachable, to.round_trip.max(near), grid::rank(tx, &to.peer))
+        });
         let best = row.iter().take(grid::heads(tx, row[0].0, heads));
-        targets.extend(best.map(|(.., link)| Target { link: *link, head: true, rows }));
+        targets.extend(best.map(|(_, to)| Target::head(to.link, rows)));
     }
     targets
 }
@@ -169,7 +189,7 @@ fn hand_off(neighbours: &[Neighbour], targets: &mut Vec<Target>) {
     established.sort_by_key(|to| (!to.live, std::cmp::Reverse(to.rows), to.link));
     for to in established.into_iter().take(HAND_OFFS) {
         targets.retain(|target| target.link != to.link);
-        targets.push(Target { link: to.link, head: true, rows: 1 });
+        targets.push(Target::head(to.link, 1));
     }
 }
 
@@ -193,8 +213,7 @@ mod tests {
     fn neighbours(peers: &[PeerId], me: usize, rows: u32) -> Vec<Neighbour> {
         let link = |at: usize| LinkId(at as u64);
         let all = peers.iter().enumerate().filter(|(at, _)| *at != me);
-        all.map(|(at, peer)| Neighbour { peer: *peer, link: link(at), rows, live: true, reachable: true })
-            .collect()
+        all.map(|(at, peer)| Neighbour::answering(*peer, link(at), rows)).collect()
     }
 
     /// Passes a transaction through two hops and counts what every peer gets.

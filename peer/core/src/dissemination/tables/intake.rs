@@ -215,6 +215,9 @@ impl Intake {
             (incoming.push.head, incoming.push.rows) = (true, push.rows);
             incoming.push.hops = push.hops;
         }
+        if incoming.push.onward.is_empty() {
+            incoming.push.onward.clone_from(&push.onward);
+        }
         let ack = ack.filter(|_| incoming.acks.len() < ACKS_MAX);
         incoming.acks.extend(ack);
         ack.is_some()

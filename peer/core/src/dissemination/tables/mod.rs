@@ -17,6 +17,7 @@ use self::transfer::VerifiedChunk;
 use crate::context::{Context, Operations, Signal};
 use crate::event::Loaded;
 use crate::links::budget::Item;
+use crate::site::SiteId;
 use crate::types::bounds::PUSH_BODY_BYTES_MAX;
 use crate::types::{LinkId, PeerId, TxId};
 
@@ -40,6 +41,8 @@ pub(crate) enum DisseminationOperation {
     /// Reads a stored transaction to relay it to this peer's row.
     LoadForRow {
         rows: u32,
+        head: bool,
+        onward: Box<[SiteId]>,
         hops: u32,
         holders: Vec<PeerId>,
     },

@@ -32,7 +32,7 @@ fn push(sequence: u64) -> Frame {
     let signed = encode_header(&header);
     let envelope = Envelope::new(header, signed, vec![5; 71].into(), vec![7; 600].into());
     let (envelope, body) = (Carried::Whole(Arc::new(envelope)), Some(Bytes::from(vec![1; 200]).into()));
-    let push = Push { envelope, body, rows: 1, head: false, hops: 1, chunks_follow: false };
+    let push = Push::plain(envelope, body, 1, 1);
     Frame { sequence, ack: 3, ack_bits: 1, message: Message::Push(push) }
 }
 

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CatchUp, Figures, Outcome, SlowLine};
+use super::{CatchUp, Figures, NewSite, Outcome, SlowLine};
+use crate::network::geography::{Geography, REGIONS_MAX};
 use crate::report::verdict;
 use crate::scenario::files::{self, BadInput, default, within};
 
@@ -24,7 +25,11 @@ pub struct BulkFile {
     /// Number of 1 MiB bodies that these peers fetch, 1 to 1,000.
     #[serde(default = "default::<_, 1>")]
     pub bodies: usize,
-    /// One-way delay of every link, ms.
+    /// With two or more regions, all peers of the last one must catch up.
+    #[serde(default)]
+    pub geography: Geography,
+    /// One-way delay of every link, ms, unless there are regions.
+    #[serde(default = "default::<_, 60>")]
     pub delay_ms: f64,
     /// Uplink bandwidth of a peer, Mbit/s; 0: unlimited.
     #[serde(default)]
@@ -59,6 +64,7 @@ pub fn read(paths: &[PathBuf]) -> Result<Vec<BulkFile>, BadInput> {
         let file: BulkFile = files::parse(text)?;
         within("others", file.others as f64, 1.0, 1_000.0)?;
         within("away", file.away as f64, 0.0, 1_000_000.0)?;
+        within("geography.regions", file.geography.regions.into(), 0.0, REGIONS_MAX as f64)?;
         within("bodies", file.bodies as f64, 1.0, 1_000.0)?;
         within("delayMs", file.delay_ms, 0.1, 10_000.0)?;
         within("mbps", file.mbps as f64, 0.0, 1_000_000.0)?;
@@ -72,7 +78,10 @@ impl BulkFile {
     pub fn run(&self) -> Report {
         let (delay_ms, through_wire) = (self.delay_ms, false);
         let (bandwidth_bps, lasts) = (self.mbps * 1_000_000, self.watched_s * 1_000_000);
-        let Outcome { figures, trace } = if self.away > 0 {
+        let Outcome { figures, trace } = if self.away > 0 && self.geography.regions > 1 {
+            NewSite { peers: self.others + 1, geography: self.geography, history: self.away, most: lasts }
+                .run()
+        } else if self.away > 0 {
             let (peers, gap, body_bytes) = (self.others + 1, self.away, 1024);
             let (live_every, most) = (50_000, lasts);
             CatchUp { peers, gap, body_bytes, delay_ms, bandwidth_bps, live_every, most, through_wire }.run()

@@ -3,6 +3,7 @@
 //! Both also measure concurrent live traffic, which must not be starved.
 
 pub mod file;
+mod new_site;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,6 +14,7 @@ use sorcha_peer_core::envelope::Header;
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{OpId, TxId, WallTime};
 
+pub use self::new_site::NewSite;
 use crate::disk::Write;
 use crate::network::Conditions;
 use crate::network::delay::Delay;
@@ -253,7 +255,7 @@ fn store_transactions(
     number: u64,
     body_bytes: usize,
     published: u64,
-    peers: Range<usize>,
+    peers: impl Iterator<Item = usize>,
 ) -> TxId {
     let bytes = random::bytes(&mut random::child(world.state.settings.seed, "planted", number), body_bytes);
     let body = Arc::new(Body::new(bytes));

@@ -24,6 +24,7 @@ use super::turnover::{BOOTSTRAP_PEERS, Turnover, audience};
 use crate::ledger::{GOSSIP, Journey, Kind};
 use crate::network::Conditions;
 use crate::network::delay::Delay;
+use crate::network::geography::Geography;
 use crate::queue::Micros;
 use crate::random;
 use crate::report::{Quantiles, memory_peak_bytes};
@@ -76,6 +77,10 @@ pub struct Reach {
     /// Spread of the delays: standard deviation of their logarithm (0 to 3)
     #[arg(long, value_name = "S", default_value_t = 0.5, value_parser = number(0.0, 3.0))]
     pub sigma: f64,
+    /// Where the peers are.
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub geography: Geography,
     /// They begin once all peers are linked.
     #[command(flatten)]
     #[serde(flatten)]
@@ -153,6 +158,7 @@ impl Reach {
         let began = Instant::now();
         let calm = Conditions {
             delay: Delay { mean_ms: self.delay_ms, sigma: self.sigma },
+            geography: self.geography,
             bandwidth_bps: self.bandwidth_bps,
             download_bps: self.download_bps,
             slow_start: self.slow_start,
@@ -231,6 +237,10 @@ impl Reach {
             accepted: journeys.len(),
             linked_after_s: linked_after as f64 / 1e6,
             reach_90_ms: Quantiles::of(spread.most),
+            direct_90_ms: Quantiles::of(
+                samples.iter().map(|(journey, audience)| direct_90_ms(&world, journey, audience)).collect(),
+            ),
+            copies_between_regions: sum(|journey| journey.payload_between_regions) / bodies_bytes,
             reach_last_ms: Quantiles::of(spread.last),
             incomplete: spread.incomplete,
             outsiders_holding: outsiders
@@ -351,6 +361,14 @@ impl Reach {
             world.start(number, &known(number));
         }
     }
+}
+
+/// The delay to 90 % of the audience if the origin sent to each over a link of its own, without any time in peers or jitter.
+fn direct_90_ms(world: &World, journey: &Journey, audience: &[usize]) -> f64 {
+    let mut delays: Vec<Micros> =
+        audience.iter().map(|peer| world.state.network.delay(journey.origin, *peer)).collect();
+    delays.sort_unstable();
+    delays.get((delays.len() * 9).div_ceil(10).saturating_sub(1)).map_or(0.0, |delay| *delay as f64 / 1e3)
 }
 
 /// Runs until the number of links is stable. Returns the time from the call until its last change.

@@ -32,6 +32,10 @@ pub struct ReachReport {
     pub linked_after_s: f64,
     /// Submission until 90 % of live peers hold it durably, ms.
     pub reach_90_ms: Quantiles,
+    /// The delay of the network alone to 90 % of them, if the origin sent to each, ms.
+    pub direct_90_ms: Quantiles,
+    /// Body copies per transaction that went from one region to another.
+    pub copies_between_regions: f64,
     /// Submission until the last live peer holds it durably, ms; complete transactions only.
     pub reach_last_ms: Quantiles,
     /// Transactions that had not reached every live peer at the end.
@@ -121,6 +125,7 @@ impl fmt::Display for ReachReport {
         }
         writeln!(f, "{:<44}{:>9}{:>9}{:>9}{:>9}", "", "p50", "p95", "p99", "max")?;
         writeln!(f, "{:<44}{}", "to 90 % of live peers, ms", self.reach_90_ms)?;
+        writeln!(f, "{:<44}{}", "the same if the origin sent to all, ms", self.direct_90_ms)?;
         writeln!(f, "{:<44}{}\n", "to the last live peer, ms", self.reach_last_ms)?;
         let (linked, when) = if c.warm_start {
             ("linked at the start", "yes, a warm start".to_owned())
@@ -138,6 +143,7 @@ impl fmt::Display for ReachReport {
                 "payload copies per peer, sent / arrived",
                 format!("{:.3} / {:.3}", self.copies_sent, self.copies_arrived),
             ),
+            ("payload copies between regions", format!("{:.1}", self.copies_between_regions)),
             ("payload copies that the origin sent", format!("{:.2}", self.copies_of_origin)),
             (
                 "announce and fetch per peer and transaction",

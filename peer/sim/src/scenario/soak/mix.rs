@@ -7,6 +7,7 @@ use rand::Rng;
 use serde::{Deserialize, Serialize};
 
 use crate::adversary::Malice;
+use crate::network::geography::{Geography, REGIONS_MAX};
 use crate::random;
 
 /// Range of the number of peers, if the seed chooses it.
@@ -74,6 +75,21 @@ pub struct Mix {
     /// Private registers and partial peers; by default there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registers: Option<RegisterMix>,
+    /// Regions and their sites; by default there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sites: Option<SiteMix>,
+}
+
+/// Peers in several regions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct SiteMix {
+    /// Where the peers are.
+    pub geography: Geography,
+    /// Share of the peers that name another site than theirs. Malicious peers always do.
+    pub lying: f64,
+    /// A whole region is cut off, or all its machines go down, for up to two minutes.
+    pub lose_every_seconds: f64,
 }
 
 /// Three organisations with the private registers AB, BC and ABC.
@@ -157,6 +173,24 @@ impl Mix {
         Self { registers, nat, malicious: Vec::new(), ..self }
     }
 
+    /// Spreads the peers over two to five regions.
+    #[must_use]
+    pub fn with_sites(self, seed: u64) -> Self {
+        let rng = &mut random::child(seed, "soak sites", 0);
+        let regions = rng.random_range(2..=5.min(self.peers as u8 / 2).max(2));
+        let exposed = if rng.random_bool(0.6) { rng.random_range(1..=3) } else { 0 };
+        // The first region stays open, because it has a bootstrap peer that is never malicious.
+        let closed = if exposed > 0 { rng.random_range(0..regions.min(3)) } else { 0 };
+        let lying = if rng.random_bool(0.4) { rng.random_range(0.05..0.3) } else { 0.0 };
+        let lose_every_seconds = if rng.random_bool(0.7) && self.retention_seconds == 0 {
+            rng.random_range(15.0..60.0)
+        } else {
+            0.0
+        };
+        let geography = Geography { regions, exposed, closed, unlabelled: false };
+        Self { sites: Some(SiteMix { geography, lying, lose_every_seconds }), ..self }
+    }
+
     /// Enables retention, and absences longer than the retention age. Such a run takes minutes, so other faults are made rarer.
     pub fn forget(&mut self, seed: u64) {
         self.retention_seconds = random::child(seed, "soak retention", 0).random_range(60..=120);
@@ -216,12 +250,19 @@ impl Mix {
         if self.registers.is_some() && !self.malicious.is_empty() {
             return Err("malicious peers and registers cannot be combined; remove one of them".to_owned());
         }
-        let registers = self.registers.unwrap_or_default();
+        let (registers, sites) = (self.registers.unwrap_or_default(), self.sites.unwrap_or_default());
+        if usize::from(sites.geography.regions) > REGIONS_MAX {
+            return Err(format!(
+                "sites.geography.regions is {}; write 0 to {REGIONS_MAX}",
+                sites.geography.regions
+            ));
+        }
         for (name, share) in [
             ("late", self.late),
             ("nat", self.nat),
             ("registers.partial", registers.partial),
             ("registers.old", registers.old),
+            ("sites.lying", sites.lying),
         ] {
             if !(0.0..=0.9).contains(&share) {
                 return Err(format!("{name} is {share}; write a share from 0 to 0.9"));
@@ -234,11 +275,12 @@ impl Mix {
                 self.peers
             ));
         }
-        let of_registers = [
+        let of_sections = [
             ("registers.changeEverySeconds".to_owned(), registers.change_every_seconds),
             ("registers.pryEverySeconds".to_owned(), registers.pry_every_seconds),
+            ("sites.loseEverySeconds".to_owned(), sites.lose_every_seconds),
         ];
-        for (name, seconds) in self.rates().into_iter().chain(of_registers) {
+        for (name, seconds) in self.rates().into_iter().chain(of_sections) {
             if seconds != 0.0 && !(0.01..=86_400.0).contains(&seconds) {
                 return Err(format!("{name} is {seconds}; write 0 for never, or 0.01 to 86400"));
             }

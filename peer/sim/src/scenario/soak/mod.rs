@@ -57,6 +57,9 @@ pub struct Soak {
     /// Add private registers of three organisations, changing members and partial peers; each seed chooses 6 to 9 peers
     #[arg(long, conflicts_with_all = ["mix", "malicious"])]
     pub registers: bool,
+    /// Put the peers into sites, of which some only dial out, are lost for a while, or are claimed falsely
+    #[arg(long, conflicts_with = "mix")]
+    pub sites: bool,
     /// How long faults are injected, virtual seconds (1 to 86400)
     #[arg(long, value_name = "S", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
@@ -102,6 +105,7 @@ impl Soak {
         if mix.retention_seconds == 0 && self.injected.is_some_and(InjectedFault::shows_with_retention) {
             mix.forget(seed);
         }
+        let mix = if self.sites { mix.with_sites(seed) } else { mix };
         match self.malicious {
             _ if has_registers => mix.with_registers(seed),
             Some(share) => mix.with_malicious(seed, share),
@@ -129,7 +133,11 @@ impl Soak {
             checked: true,
             through_wire: true,
             plain_every: PLAIN_EVERY,
-            conditions: Conditions { bandwidth_bps, ..self.settings.conditions },
+            conditions: Conditions {
+                bandwidth_bps,
+                geography: mix.sites.unwrap_or_default().geography,
+                ..self.settings.conditions
+            },
             ..self.settings.clone()
         };
         let file = self.trace.as_ref().map(File::create).transpose()?;
@@ -186,6 +194,7 @@ impl Soak {
             words.push(format!("--peers {peers}"));
         }
         words.extend(self.registers.then(|| "--registers".to_owned()));
+        words.extend(self.sites.then(|| "--sites".to_owned()));
         words.extend(self.malicious.map(|share| format!("--malicious {share}")));
         words.extend(self.injected.map(|injected| format!("--plant {}", injected.name())));
         words.join(" ")

@@ -59,6 +59,7 @@ pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
     plan.disks(mix);
     plan.clocks_and_operators(mix);
     plan.registers(mix);
+    plan.sites(mix);
     plan.acts.sort_by_key(|act| act.at);
     plan.acts
 }
@@ -211,6 +212,27 @@ impl Plan {
             let end = at + rng.random_range(1_000_000..10_000_000);
             plan.set_network(at, Some("times of TCP loss"), move |network| network.tcp_loss = share);
             plan.set_network(end, None, |network| network.tcp_loss = 0.0);
+        });
+    }
+
+    fn sites(&mut self, mix: &Mix) {
+        let Some(sites) = mix.sites else { return };
+        let late = late(mix).start;
+        self.each("soak site", sites.lose_every_seconds, |plan, rng, at, peer| {
+            let is_lost = move |other: &usize| sites.geography.region(*other) == sites.geography.region(peer);
+            let back = at + rng.random_range(5_000_000..120_000_000);
+            if rng.random_bool(0.5) {
+                plan.act(at, Some("sites cut off"), move |world, _| {
+                    let side =
+                        (0..world.state.machines.len()).map(|other| u8::from(is_lost(&other))).collect();
+                    world.set_partition(Partition::new(side, false));
+                });
+                return plan.act(back, None, |world, _| world.set_partition(Partition::none()));
+            }
+            plan.act(at, Some("sites down"), move |world, _| {
+                (0..late).filter(is_lost).for_each(|other| world.crash(other, true))
+            });
+            (0..late).filter(is_lost).for_each(|other| plan.start_again(back, other));
         });
     }
 

@@ -101,6 +101,14 @@ fn begin(world: &mut World, mix: &Mix, seed: u64) {
         let rng = random::child(seed, "soak adversary", number as u64);
         world.corrupt(number, Adversary::new(malices.clone(), rng));
     }
+    if let Some(sites) = mix.sites {
+        let rng = &mut random::child(seed, "soak liars", 0);
+        for machine in &mut world.state.machines {
+            if rng.random_bool(sites.lying) || machine.adversary.is_some() {
+                machine.site = sites.geography.label(rng.random_range(0..mix.peers));
+            }
+        }
+    }
     for number in 0..first_late {
         world.start(number, &KnownRecords::default());
     }

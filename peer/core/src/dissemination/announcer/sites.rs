@@ -1,0 +1,122 @@
+//! Announcements to other sites. They repair a site whose head has failed, and are few, because each is a packet between sites
+//! (docs/internals/sites.md). Called by `Announcer` for transactions of open registers.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use rand::seq::IndexedRandom;
+
+use super::queue::{Announcements, BATCH_DELAY};
+use crate::dissemination::neighbours::{Neighbour, foreign_neighbours, neighbours};
+use crate::dissemination::salts::ShortId;
+use crate::dissemination::tables::intake::Incoming;
+use crate::dissemination::tables::misses::LossEstimate;
+use crate::envelope::Envelope;
+use crate::grid;
+use crate::membership::Network;
+use crate::site::SiteId;
+use crate::types::TxId;
+
+/// The batching delay of announcements that are needed only if both the head of a site and its substitute fail. Guess.
+const SPARE_DELAY: Duration = Duration::from_millis(200);
+/// Peers of a site that announce to a random site while many pushes are lost. Guess.
+const LOSSY_ANNOUNCERS: usize = 4;
+/// Peers of a site that cannot be dialled that get a spare announcement.
+const CLOSED_SITE_RECEIVERS: usize = 2;
+/// Random links to other sites that get an announcement if some peers hold only some registers.
+const PARTIAL_LINKS: usize = 2;
+
+/// At the peer that has pushed to these sites: announces to a substitute for the head of each.
+pub(super) fn announce_to_substitutes(
+    envelope: &Envelope,
+    is_served: impl Fn(SiteId) -> bool,
+    (salt, short): ShortId,
+    queue: &mut Announcements,
+    net: &Network<'_>,
+) {
+    let mut foreign = foreign_neighbours(envelope.header(), net.links, net.ctx);
+    foreign.retain(|to| to.live && is_served(to.site));
+    foreign.sort_by_cached_key(|to| (to.site, !to.reachable, grid::rank(&envelope.id(), &to.peer)));
+    for site in foreign.chunk_by(|one, other| one.site == other.site) {
+        if let Some(substitute) = site.get(1) {
+            // The removal of a member takes only the usual announcements back.
+            match envelope.header().private {
+                Some(_) => queue.add(substitute.link, salt, short, net.ctx.now.time + BATCH_DELAY),
+                None => queue.add_sparse(substitute.link, salt, short, net.ctx.now.time, BATCH_DELAY),
+            }
+        }
+    }
+}
+
+/// At a peer that has stored another's transaction.
+pub(super) fn announce(
+    incoming: &Incoming,
+    (salt, short): ShortId,
+    queue: &mut Announcements,
+    misses: &LossEstimate,
+    net: &mut Network<'_>,
+) {
+    let (envelope, now) = (&incoming.push.envelope, net.ctx.now.time);
+    if !incoming.push.onward.is_empty() {
+        announce_to_substitutes(
+            envelope,
+            |site| incoming.push.onward.contains(&site),
+            (salt, short),
+            queue,
+            net,
+        );
+    }
+    let has_crossed = net.directory.is_foreign(&incoming.from, net.ctx);
+    if has_crossed && !incoming.push.head {
+        // No head has spread it here.
+        for to in neighbours(envelope.header(), net.links, net.ctx) {
+            queue.add(to.link, salt, short, now + BATCH_DELAY);
+        }
+    }
+    let mut foreign = foreign_neighbours(envelope.header(), net.links, net.ctx);
+    let origin_site = net.directory.foreign_site(&envelope.header().origin, net.ctx);
+    foreign.retain(|to| to.live && !incoming.holders.contains(&to.peer) && Some(to.site) != origin_site);
+    let (id, me, sites) = (envelope.id(), net.ctx.me, &net.ctx.sites);
+    let is_among =
+        |chosen: usize, members: usize, peer| grid::rank(&id, peer) % (members.max(1) as u64) < chosen as u64;
+    let members = sites.own().map_or(1, |site| site.members);
+    // The origin's site has no head, so one of its peers, on average, takes that part.
+    let is_speaker = has_crossed || origin_site.is_none() && is_among(1, members, &me);
+    let (next_sites, delay) = match (incoming.pushed && (incoming.push.head || !has_crossed), has_crossed) {
+        (false, true) => (2, BATCH_DELAY),
+        _ => (usize::from(is_speaker), SPARE_DELAY),
+    };
+    let spares =
+        sites.others().filter_map(|site| last_ranked(&id, foreign.iter().filter(|to| to.site == site.id)));
+    for to in spares.take(next_sites) {
+        queue.add_sparse(to.link, salt, short, now, delay);
+    }
+    // The origin and its delegate may both lack a link to a site that cannot be dialled, but some peers of each exposed site have one.
+    if sites.exposed_site(id.prefix()) == sites.own() {
+        for to in &foreign {
+            let closed = sites.foreign(to.site).filter(|site| site.exposed == 0);
+            match closed {
+                Some(site) if site.is_unlinked() => queue.add(to.link, salt, short, now + BATCH_DELAY),
+                Some(site) if is_among(CLOSED_SITE_RECEIVERS, site.members, &to.peer) => {
+                    queue.add_sparse(to.link, salt, short, now, SPARE_DELAY);
+                }
+                _ => {}
+            }
+        }
+    }
+    // Partial peers leave gaps in the grids of sites, which only announcements bridge.
+    let has_gaps = net.directory.has_partial_peers() || net.ctx.config.holds.is_partial();
+    let count = if has_gaps {
+        PARTIAL_LINKS
+    } else {
+        usize::from(misses.is_lossy() && is_among(LOSSY_ANNOUNCERS, members, &me))
+    };
+    for to in foreign.choose_multiple(&mut net.ctx.rng, count) {
+        queue.add(to.link, salt, short, now + BATCH_DELAY);
+    }
+}
+
+/// The head of a site ranks first, so the peer that ranks last is unlikely to be it.
+fn last_ranked<'a>(id: &TxId, peers: impl Iterator<Item = &'a Neighbour>) -> Option<&'a Neighbour> {
+    peers.min_by_key(|to| (!to.reachable, Reverse(grid::rank(id, &to.peer))))
+}

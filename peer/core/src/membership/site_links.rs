@@ -1,0 +1,31 @@
+//! The links between sites that no grid asks for (docs/internals/sites.md).
+
+use super::directory::Directory;
+use crate::context::Context;
+use crate::grid::LINKS_PER_ROW;
+use crate::types::PeerId;
+
+/// The most exposed peers that one peer of a closed site dials for its site.
+const ASSIGNED_MAX: usize = 64;
+
+/// In a site that cannot be dialled: the exposed peers of other sites that this peer links to, so that each of them has two links into its
+/// site. Any origin can then reach it through any exposed peer.
+pub(super) fn assigned_peers(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
+    if ctx.sites.own().is_none_or(|site| site.exposed > 0) {
+        return Vec::new();
+    }
+    // A peer without any address is linked to only a part of its site.
+    let local = directory
+        .members
+        .iter()
+        .filter(|(_, member)| member.is_reachable && !ctx.sites.is_foreign(member.location));
+    let (count, before) =
+        local.fold((1, 0), |(count, before), (peer, _)| (count + 1, before + u64::from(*peer < ctx.me)));
+    if count > 1 && ctx.config.advertise.is_empty() {
+        return Vec::new();
+    }
+    let is_assigned = |peer: &PeerId| (peer.prefix() % count + before) % count < LINKS_PER_ROW as u64;
+    let exposed =
+        directory.members.iter().filter(|(peer, member)| member.location.is_exposed && is_assigned(peer));
+    exposed.map(|(peer, _)| *peer).take(ASSIGNED_MAX).collect()
+}
