@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sorcha_peer_core::presence::LinksOfOthers;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::last_seen::LastSeen;
 use super::reports::Reports;
@@ -23,11 +23,12 @@ pub(crate) struct AnnouncedLinks {
     pub(crate) of_others: watch::Sender<LinksOfOthers>,
 }
 
-/// Calls `publish` after each check, and saves the results in `directory`. Never ends.
-pub(crate) async fn track_members(
+/// Calls `publish` after each check, and saves the results in `directory`. A change of `roster` causes a check at once. Never ends.
+pub(crate) async fn track_members<Roster>(
     reports: &Reports,
     links: &AnnouncedLinks,
     directory: &Path,
+    mut roster: watch::Receiver<Roster>,
     publish: impl Fn(&LastSeen),
 ) {
     let mut last_seen = LastSeen::load(directory);
@@ -49,6 +50,10 @@ pub(crate) async fn track_members(
                 tracing::warn!("cannot save when members were last connected: {error}");
             }
         }
-        let _unchanged = timeout(CHECK_INTERVAL, links_of_others.changed()).await;
+        tokio::select! {
+            () = sleep(CHECK_INTERVAL) => {}
+            Ok(()) = links_of_others.changed() => {}
+            Ok(()) = roster.changed() => {}
+        }
     }
 }
