@@ -32,7 +32,7 @@ use sorcha_e2e::{figure, released_programs};
 
 use self::checker::{Rule, Verdict};
 use self::player::Player;
-use self::steps::{Age, Defect, HOME, SITES, Step};
+use self::steps::{Age, Defect, HOME, PeerDisk, SITES, Step};
 use crate::installation::docket::unique;
 use crate::installation::redis::skip_without_redis;
 use crate::installation::server::lock;
@@ -51,6 +51,8 @@ const HEARTBEAT: Duration = Duration::from_millis(500);
 const SEALED_WITHIN: Duration = Duration::from_secs(2);
 /// How long a copy that differs may say `current`: three heartbeats, and one poll of the Register Service, which is not scaled.
 const STALE_MAX: Duration = HEARTBEAT.saturating_mul(3).saturating_add(Duration::from_secs(1));
+/// After a lost disk, a peer waits so long for transactions that may be lost before it delivers later ones. That is not scaled either.
+const PREDECESSOR_WAIT: Duration = Duration::from_secs(10);
 
 /// The verdicts of a run.
 #[derive(Default)]
@@ -94,7 +96,8 @@ fn play_and_check(
         (verdict, observer.join().expect("the observer does not panic"))
     });
     let mut verdict = verdict.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    if staleness.time > STALE_MAX {
+    let loses_disk = |step: &Step| matches!(step, Step::Restore(.., PeerDisk::Restored | PeerDisk::Lost));
+    if staleness.time > STALE_MAX + PREDECESSOR_WAIT * u32::from(steps.iter().any(loses_disk)) {
         verdict.add(Rule::CurrentIsTrue, format!("for {:.1?} at {}", staleness.time, staleness.description));
     }
     Ok((verdict, staleness.time))
