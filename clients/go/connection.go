@@ -55,7 +55,9 @@ type connection struct {
 	servedBy string
 
 	failingSince, misdirectedSince time.Time
-	pause                          time.Duration
+	// followed has the peers that have been named since misdirectedSince.
+	followed map[string]bool
+	pause    time.Duration
 }
 
 type request struct {
@@ -238,14 +240,15 @@ func (connection *connection) prepareRetry(err error) (time.Duration, bool) {
 // follow goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long.
 func (connection *connection) follow() {
 	if connection.misdirectedSince.IsZero() {
-		connection.misdirectedSince = time.Now()
+		connection.misdirectedSince, connection.followed = time.Now(), map[string]bool{}
 	}
-	if time.Since(connection.misdirectedSince) > takeOverAfter {
+	// A peer that is named for the first time may just have taken over.
+	if connection.followed[connection.servedBy] && time.Since(connection.misdirectedSince) > takeOverAfter {
 		connection.takesOver, connection.misdirectedSince = true, time.Time{}
 		return
 	}
 	connection.close()
-	connection.redirect = "https://" + connection.servedBy
+	connection.redirect, connection.followed[connection.servedBy] = "https://"+connection.servedBy, true
 }
 
 func (connection *connection) failOver() {

@@ -27,6 +27,9 @@ internal sealed class Route
     private string? redirect;
     private long? failingSince;
     private long? misdirectedSince;
+
+    /// <summary>The peers that have been named since then.</summary>
+    private readonly HashSet<string> followed = [];
     private double pauseSeconds;
 
     public Route(Endpoint endpoint, string? address)
@@ -82,7 +85,13 @@ internal sealed class Route
     /// <summary>Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long.</summary>
     private void Follow(string address)
     {
-        TakesOver = Stopwatch.GetElapsedTime(misdirectedSince ??= Stopwatch.GetTimestamp()) > TakeOverAfter;
+        if (misdirectedSince is null)
+        {
+            followed.Clear();
+        }
+        // A peer that is named for the first time may just have taken over.
+        var isNew = followed.Add(address);
+        TakesOver = Stopwatch.GetElapsedTime(misdirectedSince ??= Stopwatch.GetTimestamp()) > TakeOverAfter && !isNew;
         if (TakesOver)
         {
             misdirectedSince = null;

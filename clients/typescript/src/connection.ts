@@ -43,6 +43,8 @@ export class Connection {
   #silenceMs = 0;
   #failingSinceMs = 0;
   #misdirectedSinceMs = 0;
+  /** The peers that have been named since then. */
+  readonly #followed = new Set<string>();
   #pauseMs = 0;
 
   constructor(
@@ -170,13 +172,18 @@ export class Connection {
 
   /** Goes to the peer that serves the cursor, or stays and takes the cursor over if that has not helped for long. */
   #follow(servedBy: string): void {
-    this.#misdirectedSinceMs ||= performance.now();
-    if (performance.now() - this.#misdirectedSinceMs > TAKE_OVER_AFTER_MS) {
+    if (!this.#misdirectedSinceMs) {
+      this.#misdirectedSinceMs = performance.now();
+      this.#followed.clear();
+    }
+    // A peer that is named for the first time may just have taken over.
+    if (this.#followed.has(servedBy) && performance.now() - this.#misdirectedSinceMs > TAKE_OVER_AFTER_MS) {
       this.takesOver = true;
       this.#misdirectedSinceMs = 0;
     } else {
       this.close();
       this.#redirect = `https://${servedBy}`;
+      this.#followed.add(servedBy);
     }
   }
 

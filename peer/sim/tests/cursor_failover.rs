@@ -24,6 +24,12 @@ fn cursors_fail_over_without_skipping_a_transaction() {
 }
 
 #[test]
+fn a_worker_follows_a_new_successor_before_it_takes_over() {
+    let report = Failover { seed: 1_798_641_332, seeds: 1 }.run();
+    assert!(report.violations.is_empty(), "{report}");
+}
+
+#[test]
 fn one_seed_gives_one_history() {
     let run = |seed| Failover { seed, seeds: 2 }.run();
     assert_eq!(run(1), run(1));

@@ -67,6 +67,7 @@ class Connection:
         # Of the last request: the token, the status or 0, and the peer that a 421 has named.
         self._token, self._status, self._served_by = "", 0, ""
         self._failing_since = self._misdirected_since = self._pause = self._silence = 0.0
+        self._followed: set[str | None] = set()
         #: The next take asks to move the cursor to this peer.
         self.takes_over = False
         self._end_outage()
@@ -210,12 +211,15 @@ class Connection:
 
     def _follow(self) -> None:
         """Goes to the peer that serves the cursor, or stays and takes it over if that has not helped for long."""
-        self._misdirected_since = self._misdirected_since or time.monotonic()
-        if time.monotonic() - self._misdirected_since > TAKE_OVER_AFTER:
+        if not self._misdirected_since:
+            self._misdirected_since, self._followed = time.monotonic(), set()
+        # A peer that is named for the first time may just have taken over.
+        if self._served_by in self._followed and time.monotonic() - self._misdirected_since > TAKE_OVER_AFTER:
             self.takes_over, self._misdirected_since = True, 0.0
         else:
             self.close()
             self._redirect = self._served_by
+            self._followed.add(self._served_by)
 
     def _fail_over(self) -> None:
         self.close()

@@ -15,7 +15,7 @@ use super::mix::Backlog;
 use super::shared_cursor::SharedCursor;
 use crate::queue::Micros;
 
-/// After so long with nothing but redirects and unreachable keepers, a worker sends `takeOver=true` once.
+/// After so long with nothing but redirects and unreachable keepers, a worker that is sent to a keeper again sends `takeOver=true` once.
 const TAKE_OVER_AFTER: Micros = 4 * SECOND;
 
 /// The transactions that no longer fail.
@@ -46,9 +46,9 @@ impl Worker {
         let (mut address, mut done, mut misdirected_since) =
             (environment.pick(environment.mix.keepers), None, None);
         environment.pause(0..2 * SECOND).await;
+        let (mut followed, mut takes_over_next) = (BTreeSet::new(), false);
         loop {
-            let takes_over =
-                misdirected_since.take_if(|since| environment.now() - *since >= TAKE_OVER_AFTER).is_some();
+            let takes_over = std::mem::take(&mut takes_over_next);
             if takes_over {
                 environment.count("requests with takeOver");
             }
@@ -64,13 +64,19 @@ impl Worker {
                     }
                 }
                 Err(Refusal::Misdirected(keeper)) => {
-                    misdirected_since.get_or_insert(environment.now());
                     environment.count("redirects");
-                    address = keeper;
+                    if misdirected_since.is_none() {
+                        followed.clear();
+                    }
+                    let since = *misdirected_since.get_or_insert(environment.now());
+                    if followed.insert(keeper) || environment.now() - since < TAKE_OVER_AFTER {
+                        address = keeper;
+                    } else {
+                        (takes_over_next, misdirected_since) = (true, None);
+                    }
                 }
                 Err(refusal) => {
-                    let since = misdirected_since.unwrap_or(environment.now());
-                    misdirected_since = (refusal == Refusal::Unreachable).then_some(since);
+                    misdirected_since = misdirected_since.filter(|_| refusal == Refusal::Unreachable);
                     address = environment.pick(environment.mix.keepers);
                     environment.pause(20 * MS..250 * MS).await;
                 }
