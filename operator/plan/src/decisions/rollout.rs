@@ -72,7 +72,7 @@ pub(crate) fn decide(
         }
     } else if hangs(candidate) {
         rollout.steps.extend(replace(candidate, "it has neither been ready nor answered for minutes"));
-    } else if members.has_unlinked_partner && holds_only_private(candidate, now_unix_ms) {
+    } else if members.has_partners && holds_only_private(candidate, now_unix_ms) {
         let because = "what only it holds waits for a partner, and its volume keeps that";
         rollout.steps.extend(replace(candidate, because));
     } else {

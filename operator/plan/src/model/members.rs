@@ -49,6 +49,8 @@ pub(crate) struct Members<'a> {
     sizes: BTreeMap<&'a str, u32>,
     /// No peer has a link to one of the partners.
     pub(crate) has_unlinked_partner: bool,
+    /// Retired ones included.
+    pub(crate) has_partners: bool,
     now_unix_ms: i64,
 }
 
@@ -113,10 +115,13 @@ impl<'a> Members<'a> {
         }
         let answering = all.iter().filter(|it| it.is_wanted && it.report().is_some()).count();
         let is_linked = |domain: &str| {
-            all.iter().filter_map(|member| member.report()?.partner(domain)).any(|partner| partner.is_linked)
+            all.iter()
+                .filter_map(|member| member.report()?.partner(domain))
+                .any(|partner| partner.is_linked || partner.is_linked_indirectly)
         };
         let has_unlinked_partner = network.active_partners().any(|partner| !is_linked(&partner.trust_domain));
-        Self { all, answering, sizes, has_unlinked_partner, now_unix_ms: observed.now_unix_ms }
+        let has_partners = network.partners().next().is_some();
+        Self { all, answering, sizes, has_unlinked_partner, has_partners, now_unix_ms: observed.now_unix_ms }
     }
 
     /// The reports of all peers that answer.

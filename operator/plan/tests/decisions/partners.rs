@@ -167,6 +167,8 @@ fn private_transactions_that_wait_for_a_partner_do_not_stop_a_rollout() {
     let replaces =
         |cluster: &Cluster| cluster.plan().steps.iter().any(|step| matches!(step, Step::ReplacePod { .. }));
     assert!(replaces(&cluster));
+    link(&mut cluster, 0, &[]);
+    assert!(replaces(&cluster), "the member may be a peer that is down while its site is linked");
     report(&mut cluster, 2).own_peers.as_mut().expect("it is reported").outbox_open = 1;
     assert!(!replaces(&cluster), "own peers can take an open transaction");
 }
