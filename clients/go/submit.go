@@ -17,6 +17,15 @@ import (
 // privateRoute is a route of its own, because older peers would ignore a parameter and publish the transaction.
 const privateRoute = "/v1/private-transactions"
 
+// FailureDomain is a kind of group of peers that can be lost together.
+type FailureDomain string
+
+// The failure domains, which are settings of each peer.
+const (
+	Site FailureDomain = "site"
+	Zone FailureDomain = "zone"
+)
+
 // SubmitOptions are those of Submit.
 type SubmitOptions struct {
 	// Register is a label by which readers filter.
@@ -26,6 +35,8 @@ type SubmitOptions struct {
 	// Ack is how many other peers must hold the transaction. If fewer do after Wait, the error is a *PendingError.
 	// 0: the default of the peer, which is none if its storage is durable.
 	Ack int
+	// AckOutside replaces Ack: a peer outside the site or zone of this one must hold the transaction.
+	AckOutside FailureDomain
 	// Patience is how long a peer that is busy or away is tried again. 0: a minute.
 	Patience time.Duration
 	// Wait is how long the peer waits for those of Ack. 0: 30 seconds.
@@ -52,11 +63,16 @@ type PendingError struct {
 	Receipt
 	Wanted int
 	Key    string
+	// Outside is the option AckOutside.
+	Outside FailureDomain
 }
 
 func (pending *PendingError) Error() string {
-	return fmt.Sprintf("transaction %s is stored, but only %d of %d other peers hold it: to wait longer, submit it again with the key '%s'",
-		pending.ID, pending.Holders, pending.Wanted, pending.Key)
+	holders := fmt.Sprintf("only %d of %d other peers hold it", pending.Holders, pending.Wanted)
+	if pending.Outside != "" {
+		holders = fmt.Sprintf("no peer of another %s holds it", pending.Outside)
+	}
+	return fmt.Sprintf("transaction %s is stored, but %s: to wait longer, submit it again with the key '%s'", pending.ID, holders, pending.Key)
 }
 
 // Submit publishes a transaction, once, and returns its id, also with a *PendingError. A body that cannot seek, such as a pipe,
@@ -111,7 +127,7 @@ func (client *Client) SubmitWithReceipt(ctx context.Context, body io.Reader, opt
 		last, left = answer, left-wait
 	}
 	if last.Pending {
-		return last.Receipt, &PendingError{Receipt: last.Receipt, Wanted: max(options.Ack, 1), Key: options.Key}
+		return last.Receipt, &PendingError{Receipt: last.Receipt, Wanted: max(options.Ack, 1), Key: options.Key, Outside: options.AckOutside}
 	}
 	return last.Receipt, nil
 }
@@ -119,7 +135,9 @@ func (client *Client) SubmitWithReceipt(ctx context.Context, body io.Reader, opt
 // submit sends the submission until a peer answers.
 func (connection *connection) submit(ctx context.Context, source *source, options SubmitOptions, wait time.Duration) (submitted, error) {
 	query := url.Values{"register": {options.Register}, "wait": {milliseconds(max(wait, time.Millisecond))}}
-	if options.Ack > 0 {
+	if options.AckOutside != "" {
+		query.Set("ack", string(options.AckOutside))
+	} else if options.Ack > 0 {
 		query.Set("ack", strconv.Itoa(options.Ack))
 	}
 	post := request{method: http.MethodPost, path: "/v1/transactions?" + query.Encode(), key: options.Key, wait: wait}

@@ -1437,7 +1437,7 @@ spec:
                       rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 10 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 86400 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('10s') && duration(self) <= duration('24h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+[a-z]{1,2}$')"
                 type: object
               site:
-                description: "A word for the peer's location, such as `edinburgh`, shown to other peers. At most 63 characters; default: none."
+                description: "A word for the peer's location, such as `edinburgh`. A transaction crosses to the peers of one site once, so they should be near each other and able to dial each other. At most 63 characters; default: none."
                 maxLength: 63
                 minLength: 1
                 nullable: true

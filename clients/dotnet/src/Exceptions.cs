@@ -29,8 +29,9 @@ public sealed class CertificateException(string address, Exception cause) : Peer
 /// The peer has stored the transaction, but fewer other peers hold it than <see cref="SubmitOptions.Ack"/> asked for. It continues to
 /// spread. To wait longer, submit it again with the same <see cref="Key"/>.
 /// </summary>
-public sealed class PendingException(Receipt receipt, int wanted, string key) : PeerException(
-    $"transaction {receipt.Id} is stored, but only {receipt.Holders} of {wanted} other peers hold it: "
+public sealed class PendingException(Receipt receipt, int wanted, string key, string? outside = null) : PeerException(
+    $"transaction {receipt.Id} is stored, but "
+    + (outside is null ? $"only {receipt.Holders} of {wanted} other peers hold it: " : $"no peer of another {outside} holds it: ")
     + $"to wait longer, submit it again with the key '{key}'")
 {
     /// <summary>Has the id of the transaction.</summary>

@@ -34,6 +34,9 @@ public sealed record SubmitOptions
     /// </summary>
     public int? Ack { get; init; }
 
+    /// <summary>Replaces <see cref="Ack"/>: a peer outside the site or zone of this one must hold the transaction.</summary>
+    public FailureDomain? AckOutside { get; init; }
+
     /// <summary>How long the peer waits for those of <see cref="Ack"/>.</summary>
     public TimeSpan Wait { get; init; } = TimeSpan.FromSeconds(30);
 
@@ -70,4 +73,14 @@ public sealed record SubscribeOptions
 
     /// <summary>The pause after a failure, which doubles with <see cref="ParkAfter"/>.</summary>
     public TimeSpan Backoff { get; init; } = TimeSpan.FromSeconds(1);
+}
+
+/// <summary>A kind of group of peers that can be lost together. Both are settings of each peer.</summary>
+public enum FailureDomain
+{
+    /// <summary>The peers with the same <c>site</c>.</summary>
+    Site,
+
+    /// <summary>The peers of one site with the same <c>zone</c>.</summary>
+    Zone,
 }

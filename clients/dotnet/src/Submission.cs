@@ -42,14 +42,22 @@ internal sealed class Submission(Connection connection, Source source, SubmitOpt
             }
             if ((left -= longest) <= TimeSpan.Zero)
             {
-                throw new PendingException(receipt, options.Ack ?? 1, key);
+                throw new PendingException(receipt, options.Ack ?? 1, key, Outside);
             }
         }
     }
 
+    private string? Outside => options.AckOutside switch { null => null, FailureDomain.Site => "site", _ => "zone" };
+
     private Request CreateRequest(TimeSpan wait)
     {
-        var ack = options.Ack switch { null => "", 0 => "&ack=local", var holders => $"&ack={holders}" };
+        var ack = options.Ack switch
+        {
+            _ when Outside is not null => $"&ack={Outside}",
+            null => "",
+            0 => "&ack=local",
+            var holders => $"&ack={holders}",
+        };
         var query = $"register={Uri.EscapeDataString(options.Register)}&wait={Math.Max((long)wait.TotalMilliseconds, 1)}{ack}";
         return new Request(HttpMethod.Post, $"{(options.Private ? PrivateRoute : "/v1/transactions")}?{query}", wait, source, key);
     }

@@ -21,11 +21,15 @@ export class Pending extends Error {
 
   constructor(
     readonly receipt: Receipt,
-    readonly wanted: number | "local",
+    readonly wanted: number | "local" | "site" | "zone",
     readonly key: string,
   ) {
+    const holders =
+      wanted === "site" || wanted === "zone"
+        ? `no peer of another ${wanted} holds it`
+        : `only ${receipt.holders} of ${wanted} other peers hold it`;
     super(
-      `transaction ${receipt.id} is stored, but only ${receipt.holders} of ${wanted} other peers hold it: to wait longer, submit it again with the key '${key}'`,
+      `transaction ${receipt.id} is stored, but ${holders}: to wait longer, submit it again with the key '${key}'`,
     );
     this.name = "Pending";
     this.id = receipt.id;

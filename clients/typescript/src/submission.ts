@@ -17,10 +17,10 @@ export interface SubmitOptions {
   /** A second submission with the same key (at most 64 characters of visible ASCII) returns the id of the first. */
   key?: string;
   /**
-   * How many other peers must hold the transaction; "local": none. If fewer do after `waitMs`, `Pending` is thrown. The
-   * default is the peer's: none if its storage is durable.
+   * How many other peers must hold the transaction; "local": none; "site" or "zone": one in another site or zone. If
+   * fewer do after `waitMs`, `Pending` is thrown. The default is the peer's: none if its storage is durable.
    */
-  ack?: number | "local";
+  ack?: number | "local" | "site" | "zone";
   /** Milliseconds for which the peer waits for those of `ack`: 30 seconds by default, an hour at most. */
   waitMs?: number;
   /** Makes the peer refuse the transaction unless `register` is a private register. */

@@ -31,9 +31,11 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         }
         (_, reason) => format!("{word}: {reason}"),
     };
-    let grid = match status.rows {
-        0 | 1 => "one row: all peers get each transaction directly".to_owned(),
-        rows => format!("row {} of {rows}", status.row),
+    let grid = match (status.sites, status.rows) {
+        (0 | 1, 0 | 1) => "one row: all peers get each transaction directly".to_owned(),
+        (0 | 1, rows) => format!("row {} of {rows}", status.row),
+        (sites, 0 | 1) => format!("one row in this site, one of {sites} sites"),
+        (sites, rows) => format!("row {} of {rows} in this site, one of {sites} sites", status.row),
     };
     let store = match status.store_fault.as_str() {
         "" => toned(console, Tone::Good, "accepts"),
@@ -53,6 +55,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("duplicate", toned(console, Tone::Bad, &status.duplicate)),
         ("network", escape::text(&status.network)),
         ("site", escape::text(&status.site)),
+        ("zone", escape::text(&status.zone)),
         ("state", state),
         ("clock", toned(console, Tone::Bad, &status.clock_fault)),
         ("held back", some(status.held_back, "dated more than 5 minutes ahead of this clock")),

@@ -39,9 +39,9 @@ pub struct SubmitArgs {
     /// A retry with the same key within 24 h makes no second transaction
     #[arg(long, value_name = "KEY", default_value = "", allow_hyphen_values = true)]
     pub idempotency_key: String,
-    /// When to answer: local (durable at this peer), or a NUMBER of other peers that hold it durably [default: local]
+    /// When to answer: local (durable at this peer), a NUMBER of other peers that hold it durably, or site or zone (a peer in another one holds it) [default: local]
     #[arg(long, value_name = "LEVEL", value_parser = parse_ack)]
-    pub ack: Option<u32>,
+    pub ack: Option<AckLevel>,
     /// How long to wait for holders, such as 30s; then exit code 5, though the transaction is accepted
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "30s")]
     pub wait: Duration,
@@ -53,13 +53,28 @@ pub struct SubmitArgs {
     pub text: Option<String>,
 }
 
-/// The number of other peers that must hold a transaction; 0 for `local`.
-fn parse_ack(text: &str) -> Result<u32, String> {
-    match text.parse() {
-        _ if text == "local" => Ok(0),
-        Ok(holders @ 1..=HOLDERS_MAX) => Ok(holders),
-        _ => Err(format!("write local, or a number of other peers from 1 to {HOLDERS_MAX}")),
-    }
+/// The other peers that must hold a transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AckLevel {
+    /// 0 for `local`.
+    holders: u32,
+    /// `site` or `zone`; empty: any peer counts.
+    outside: &'static str,
+}
+
+fn parse_ack(text: &str) -> Result<AckLevel, String> {
+    let (holders, outside) = match (text, text.parse()) {
+        ("local", _) => (0, ""),
+        ("site", _) => (1, "site"),
+        ("zone", _) => (1, "zone"),
+        (_, Ok(holders @ 1..=HOLDERS_MAX)) => (holders, ""),
+        _ => {
+            return Err(format!(
+                "write local, site, zone, or a number of other peers from 1 to {HOLDERS_MAX}"
+            ));
+        }
+    };
+    Ok(AckLevel { holders, outside })
 }
 
 /// The source of a body.
@@ -79,15 +94,17 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     }
     let (parts, queued) = mpsc::channel(PARTS_QUEUED_MAX);
     let wait = ask.timeout().map_or(args.wait, |timeout| timeout.min(args.wait));
+    let (holders, outside) = (args.ack.map(|ack| ack.holders), args.ack.map_or("", |ack| ack.outside));
     let start = SubmitStart {
         register: args.register.clone(),
         idempotency_key: args.idempotency_key.clone(),
         body_bytes: source.bytes,
-        holders: args.ack,
+        holders,
+        outside: outside.to_owned(),
         wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
     };
     // Without `--ack` the peer may wait for holders too, by its own default.
-    let patience = client.timeout() + if args.ack == Some(0) { Duration::ZERO } else { wait };
+    let patience = client.timeout() + if holders == Some(0) { Duration::ZERO } else { wait };
     let bar = hidden_bar(source.bytes);
     let feeding = feed(&client, start, &mut source, parts, &bar, console.progress);
     let answering = answer(&client, args.private, queued);
@@ -114,11 +131,18 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
     } else {
         console.value(ask.output(), &submitted)?;
     }
+    console.out.flush()?;
+    if !outside.is_empty() && submitted.outside.is_none() {
+        let message = format!(
+            "{id} is accepted, but this peer cannot tell whether another {outside} holds it: upgrade the peer"
+        );
+        return Err(Failure::TimedOut(message));
+    }
     if !submitted.pending {
         return Ok(());
     }
-    console.out.flush()?;
     let holders = match submitted.holders {
+        0 if !outside.is_empty() => format!("no peers of another {outside}"),
         0 => "no other peers".to_owned(),
         1 => "only 1 other peer".to_owned(),
         holders => format!("only {holders} other peers"),

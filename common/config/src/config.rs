@@ -27,6 +27,8 @@ pub struct Config {
     pub name: String,
     /// `site`; may be empty.
     pub site: String,
+    /// `zone`; may be empty.
+    pub zone: String,
     /// `listen.peer`.
     pub listen_peer: SocketAddr,
     /// `listen.api`.
@@ -210,6 +212,7 @@ pub(crate) fn build(
         trust_domain: values.take("trustDomain"),
         name: values.take("name"),
         site: values.take("site"),
+        zone: values.take("zone"),
         listen_peer: listen(values.take("listen.peer")),
         listen_api: values.take("listen.api"),
         listen_admin: listen(values.take("listen.admin")),

@@ -59,6 +59,12 @@ pub const SETTINGS: &[SettingDefinition] = &[
         "A word for the peer's location, such as `edinburgh`. A transaction crosses to the peers of one site once, so they should be near each other and able to dial each other.",
     ),
     of_file(
+        "zone",
+        ValueKind::Text,
+        "",
+        "The part of its site that can fail by itself, such as `eu-west-2a`, for `ack=zone`. On Kubernetes it is the pod's label `topology.kubernetes.io/zone`.",
+    ),
+    of_file(
         "listen.peer",
         ValueKind::Socket,
         "[::]:7450",

@@ -186,9 +186,15 @@ impl Application {
 }
 
 fn to_parts(request: v1::SubmitRequest) -> [v1::SubmitPart; 3] {
-    let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms } = request;
-    let start =
-        v1::SubmitStart { register, idempotency_key, body_bytes: body.len() as u64, holders, wait_ms };
+    let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside } = request;
+    let start = v1::SubmitStart {
+        register,
+        idempotency_key,
+        body_bytes: body.len() as u64,
+        holders,
+        wait_ms,
+        outside,
+    };
     [Part::Start(start), Part::Body(body), Part::End(v1::SubmitEnd {})]
         .map(|part| v1::SubmitPart { part: Some(part) })
 }

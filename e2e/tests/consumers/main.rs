@@ -85,6 +85,7 @@ fn run_in_all(test: &'static str, case: Case) -> anyhow::Result<()> {
 suite! { [python: Python, typescript: TypeScript, go: Go, dotnet: DotNet] {
     kills::each_event_is_handled_once_while_everything_is_killed,
     submitting::too_few_holders_are_an_error_with_the_id,
+    submitting::a_holder_in_another_zone_is_not_one_in_another_site,
     submitting::an_answer_without_an_id_is_no_success,
     submitting::a_private_submission_is_private_or_refused,
     submitting::released_peers_refuse_a_private_submission_and_store_nothing,

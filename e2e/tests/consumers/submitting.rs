@@ -44,6 +44,19 @@ fn stored(peer: &Solo) -> anyhow::Result<Vec<Value>> {
     Ok(transactions.iter().map(|transaction| transaction["id"].clone()).collect())
 }
 
+pub(crate) fn a_holder_in_another_zone_is_not_one_in_another_site(client: &Client) -> anyhow::Result<()> {
+    let alice = Solo::prepare("alice")?;
+    let bob = alice.beside("bob")?;
+    alice.configure("site: uk\nzone: a\n")?;
+    bob.configure(&format!("site: uk\nzone: b\nbootstrap: {{addresses: ['{}']}}\n", alice.peer_address()))?;
+    let (_alice, _bob, api) = (alice.start()?, bob.start()?, alice.api());
+    let held = submit(client, &api, &json!({"ack": "zone", "wait": 120, "receipt": true}))?;
+    ensure!(held["error"].is_null() && held["holders"] == 1, "{held}");
+    let short = submit(client, &api, &json!({"ack": "site", "wait": 0.3}))?;
+    ensure!(short["error"] == "Pending" && contains(&short["message"], "no peer of another site"), "{short}");
+    Ok(())
+}
+
 pub(crate) fn too_few_holders_are_an_error_with_the_id(client: &Client) -> anyhow::Result<()> {
     let alice = Solo::prepare("alice")?;
     let (_running, api) = (alice.start()?, alice.api());

@@ -293,7 +293,8 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
         match command {
             Command::Status(reply) => drop(reply.send(status_view())),
             // There are no other peers: transactions of the register 'held' are reported to have two holders.
-            Command::AwaitHolders { id, wait, reply, .. } => {
+            Command::AwaitHolders { id, wait, reply, .. }
+            | Command::AwaitHolderOutside { id, wait, reply, .. } => {
                 let stored = store.transaction(&id).expect("readable");
                 let held = stored.is_some_and(|stored| stored.envelope.header().register == "held");
                 tokio::spawn(async move {

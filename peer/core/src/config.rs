@@ -21,6 +21,8 @@ pub struct ProtocolConfig {
     pub bootstrap: Vec<Address>,
     /// A label for the peer's location, shown to other peers.
     pub site: String,
+    /// A label for the part of its site that can fail by itself.
+    pub zone: String,
     /// Whether it spreads transactions by sites. Off only to simulate an earlier version.
     pub knows_sites: bool,
     /// Program and version, shown to other peers.
@@ -86,6 +88,7 @@ impl Default for ProtocolConfig {
             advertise: Vec::new(),
             bootstrap: Vec::new(),
             site: String::new(),
+            zone: String::new(),
             knows_sites: true,
             software: String::new(),
             refresh_interval: duration("discovery.refreshInterval"),

@@ -308,6 +308,8 @@ pub struct Record {
     pub addresses: Vec<Address>,
     /// The configured label for its location.
     pub site: String,
+    /// The configured label for its zone within the site.
+    pub zone: String,
     /// The peer is leaving; other peers should forget it.
     pub leaving: bool,
     /// Program and version.

@@ -26,6 +26,7 @@ mod durability;
 pub mod envelope;
 pub mod event;
 pub mod failover;
+pub mod failure_domain;
 mod generations;
 mod grid;
 pub mod label;

@@ -33,7 +33,7 @@ pub use self::views::Views;
 use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::{self, Dissemination};
-use crate::durability::Durability;
+use crate::durability::{Durability, WantedHolders};
 use crate::event::{DialError, Event, EvidenceKind, Input, Output, Privacy, Wake};
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
 use crate::membership::{self, Membership, SignReason};
@@ -138,7 +138,11 @@ impl Peer {
             Input::Submit(submit) => writes::submit(self, submit, Privacy::Optional),
             Input::SubmitPrivate(submit) => writes::submit(self, submit, Privacy::Required),
             Input::AwaitHolders { token, id, wanted, wait } => {
-                durability.await_holders(token, id, wanted, wait, links, ctx);
+                durability.await_holders(token, id, WantedHolders::Count(wanted), wait, links, ctx);
+            }
+            Input::AwaitHolderOutside { token, id, domain, wait } => {
+                membership.connector.want_links_outside(domain, ctx);
+                durability.await_holders(token, id, WantedHolders::Outside(domain), wait, links, ctx);
             }
             Input::Declare { token, declaration } => {
                 registers.receive_declaration(declaration, DeclarationSource::Caller(token), links, ctx);

@@ -207,7 +207,7 @@ mod tests {
 
     /// Sites by their members, dialable members and exposed members. This peer is in the first.
     fn sites(counts: impl IntoIterator<Item = [usize; 3]>) -> Sites {
-        let site = |([members, dialable, exposed], id)| {
+        let site = |([members, dialable, exposed], id): ([usize; 3], u32)| {
             (SiteId(id), Site { id: SiteId(id), members, dialable, exposed })
         };
         Sites::new(

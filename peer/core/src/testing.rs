@@ -50,6 +50,7 @@ pub(crate) fn record(name: &str, incarnation: u64, sequence: u64) -> Arc<SignedR
             software: String::new(),
             is_partial: false,
             knows_sites: false,
+            zone: String::new(),
         },
         signed: Bytes::from(format!("{name} {incarnation} {sequence}")),
         signature: Bytes::new(),

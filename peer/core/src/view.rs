@@ -251,7 +251,7 @@ pub struct PeerView {
     pub id: PeerId,
     /// SPIFFE URI.
     pub uri: String,
-    /// Its row at this peer's row count.
+    /// Its row at this peer's row count. Each other site is one further row.
     pub row: u32,
     /// Number of its current start: later starts have higher ones.
     pub incarnation: u64,

@@ -93,6 +93,7 @@ impl Script {
             software: String::new(),
             is_partial: false,
             knows_sites: false,
+            zone: String::new(),
         };
         let signed = Bytes::from(format!("{record:?}"));
         let (signature, certificate) = (Bytes::from_static(b"s"), Bytes::from_static(b"c"));

@@ -137,6 +137,7 @@ fn sync() -> Value {
                 software,
                 is_partial: false,
                 knows_sites: false,
+                zone: String::new(),
             }
         });
     let mut digest = Fingerprint::default();

@@ -28,6 +28,7 @@ pub fn identity() -> Identity {
         name: "test-peers-0".to_owned(),
         network: "test".to_owned(),
         site: "desk".to_owned(),
+        zone: String::new(),
         incarnation: INCARNATION,
     }
 }

@@ -6,6 +6,8 @@ use clap::ValueEnum;
 use sorcha_peer_core::KnownRecords;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
 use sorcha_peer_sim::injected_fault::InjectedFault;
+use sorcha_peer_sim::network::Conditions;
+use sorcha_peer_sim::network::geography::Geography;
 use sorcha_peer_sim::network::partition::Partition;
 use sorcha_peer_sim::random;
 use sorcha_peer_sim::scenario::cells;
@@ -84,6 +86,47 @@ fn all_properties_hold_while_members_change() {
     let report = soak(1, 10, None).run().expect("no file is written");
     assert!(!report.failed(), "{report}");
     assert!(report.runs.iter().all(|run| run.acknowledged > 0), "{report}");
+}
+
+#[test]
+fn a_member_takes_a_private_history_from_its_own_site_if_that_has_it() {
+    const HISTORY: u64 = 300;
+    // Odd peers are in the second region.
+    for (absent, copies) in [(&[5][..], 0.0..0.2), (&[1, 3, 5], 1.0..3.2)] {
+        let geography = Geography { regions: 2, ..Geography::default() };
+        let mut world = World::new(Settings {
+            conditions: Conditions { geography, ..Conditions::default() },
+            ..Settings::default()
+        });
+        for peer in 0..6 {
+            world.add(vec![0]);
+            world.start(peer, &KnownRecords::default());
+        }
+        wait(&mut world, 10);
+        change(&mut world, 0, &[0, 1, 2, 3, 4, 5].map(|peer| (peer, Some(OWNER))));
+        wait(&mut world, 10);
+        for peer in absent {
+            world.crash(*peer, false);
+        }
+        for number in 0..HISTORY {
+            world.submit_to(0, NAME, number.to_le_bytes().repeat(128).into(), "");
+        }
+        wait(&mut world, 60);
+        let before = world.state.ledger.payload_between_regions;
+        for peer in absent {
+            world.start(*peer, &KnownRecords::default());
+        }
+        wait(&mut world, 15);
+        for peer in absent {
+            assert_eq!(
+                world.state.machines[*peer].disk.store.transactions.len() as u64,
+                HISTORY,
+                "peer {peer} of {absent:?}"
+            );
+        }
+        let crossed = (world.state.ledger.payload_between_regions - before) as f64 / (HISTORY * 1024) as f64;
+        assert!(copies.contains(&crossed), "{crossed} copies for {absent:?}");
+    }
 }
 
 #[test]

@@ -107,6 +107,34 @@ fn sixty_peers_hold_everything_over_the_grid_for_about_one_copy_each() {
 }
 
 #[test]
+fn a_body_crosses_to_each_region_once_also_to_one_that_only_dials_out() {
+    let mut scenario = reach(40);
+    scenario.geography = Geography { regions: 4, exposed: 2, closed: 1, ..Geography::default() };
+    let report = scenario.run();
+    holds_everything(&report);
+    assert!(report.copies_between_regions <= 3.3, "{report:?}");
+}
+
+#[test]
+fn peers_without_sites_find_near_links_only_where_they_are_far_apart() {
+    let links = |regions, spacing_ms| {
+        let geography = Geography { regions, unlabelled: true, ..Geography::default() };
+        let report = Reach { geography, spacing_ms, ..reach(100) }.run();
+        holds_everything(&report);
+        report.links_mean
+    };
+    // After the search, and before it.
+    assert!(links(16, 20_000) > links(16, 100) + 2.0);
+    assert!(links(1, 20_000) < links(1, 100) + 0.5);
+}
+
+#[test]
+fn sites_that_are_closed_lost_or_claimed_falsely_lose_nothing() {
+    let report = Soak { sites: true, peers: None, ..soak(1, 3, None) }.run().expect("no file is written");
+    assert!(!report.failed(), "{report:#?}");
+}
+
+#[test]
 fn a_peer_that_is_silent_between_two_heartbeats_still_gets_pushes() {
     let mut scenario = reach(50);
     (scenario.transactions, scenario.spacing_ms) = (60, 730);

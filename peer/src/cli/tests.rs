@@ -62,7 +62,7 @@ async fn exit_codes_are_as_documented() {
     check(&["frobnicate"], 2, "unrecognized subcommand").await;
     check(&["tail", "--from", "yesterday"], 2, "write earliest, latest, a position").await;
     check(&["submit", "--text", "a", "--ack", "65"], 2, "a number of other peers from 1 to 64").await;
-    check(&["submit", "--text", "a", "--ack", "0"], 2, "write local, or a number").await;
+    check(&["submit", "--text", "a", "--ack", "0"], 2, "write local, site, zone, or a number").await;
     check(&["holders", "xyz"], 2, "'xyz' is not an id").await;
     check(&["holders", &"0".repeat(64)], 4, "is not held here").await;
     check(&["outbox", "discard"], 2, "<IDS>").await;

@@ -8,8 +8,10 @@ use sorcha_config::{Compression, Config, Setting};
 use sorcha_peer_api::grpc::operate::TEST_REGISTER;
 use sorcha_peer_core::config::ProtocolConfig;
 use sorcha_peer_core::event::TransportKind;
+use sorcha_peer_core::failure_domain::FailureDomains;
 use sorcha_peer_core::payload::Codings;
 use sorcha_peer_core::register::{OpenRegisters, RegisterId};
+use sorcha_peer_core::types::bounds::LABEL_BYTES_MAX;
 use sorcha_peer_core::types::{Address, PeerId};
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::transport::{Timeouts, TransportConfig};
@@ -73,6 +75,7 @@ pub(super) fn identity(config: &Config, incarnation: u64) -> Identity {
         name: config.name.clone(),
         network: config.network_id.clone(),
         site: config.site.clone(),
+        zone: config.zone.clone(),
         incarnation,
     }
 }
@@ -85,12 +88,18 @@ fn transport_kind(transport: sorcha_config::LinkTransport) -> TransportKind {
     }
 }
 
+/// The settings limit the characters of a label, and other peers its bytes.
+fn cut_label(label: &str) -> String {
+    label[..label.floor_char_boundary(LABEL_BYTES_MAX)].to_owned()
+}
+
 pub(super) fn submit_settings(config: &Config) -> SubmitSettings {
     SubmitSettings {
         body_bytes_max: config.body_bytes_max,
         total_bytes_max: config.submit_bytes_max,
         is_durable: config.durable,
         compresses: config.compression == Compression::Lz4,
+        domains: FailureDomains { site: !config.site.is_empty(), zone: !config.zone.is_empty() },
     }
 }
 
@@ -119,7 +128,8 @@ pub(super) fn core_settings(config: &Config, port: u16, registers: &RegisterSett
         network: config.network_id.clone(),
         advertise: advertise.into_iter().map(Address::new).collect(),
         bootstrap: config.bootstrap.iter().map(Address::new).collect(),
-        site: config.site.clone(),
+        site: cut_label(&config.site),
+        zone: cut_label(&config.zone),
         software: concat!("sorcha-peer/", env!("CARGO_PKG_VERSION")).to_owned(),
         refresh_interval: config.refresh_interval,
         heartbeat_interval: config.heartbeat_interval,

@@ -114,6 +114,7 @@ impl World {
             name: name.to_owned(),
             network: "net".to_owned(),
             site: String::new(),
+            zone: String::new(),
             incarnation: recovered.incarnation,
         };
         let node = NodeHandle::new(

@@ -157,6 +157,7 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
         v1::PeerRecord::decode(record.record.clone()).map_err(|error| malformed("PeerRecord", &error))?;
     at_most("record.uri", proto.uri.len(), URI_BYTES_MAX)?;
     at_most("record.site", proto.site.len(), LABEL_BYTES_MAX)?;
+    at_most("record.zone", proto.zone.len(), LABEL_BYTES_MAX)?;
     at_most("record.software", proto.software.len(), LABEL_BYTES_MAX)?;
     for address in &proto.addresses {
         at_most("record.addresses", address.len(), ADDRESS_BYTES_MAX)?;
@@ -171,6 +172,7 @@ fn read_record(record: v1::SignedRecord) -> Result<SignedRecord, FrameError> {
             sequence: proto.sequence,
             addresses,
             site: proto.site,
+            zone: proto.zone,
             leaving: proto.leaving,
             software: proto.software,
             is_partial: proto.is_partial,

@@ -73,6 +73,7 @@ pub fn encode_record(record: &Record) -> Bytes {
         sequence: record.sequence,
         addresses: record.addresses.iter().map(|address| address.as_str().to_owned()).collect(),
         site: record.site.clone(),
+        zone: record.zone.clone(),
         leaving: record.leaving,
         software: record.software.clone(),
         is_partial: record.is_partial,

@@ -133,8 +133,19 @@ fn record() -> impl Strategy<Value = Arc<SignedRecord>> {
             let addresses = addresses.into_iter().map(Address::new).collect();
             let software = "sorcha-peer/0.1".to_owned();
             let is_partial = sequence.is_multiple_of(2);
-            let record =
-                Record { uri, incarnation, sequence, addresses, site, leaving, software, is_partial };
+            let (knows_sites, zone) = (incarnation.is_multiple_of(2), site.chars().rev().collect());
+            let record = Record {
+                uri,
+                incarnation,
+                sequence,
+                addresses,
+                site,
+                zone,
+                leaving,
+                software,
+                is_partial,
+                knows_sites,
+            };
             let signed = encode_record(&record);
             Arc::new(SignedRecord { peer: record.peer(), record, signed, signature, certificate })
         })
@@ -425,6 +436,7 @@ fn record_at(address: &str) -> SignedRecord {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        zone: String::new(),
     };
     let (signed, nothing) = (encode_record(&record), Bytes::new());
     SignedRecord { peer: record.peer(), record, signed, signature: nothing.clone(), certificate: nothing }

@@ -96,6 +96,7 @@ fn record_as_signed() -> Record {
         software: "sorcha-peer/0.1.0".into(),
         is_partial: false,
         knows_sites: false,
+        zone: String::new(),
     }
 }
 

@@ -90,8 +90,9 @@ class Peer:
 
         A second call with the same `key` (at most 64 characters) returns the id of the first. `ack=2` waits until two
         other peers hold the transaction too, and raises `Pending` if they do not within `wait` seconds; the default is
-        the peer's. With `private` the peer refuses it unless `register` is a private register. While the peer is busy
-        or away, it is tried again for `patience` seconds.
+        the peer's. `ack="site"` and `ack="zone"` wait for one peer in another site or zone. With `private` the peer
+        refuses it unless `register` is a private register. While the peer is busy or away, it is tried again for
+        `patience` seconds.
         """
         receipt = self.submit_with_receipt(
             body, register, key=key, ack=ack, patience=patience, wait=wait, private=private

@@ -33,7 +33,8 @@ class Pending(Exception):
         self.key = key
 
     def __str__(self) -> str:
-        return (
-            f"transaction {self.id} is stored, but only {self.receipt.holders} of {self.wanted} other peers hold it:"
-            f" to wait longer, submit it again with the key '{self.key}'"
-        )
+        holders = f"only {self.receipt.holders} of {self.wanted} other peers hold it"
+        if self.wanted in ("site", "zone"):
+            holders = f"no peer of another {self.wanted} holds it"
+        advice = f"to wait longer, submit it again with the key '{self.key}'"
+        return f"transaction {self.id} is stored, but {holders}: {advice}"

@@ -150,7 +150,8 @@ static async Task Submit(PeerClient peer, SubmitJob given, string path)
     {
         Register = given.Register,
         Key = given.Key,
-        Ack = given.Ack,
+        Ack = given.Ack is { ValueKind: JsonValueKind.Number } count ? count.GetInt32() : null,
+        AckOutside = given.Ack is { ValueKind: JsonValueKind.String } name ? Enum.Parse<FailureDomain>(name.ToString(), true) : null,
         Private = given.Private,
         Wait = Seconds(given.Wait),
         Patience = Seconds(given.Patience),
@@ -209,7 +210,7 @@ static async Task Gaps(PeerClient peer, string cursor, string handler)
     }
 }
 
-record SubmitJob(string? Key, int? Ack, bool Private, string Register = "", double Wait = 30, double Patience = 60);
+record SubmitJob(string? Key, JsonElement? Ack, bool Private, string Register = "", double Wait = 30, double Patience = 60);
 
 record WorkOptions(
     string? Slow, string? Bad, string? Outage, double Seconds, int ParkAfter, bool Leave, bool Batches,

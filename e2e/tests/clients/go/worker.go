@@ -178,15 +178,17 @@ func list(ctx context.Context, client *peer.Client, cursor, count string) error 
 func submit(ctx context.Context, client *peer.Client, text, path string) error {
 	var given struct {
 		Register, Key    string
-		Ack              int
+		Ack              any
 		Wait, Patience   float64
 		Private, Receipt bool
 	}
 	if err := json.Unmarshal([]byte(text), &given); err != nil {
 		return err
 	}
+	holders, _ := given.Ack.(float64)
+	outside, _ := given.Ack.(string)
 	options := peer.SubmitOptions{
-		Register: given.Register, Key: given.Key, Ack: given.Ack, Private: given.Private,
+		Register: given.Register, Key: given.Key, Ack: int(holders), AckOutside: peer.FailureDomain(outside), Private: given.Private,
 		Wait: seconds(given.Wait), Patience: seconds(given.Patience),
 	}
 	body, err := os.Open(path)

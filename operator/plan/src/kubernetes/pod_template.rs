@@ -40,6 +40,8 @@ const AUDIENCE: &str = "sorcha-enrol";
 const SECRET_MODE: u32 = 0o440;
 /// Label that the kubelet puts on its node.
 const LABEL_ARCHITECTURE: &str = "kubernetes.io/arch";
+/// Label of a node in a cloud, and of its pods.
+const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
 /// User and group id of the peer: the non-root user of distroless images. Not set in clusters that assign ids, because they refuse any
 /// other id.
@@ -146,7 +148,7 @@ fn probe(path: &str, period_seconds: u32, failures_max: u32) -> Value {
     })
 }
 
-/// Variables that differ from pod to pod: the name, and the addresses that contain it.
+/// Variables that differ from pod to pod: the name, the addresses that contain it, and the zone.
 fn environment(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> Vec<Value> {
     let of_pod =
         |name: &str, field: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}});
@@ -159,6 +161,8 @@ fn environment(network: &Validated, observed: &ObservedNetwork, pool: &Pool) -> 
         advertise = format!("{advertise},{outside}");
     }
     variables.push(json!({"name": "SORCHA_ADVERTISE", "value": advertise}));
+    // Kubernetes copies the label from the node since 1.35 (KEP-4742). Without it the variable is empty.
+    variables.push(of_pod("SORCHA_ZONE", &format!("metadata.labels['{LABEL_ZONE}']")));
     variables
 }
 
@@ -187,7 +191,7 @@ fn choose_nodes(observed: &ObservedNetwork, pool: &Pool) -> (Value, Value) {
 /// Topology spread constraints over nodes and zones, counted within the pool.
 fn spread(network: &Validated, pool: &Pool) -> Vec<Value> {
     let Spread { nodes, zones } = &pool.placement.spread;
-    let rules = [("kubernetes.io/hostname", nodes), ("topology.kubernetes.io/zone", zones)];
+    let rules = [("kubernetes.io/hostname", nodes), (LABEL_ZONE, zones)];
     let constraints = rules.into_iter().filter_map(|(topology_key, rule)| {
         let when_unsatisfiable = match rule {
             SpreadRule::Preferred => "ScheduleAnyway",

@@ -73,8 +73,9 @@ impl NodeService {
         privacy: Privacy,
     ) -> GrpcResult<v1::SubmitResponse> {
         let context = self.context(&request);
-        let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms } = request.into_inner();
-        let level = AckLevel::new(&self.api.node, holders, wait_ms.into())?;
+        let v1::SubmitRequest { register, body, idempotency_key, holders, wait_ms, outside } =
+            request.into_inner();
+        let level = AckLevel::new(&self.api.node, holders, &outside, wait_ms.into())?;
         context.access.admit_submission()?;
         let body = self.api.body_budget.reserve(&context.access, body)?;
         let submission = CompleteSubmission { register, body, idempotency_key, level, privacy };

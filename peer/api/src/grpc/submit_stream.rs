@@ -215,7 +215,7 @@ async fn read_transaction(
         let message = format!("the body has {received} bytes, but 'start' said {}", start.body_bytes);
         return Err(ApiError::invalid("bodyBytes", message));
     }
-    let level = AckLevel::new(&context.node, start.holders, start.wait_ms.into())?;
+    let level = AckLevel::new(&context.node, start.holders, &start.outside, start.wait_ms.into())?;
     let SubmitStart { register, idempotency_key, .. } = start;
     Ok(Some(CompleteSubmission { register, body: body.finish(), idempotency_key, level, privacy }))
 }

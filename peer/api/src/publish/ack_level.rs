@@ -1,11 +1,12 @@
 //! The acknowledgement level of a submission, which says when the caller gets its response.
 //!
 //! The level `local` is reached when the transaction is durable at this peer. A number is reached when that many holders (other peers that
-//! have the transaction on disk) are known.
+//! have the transaction on disk) are known. `site` and `zone` are reached with one holder outside this peer's.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_node::handle::NodeHandle;
 use sorcha_settings::HOLDERS_MAX;
 use sorcha_text::excerpt;
@@ -25,13 +26,15 @@ pub(crate) const WAITING_MAX: usize = 4_096;
 pub(crate) struct AckLevel {
     /// 0: the level `local`.
     pub(super) holders: u32,
+    /// Only a holder outside this domain counts.
+    pub(super) outside: Option<FailureDomain>,
     pub(super) wait: Duration,
 }
 
 impl AckLevel {
     /// Without `holders` the level is `local`, or one holder if this peer's storage is not durable. A `wait_ms` of 0 means the default
     /// wait.
-    pub(crate) fn new(node: &NodeHandle, holders: Option<u32>, wait_ms: u64) -> Result<Self, ApiError> {
+    fn counting(node: &NodeHandle, holders: Option<u32>, wait_ms: u64) -> Result<Self, ApiError> {
         let holders = match holders {
             None if node.submit_settings().is_durable => 0,
             None => 1,
@@ -45,21 +48,65 @@ impl AckLevel {
             }
             Some(holders) => holders,
         };
-        Ok(Self { holders, wait: parse_wait(wait_ms)? })
+        Ok(Self { holders, outside: None, wait: parse_wait(wait_ms)? })
     }
 
-    /// Parses `local` or a number above zero.
+    fn outside(node: &NodeHandle, domain: FailureDomain, wait_ms: u64) -> Result<Self, ApiError> {
+        if !node.submit_settings().domains.contains(domain) {
+            let (name, advice) = match domain {
+                FailureDomain::Site => ("site", "set `site` at every peer, or `spec.site` in each manifest"),
+                FailureDomain::Zone => (
+                    "zone",
+                    "set `zone` at every peer; in Kubernetes the pod needs the label topology.kubernetes.io/zone",
+                ),
+            };
+            return Err(ApiError::invalid(
+                "ack",
+                format!("ack={name} cannot be met, because this peer has no {name}: {advice}"),
+            ));
+        }
+        Ok(Self { holders: 1, outside: Some(domain), wait: parse_wait(wait_ms)? })
+    }
+
+    /// From the fields of a gRPC request.
+    pub(crate) fn new(
+        node: &NodeHandle,
+        holders: Option<u32>,
+        outside: &str,
+        wait_ms: u64,
+    ) -> Result<Self, ApiError> {
+        match (find_domain(outside), holders) {
+            _ if outside.is_empty() => Self::counting(node, holders, wait_ms),
+            (Some(domain), None | Some(1)) => Self::outside(node, domain, wait_ms),
+            (Some(_), Some(holders)) => {
+                Err(ApiError::invalid("holders", format!("holders is {holders}: with outside it must be 1")))
+            }
+            (None, _) => Err(ApiError::invalid(
+                "outside",
+                format!("outside '{}' is not valid: write site or zone", excerpt(outside)),
+            )),
+        }
+    }
+
+    /// Parses `local`, `site`, `zone` or a number above zero.
     pub(crate) fn parse(node: &NodeHandle, ack: Option<&str>, wait_ms: u64) -> Result<Self, ApiError> {
+        if let Some(domain) = ack.and_then(find_domain) {
+            return Self::outside(node, domain, wait_ms);
+        }
         let holders = match ack {
             None => None,
             Some("local") => Some(0),
             Some(text) => Some(text.parse().ok().filter(|holders| *holders > 0).ok_or_else(|| {
                 let shown = excerpt(text);
-                ApiError::invalid("ack", format!("ack '{shown}' is not valid: write local, or a number of holders from 1 to {HOLDERS_MAX}"))
+                ApiError::invalid("ack", format!("ack '{shown}' is not valid: write local, site, zone, or a number of holders from 1 to {HOLDERS_MAX}"))
             })?),
         };
-        Self::new(node, holders, wait_ms)
+        Self::counting(node, holders, wait_ms)
     }
+}
+
+fn find_domain(name: &str) -> Option<FailureDomain> {
+    FailureDomain::ALL.into_iter().find(|domain| domain.as_str() == name)
 }
 
 /// Checks the wait for holders that a request names; 0: the default.

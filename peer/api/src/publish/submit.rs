@@ -43,9 +43,14 @@ impl DurableSubmission {
     /// The response, once the level is reached or the wait is over.
     pub(crate) async fn response(self, node: &NodeHandle) -> v1::SubmitResponse {
         let Accepted { id, duplicate, published_unix_ms, is_private, .. } = self.accepted;
-        let AckLevel { holders: wanted, wait } = self.level;
+        let AckLevel { holders: wanted, outside, wait } = self.level;
+        let holders = match outside {
+            Some(domain) => node.holder_outside(id, domain, wait).await,
+            None if wanted > 0 => node.holders(id, wanted, wait).await,
+            None => Ok(0),
+        };
         // If the peer stops meanwhile, the transaction is still accepted.
-        let holders = if wanted == 0 { 0 } else { node.holders(id, wanted, wait).await.unwrap_or(0) };
+        let holders = holders.unwrap_or(0);
         let (id, pending) = (id.as_bytes().to_vec().into(), holders < wanted);
         let (private, warning) = (Some(is_private), self.warning.unwrap_or_default());
         let other_register = self.other_register;
@@ -58,6 +63,7 @@ impl DurableSubmission {
             private,
             warning,
             other_register,
+            outside: outside.map(|domain| domain.as_str().to_owned()),
         }
     }
 }

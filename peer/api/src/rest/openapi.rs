@@ -172,7 +172,15 @@ mod tests {
         check("Peer", &sent(&v1::PeerInfo::default()));
         check("Event", &sent(&v1::Event::default()));
         let (private, other_register) = (Some(false), Some(String::new()));
-        check("Submitted", &sent(&v1::SubmitResponse { private, other_register, ..Default::default() }));
+        check(
+            "Submitted",
+            &sent(&v1::SubmitResponse {
+                private,
+                other_register,
+                outside: Some(String::new()),
+                ..Default::default()
+            }),
+        );
         check("Page", &sent(&Page::default()));
         check("Drain", &sent(&v1::DrainResponse::default()));
         check("Holders", &sent(&v1::Holders::default()));

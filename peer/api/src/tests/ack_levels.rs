@@ -42,7 +42,7 @@ async fn a_durable_body_frees_its_budget_before_the_wait_for_holders() {
     let mut extensions = http::Extensions::new();
     extensions.insert(Access::Full);
     let context = api.context(&extensions);
-    let level = AckLevel::new(&peer.node, Some(1), 20_000).expect("a level");
+    let level = AckLevel::new(&peer.node, Some(1), "", 20_000).expect("a level");
     let body = body_budget.reserve(&Access::Full, noise(BYTES as usize).into()).expect("room");
     let submitting = async {
         let (register, idempotency_key, privacy) = ("r".to_owned(), String::new(), Privacy::Optional);
@@ -76,7 +76,12 @@ async fn an_invalid_level_is_refused_before_the_transaction_is_accepted() {
         assert_eq!((answer.code.as_u16(), problem["field"].as_str()), (400, Some(field)), "{problem}");
         assert!(problem["detail"].as_str().expect("a message").contains(message), "{problem}");
     };
-    check("ack=all", "ack", "ack 'all' is not valid: write local, or a number of holders from 1 to 64").await;
+    check(
+        "ack=all",
+        "ack",
+        "ack 'all' is not valid: write local, site, zone, or a number of holders from 1 to 64",
+    )
+    .await;
     check("ack=0", "ack", "is not valid").await;
     check("ack=65", "ack", "at most 64 holders are counted").await;
     check("ack=1&wait=3600001", "wait", "use 0 to 3600000 ms").await;
@@ -85,6 +90,33 @@ async fn an_invalid_level_is_refused_before_the_transaction_is_accepted() {
     check("ack=1&wait=soon", "wait", "is not a number").await;
     check("register=a&register=b", "register", "given twice").await;
     assert_eq!(*peer.store.head().borrow(), 0, "nothing was stored");
+}
+
+#[tokio::test]
+async fn a_level_outside_needs_the_label_and_is_repeated_in_the_answer() {
+    // The test peer has a site, and no zone.
+    let peer = TestPeer::start().await;
+    let post = async |query: &str| {
+        http(Method::POST, &peer.api, &format!("/v1/transactions?{query}"), &[], "a").await
+    };
+    let refused = post("ack=zone").await;
+    assert_eq!(refused.code, StatusCode::BAD_REQUEST);
+    assert!(refused.json().to_string().contains("this peer has no zone"));
+    let request = |outside: &str, holders| v1::SubmitRequest {
+        outside: outside.to_owned(),
+        holders,
+        ..Default::default()
+    };
+    for wrong in [request("zone", None), request("rack", None), request("site", Some(2))] {
+        assert_eq!(
+            peer.client().await.submit(wrong).await.expect_err("refused").code(),
+            Code::InvalidArgument
+        );
+    }
+    assert_eq!(*peer.store.head().borrow(), 0, "nothing was stored");
+    let pending = post("ack=site&wait=50ms").await;
+    assert_eq!((pending.code, &pending.json()["outside"]), (StatusCode::ACCEPTED, &"site".into()));
+    assert_eq!(post("ack=site&register=held").await.code, StatusCode::CREATED);
 }
 
 #[tokio::test]

@@ -16,13 +16,7 @@ use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
 use crate::testing::{BODY_BYTES_MAX, TEST_TIMEOUT, TestPeer, link_event, noise};
 
 fn request(register: &str, body: impl Into<Bytes>) -> SubmitRequest {
-    SubmitRequest {
-        register: register.to_owned(),
-        body: body.into(),
-        idempotency_key: String::new(),
-        holders: None,
-        wait_ms: 0,
-    }
+    SubmitRequest { register: register.to_owned(), body: body.into(), ..SubmitRequest::default() }
 }
 
 #[tokio::test]

@@ -119,10 +119,10 @@ impl Dissemination {
     }
 
     /// Pushes a transaction of this peer.
-    pub(crate) fn publish(&mut self, envelope: Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
+    pub(crate) fn publish(&mut self, envelope: &Arc<Envelope>, body: Option<Payload>, net: &mut Network<'_>) {
         let (tables, sender, _) = &mut self.split();
-        let went_to_all = sender.publish(Arc::clone(&envelope), body, tables, net);
-        self.announcer.announce_own(&envelope, net);
+        let went_to_all = sender.publish(Arc::clone(envelope), body, tables, net);
+        self.announcer.announce_own(envelope, net);
         if went_to_all {
             self.announcer.send_early_if_many(net.ctx);
         }

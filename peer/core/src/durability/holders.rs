@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::overload::{Overload, SubmissionQueue, WAITS_MAX};
 use foldhash::HashMap;
 
+use crate::failure_domain::{FailureDomain, FailureDomains};
 use crate::register::{RegisterId, StoredAs};
 use crate::types::bounds::HOLDERS_MAX;
 use crate::types::{PeerId, Time, TxId};
@@ -32,11 +33,28 @@ const ASK_AGAIN_MAX: Duration = Duration::from_millis(500);
 /// Longest wait of a caller; to wait longer, the caller must ask again.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
+/// The holders that a caller waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WantedHolders {
+    /// So many other peers, at most `HOLDERS_MAX`.
+    Count(u32),
+    /// One peer outside this peer's failure domain.
+    Outside(FailureDomain),
+}
+
+/// Another peer that holds a transaction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Holder {
+    pub(crate) peer: PeerId,
+    /// The failure domains between it and this peer.
+    pub(crate) apart: FailureDomains,
+}
+
 /// A caller that waits until enough peers hold a transaction.
 #[derive(Debug)]
 struct Wait {
     id: TxId,
-    wanted: usize,
+    wanted: WantedHolders,
     since: Time,
     until: Time,
 }
@@ -56,6 +74,8 @@ struct Entry {
     /// Whether the transaction is open or private, which decides the peers that may be asked; `None` until the store has answered.
     presence: Option<StoredAs>,
     peers: Vec<u64>,
+    /// It has a holder outside these failure domains.
+    outside: FailureDomains,
     since: Time,
     waits: Vec<u64>,
     /// When other peers are asked next, while a caller waits.
@@ -67,6 +87,20 @@ struct Entry {
 }
 
 impl Entry {
+    /// The holders that count for a caller.
+    fn count(&self, wanted: WantedHolders) -> usize {
+        match wanted {
+            WantedHolders::Count(_) => self.peers.len(),
+            WantedHolders::Outside(domain) => self.outside.contains(domain).into(),
+        }
+    }
+
+    /// The holders that a caller still waits for.
+    fn missing(&self, wanted: WantedHolders) -> usize {
+        let needed = if let WantedHolders::Count(count) = wanted { count.min(HOLDERS_MAX) } else { 1 };
+        (needed as usize).saturating_sub(self.count(wanted))
+    }
+
     /// Notes a question, and sets the time of the next one.
     fn note_asked(&mut self, is_busy: bool, round_trip: Duration, now: Time) {
         let first = if is_busy { ASK_AGAIN_BUSY_MIN } else { ASK_AGAIN_MIN };
@@ -169,26 +203,27 @@ impl Holders {
         }
     }
 
-    /// Waits until `wanted` other peers hold a transaction, for at most `wait`. Returns the answer now, or `None` if it follows later.
+    /// Waits until a transaction has the wanted holders, for at most `wait`. Returns the answer now, or `None` if it follows later.
     pub(crate) fn wait(
         &mut self,
         token: u64,
         id: TxId,
-        wanted: u32,
+        wanted: WantedHolders,
         wait: Duration,
         now: Time,
     ) -> Option<HoldersAnswer> {
-        let wanted = wanted.min(HOLDERS_MAX) as usize;
-        let full = self.waits.len() >= WAITS_MAX;
-        let known = self.known.get(&id).map_or(0, |entry| entry.peers.len());
-        if known >= wanted || wait.is_zero() || full {
-            return Some((token, known));
+        let (full, untracked) = (self.waits.len() >= WAITS_MAX, Entry::default());
+        let known = self.known.get(&id).unwrap_or(&untracked);
+        if known.missing(wanted) == 0 || wait.is_zero() || full {
+            return Some((token, known.count(wanted)));
         }
         let until = now + wait.min(WAIT_MAX);
         let is_alone = self.waits.is_empty() && self.presence(&id).is_some();
         let first_ask_at = if is_alone { now } else { now + ASK_AFTER };
         let entry = self.entry(id, now);
-        if !std::mem::take(&mut entry.is_asked_ahead) && entry.waits.is_empty() {
+        // The question that went ahead was for any holder.
+        let is_asked = std::mem::take(&mut entry.is_asked_ahead) && matches!(wanted, WantedHolders::Count(_));
+        if !is_asked && entry.waits.is_empty() {
             (entry.ask_at, entry.asked) = (first_ask_at, 0);
         }
         entry.waits.push(token);
@@ -199,17 +234,18 @@ impl Holders {
         None
     }
 
-    /// Records that `peer` holds a transaction. Returns the answers to the waits that this completes.
-    pub(crate) fn confirmed(&mut self, peer: &PeerId, id: &TxId, now: Time) -> Vec<HoldersAnswer> {
+    /// Records a holder of a transaction. Returns the answers to the waits that this completes.
+    pub(crate) fn confirmed(&mut self, holder: Holder, id: &TxId, now: Time) -> Vec<HoldersAnswer> {
         let Some(entry) = self.known.get_mut(id) else { return Vec::new() };
-        if entry.peers.len() >= HOLDERS_MAX as usize || entry.peers.contains(&peer.prefix()) {
-            return Vec::new();
+        if entry.peers.len() < HOLDERS_MAX as usize && !entry.peers.contains(&holder.peer.prefix()) {
+            entry.peers.push(holder.peer.prefix());
         }
-        entry.peers.push(peer.prefix());
-        let held = entry.peers.len();
-        let enough = |token: &u64| self.waits.get(token).is_some_and(|wait| wait.wanted <= held);
+        entry.outside = entry.outside.union(holder.apart);
+        let enough = |token: &u64| self.waits.get(token).is_some_and(|wait| entry.missing(wait.wanted) == 0);
         let done: Vec<u64> = entry.waits.iter().copied().filter(enough).collect();
-        for wait in done.iter().filter_map(|token| self.waits.get(token)) {
+        // The delay to another site is no sign of load.
+        let waits = done.iter().filter_map(|token| self.waits.get(token));
+        for wait in waits.filter(|wait| wait.wanted != WantedHolders::Outside(FailureDomain::Site)) {
             self.overload.note_confirmed(now.since(wait.since), now);
         }
         done.into_iter().filter_map(|token| self.end(token)).collect()
@@ -229,21 +265,21 @@ impl Holders {
 
     /// Ends a wait and returns its answer.
     fn end(&mut self, token: u64) -> Option<HoldersAnswer> {
-        let Wait { id, until, .. } = self.waits.remove(&token)?;
+        let Wait { id, until, wanted, .. } = self.waits.remove(&token)?;
         self.ends.remove(&(until, token));
         let entry = self.known.get_mut(&id)?;
         entry.waits.retain(|other| *other != token);
         if entry.waits.is_empty() {
             self.asks.remove(&(entry.ask_at, id));
         }
-        Some((token, entry.peers.len()))
+        Some((token, entry.count(wanted)))
     }
 
-    /// Records that `peer` holds everything that was stored here when a round began, except `uncovered` and the registers for which
+    /// Records that a peer holds everything that was stored here when a round began, except `uncovered` and the registers for which
     /// `is_compared` is false. Returns the answers to the waits that this completes.
     pub(crate) fn covered(
         &mut self,
-        peer: &PeerId,
+        holder: Holder,
         began: Time,
         uncovered: &[TxId],
         is_compared: impl Fn(StoredAs) -> bool,
@@ -255,7 +291,7 @@ impl Holders {
             entry.since < began && entry.presence.is_some_and(&is_compared) && !uncovered.contains(id)
         };
         let covered: BTreeSet<TxId> = self.order.iter().filter(is_covered).copied().collect();
-        covered.iter().flat_map(|id| self.confirmed(peer, id, now)).collect()
+        covered.iter().flat_map(|id| self.confirmed(holder, id, now)).collect()
     }
 
     /// Ends the waits that have timed out.
@@ -281,9 +317,21 @@ impl Holders {
             entry.note_asked(is_busy, round_trip, now);
             self.asks.insert((entry.ask_at, id));
             let wanted = entry.waits.iter().filter_map(|token| self.waits.get(token)).map(|wait| wait.wanted);
-            questions.push((id, wanted.max().unwrap_or(0).saturating_sub(entry.peers.len())));
+            let counts = wanted.filter(|wanted| matches!(wanted, WantedHolders::Count(_)));
+            questions.push((id, counts.map(|wanted| entry.missing(wanted)).max().unwrap_or(0)));
         }
         questions
+    }
+
+    /// The failure domains outside which callers wait for a holder of this transaction.
+    pub(crate) fn awaited_outside(&self, id: &TxId) -> FailureDomains {
+        let tokens = self.known.get(id).into_iter().flat_map(|entry| &entry.waits);
+        tokens.filter_map(|token| self.waits.get(token)).fold(FailureDomains::default(), |all, wait| {
+            match wait.wanted {
+                WantedHolders::Outside(domain) => all.union(FailureDomains::of(domain)),
+                WantedHolders::Count(_) => all,
+            }
+        })
     }
 
     /// Whether `peer` is known to hold the transaction.
@@ -306,6 +354,7 @@ impl Holders {
 #[cfg(test)]
 mod tests {
     use super::super::overload::WAITS_MIN;
+    use super::WantedHolders::Count;
     use super::*;
 
     fn id(number: u64) -> TxId {
@@ -314,6 +363,10 @@ mod tests {
 
     fn peer(number: u64) -> PeerId {
         PeerId::of_uri(&format!("spiffe://test/test/{number}"))
+    }
+
+    fn holder(number: u64) -> Holder {
+        Holder { peer: peer(number), apart: FailureDomains::default() }
     }
 
     fn at(ms: u64) -> Time {
@@ -326,11 +379,11 @@ mod tests {
     fn a_wait_is_answered_when_enough_different_peers_hold_it() {
         let mut holders = Holders::default();
         holders.accepted(id(1), None, at(0));
-        assert_eq!(holders.confirmed(&peer(1), &id(1), at(1)), []);
-        assert_eq!(holders.wait(7, id(1), 1, SECOND, at(1)), Some((7, 1)), "it is known already");
-        assert_eq!(holders.wait(8, id(1), 2, SECOND, at(1)), None);
-        assert_eq!(holders.confirmed(&peer(1), &id(1), at(1)), [], "the same peer once more");
-        assert_eq!(holders.confirmed(&peer(2), &id(1), at(1)), [(8, 2)]);
+        assert_eq!(holders.confirmed(holder(1), &id(1), at(1)), []);
+        assert_eq!(holders.wait(7, id(1), Count(1), SECOND, at(1)), Some((7, 1)), "it is known already");
+        assert_eq!(holders.wait(8, id(1), Count(2), SECOND, at(1)), None);
+        assert_eq!(holders.confirmed(holder(1), &id(1), at(1)), [], "the same peer once more");
+        assert_eq!(holders.confirmed(holder(2), &id(1), at(1)), [(8, 2)]);
         assert_eq!(holders.expired(at(5_000)), []);
         assert_eq!(holders.next(), None);
     }
@@ -339,20 +392,20 @@ mod tests {
     fn a_wait_ends_with_how_many_hold_it_so_far() {
         let mut holders = Holders::default();
         holders.accepted(id(1), None, at(0));
-        assert_eq!(holders.wait(1, id(1), 3, SECOND, at(0)), None);
-        holders.confirmed(&peer(4), &id(1), at(1));
+        assert_eq!(holders.wait(1, id(1), Count(3), SECOND, at(0)), None);
+        holders.confirmed(holder(4), &id(1), at(1));
         let near = Duration::from_millis(1);
         let asked: Vec<u64> = (0..900).filter(|ms| !holders.due(near, at(*ms)).is_empty()).collect();
         assert_eq!(asked, [0, 10, 30, 70, 150, 310, 630]);
         assert_eq!(holders.next(), Some(at(1_000)));
         assert_eq!(holders.expired(at(1_000)), [(1, 1)]);
-        assert_eq!(holders.wait(2, id(1), 3, Duration::ZERO, at(1_000)), Some((2, 1)), "only a look");
+        assert_eq!(holders.wait(2, id(1), Count(3), Duration::ZERO, at(1_000)), Some((2, 1)), "only a look");
     }
 
     #[test]
     fn a_question_is_not_repeated_before_its_answer_can_have_come() {
         let mut holders = Holders::default();
-        assert_eq!(holders.wait(1, id(1), 3, SECOND, at(0)), None);
+        assert_eq!(holders.wait(1, id(1), Count(3), SECOND, at(0)), None);
         let far = Duration::from_millis(300);
         let asked: Vec<u64> = (0..900).filter(|ms| !holders.due(far, at(*ms)).is_empty()).collect();
         assert_eq!(asked, [2, 302, 602]);
@@ -365,7 +418,7 @@ mod tests {
         let mut asked = Vec::new();
         for number in 0..3 {
             holders.accepted(id(number), None, at(0));
-            assert_eq!(holders.wait(number, id(number), 1, SECOND, at(0)), None);
+            assert_eq!(holders.wait(number, id(number), Count(1), SECOND, at(0)), None);
             asked.push(holders.due(Duration::ZERO, at(0)).len());
         }
         assert_eq!((asked, holders.due(Duration::ZERO, at(2)).len()), (vec![1, 0, 0], 2));
@@ -381,7 +434,7 @@ mod tests {
             }
             assert_eq!(holders.due(Duration::ZERO, at(0)).len() as u64, submitters);
             for number in 0..submitters {
-                assert_eq!(holders.wait(number, id(number), 2, SECOND, at(1)), None);
+                assert_eq!(holders.wait(number, id(number), Count(2), SECOND, at(1)), None);
             }
             assert_eq!(holders.next(), Some(at(again_ms)));
         }
@@ -394,21 +447,21 @@ mod tests {
             holders.accepted(id(number), None, at(number * 100));
         }
         for number in 0..3 {
-            assert_eq!(holders.wait(number, id(number), 1, SECOND, at(200)), None);
+            assert_eq!(holders.wait(number, id(number), Count(1), SECOND, at(200)), None);
         }
-        assert_eq!(holders.covered(&peer(1), at(150), &[id(1)], |_| true, at(200)), [(0, 1)]);
+        assert_eq!(holders.covered(holder(1), at(150), &[id(1)], |_| true, at(200)), [(0, 1)]);
     }
 
     #[test]
     fn a_transaction_with_a_waiting_caller_is_never_evicted() {
         let mut holders = Holders::default();
-        assert_eq!(holders.wait(1, id(0), 1, 10 * SECOND, at(0)), None);
+        assert_eq!(holders.wait(1, id(0), Count(1), 10 * SECOND, at(0)), None);
         for number in 1..2 * TRANSACTIONS_MAX as u64 {
             holders.accepted(id(number), None, at(number));
         }
         assert_eq!(holders.known.len(), TRANSACTIONS_MAX);
         assert_eq!(holders.order.len(), TRANSACTIONS_MAX);
-        assert_eq!(holders.confirmed(&peer(1), &id(0), at(1)), [(1, 1)]);
+        assert_eq!(holders.confirmed(holder(1), &id(0), at(1)), [(1, 1)]);
     }
 
     #[test]
@@ -416,25 +469,25 @@ mod tests {
         let mut holders = Holders::default();
         let many = WAITS_MIN as u64 + 6;
         for token in 0..many {
-            assert_eq!(holders.wait(token, id(token), 1, 60 * SECOND, at(0)), None);
+            assert_eq!(holders.wait(token, id(token), Count(1), 60 * SECOND, at(0)), None);
         }
         let (empty, near) = (SubmissionQueue::default(), Duration::ZERO);
         assert_eq!(holders.overload(empty, near, at(90)), None, "the other peers may be absent");
-        holders.confirmed(&peer(1), &id(0), at(100));
+        holders.confirmed(holder(1), &id(0), at(100));
         assert_eq!(holders.overload(empty, near, at(100)), None, "it was quick");
-        holders.confirmed(&peer(1), &id(1), at(600));
+        holders.confirmed(holder(1), &id(1), at(600));
         assert_eq!(holders.overload(empty, near, at(600)), None, "a disk may have paused");
-        holders.confirmed(&peer(1), &id(2), at(1_600));
+        holders.confirmed(holder(1), &id(2), at(1_600));
         assert_eq!(holders.overload(empty, Duration::from_millis(700), at(1_600)), None, "the line is long");
         assert_eq!(holders.overload(empty, near, at(1_600)), Some(WAITS_MIN + 3));
         assert_eq!(holders.overload(empty, near, at(2_500)), Some(WAITS_MIN + 3), "they pause");
-        holders.confirmed(&peer(1), &id(3), at(3_000));
+        holders.confirmed(holder(1), &id(3), at(3_000));
         assert_eq!(holders.overload(empty, near, at(3_000)), Some(WAITS_MIN + 2), "it is the same overload");
         assert_eq!(holders.overload(empty, near, at(4_900)), Some(WAITS_MIN + 2));
         assert_eq!(holders.overload(empty, near, at(5_000)), None, "they have gone");
-        holders.confirmed(&peer(1), &id(4), at(7_000));
+        holders.confirmed(holder(1), &id(4), at(7_000));
         assert_eq!(holders.overload(empty, near, at(7_000)), None, "it may be another pause");
-        (5..7).for_each(|number| drop(holders.confirmed(&peer(1), &id(number), at(8_000))));
+        (5..7).for_each(|number| drop(holders.confirmed(holder(1), &id(number), at(8_000))));
         let queue = SubmissionQueue { wanting_holders: 9, ..empty };
         assert_eq!(holders.overload(queue, near, at(8_000)), Some(WAITS_MIN + 8), "more are about to wait");
         assert_eq!(holders.overload(empty, near, at(8_000)), None, "few are left");
@@ -444,9 +497,9 @@ mod tests {
     fn waiting_callers_are_bounded() {
         let mut holders = Holders::default();
         for token in 0..WAITS_MAX as u64 {
-            assert_eq!(holders.wait(token, id(token), 1, SECOND, at(0)), None);
+            assert_eq!(holders.wait(token, id(token), Count(1), SECOND, at(0)), None);
         }
-        assert_eq!(holders.wait(9_999, id(9_999), 1, SECOND, at(0)), Some((9_999, 0)));
+        assert_eq!(holders.wait(9_999, id(9_999), Count(1), SECOND, at(0)), Some((9_999, 0)));
         assert_eq!(holders.expired(at(1_000)).len(), WAITS_MAX);
     }
 }

@@ -24,14 +24,16 @@ use rand::seq::SliceRandom;
 
 use self::drain::Drain;
 use self::hand_over::HandOver;
+pub(crate) use self::holders::WantedHolders;
 use self::holders::{Holders, HoldersAnswer};
 use self::outbox::{Outbox, REMOVALS_BATCH_MAX, TRACKED_MAX};
 pub(crate) use self::overload::SubmissionQueue;
-use self::partners::{choose_link, holds_all_open, is_keeper};
+use self::partners::{as_holder, choose_link, holds_all_open};
 use self::retention::Retention;
 use crate::context::{Context, Operations, Signal};
 use crate::envelope::Envelope;
 use crate::event::{LoadWhat, Loaded, OutboxList, Output, SendPriority, Submit};
+use crate::failure_domain::FailureDomains;
 use crate::links::{Links, Session};
 use crate::message::Message;
 use crate::payload::Payload;
@@ -166,16 +168,17 @@ impl Durability {
 
     /// Records that `peer` holds these transactions.
     pub(crate) fn confirmed(&mut self, peer: &PeerId, ids: &[TxId], links: &Links, ctx: &mut Context) {
-        if ids.is_empty() || !is_keeper(peer, links) {
+        if ids.is_empty() {
             return;
         }
+        let Some(holder) = as_holder(peer, links) else { return };
         for id in ids {
             // A peer that was removed from the private register may still hold the transaction, but does not count.
             if matches!(self.holders.presence(id), Some(StoredAs::Private(id)) if !ctx.registers.may_disclose(Some(id), peer))
             {
                 continue;
             }
-            answer_holders(self.holders.confirmed(peer, id, ctx.now.time), ctx);
+            answer_holders(self.holders.confirmed(holder, id, ctx.now.time), ctx);
             let floor_of = |private| {
                 floor_now(private, ctx.store.floor, ctx).filter(|_| ctx.registers.may_disclose(private, peer))
             };
@@ -203,9 +206,7 @@ impl Durability {
     /// Applies what a reconciliation round has shown another peer to hold.
     pub(crate) fn covered(&mut self, coverage: &Coverage<'_>, links: &Links, ctx: &mut Context) {
         let Coverage { peer, began, uncovered, scope, registers, .. } = *coverage;
-        if !is_keeper(&peer, links) {
-            return;
-        }
+        let Some(holder) = as_holder(&peer, links) else { return };
         self.outbox.covered(began, |private| coverage.floor_of(private, ctx), uncovered);
         self.schedule_outbox_write(ctx);
         // A round with a floor proves nothing about older transactions.
@@ -214,7 +215,7 @@ impl Durability {
             StoredAs::Open => scope == Scope::Open && coverage.floor == WallTime::default(),
             StoredAs::Private(id) => coverage.floor_of(Some(id), ctx) == Some(WallTime::default()),
         };
-        answer_holders(self.holders.covered(&peer, began, uncovered, is_compared, ctx.now.time), ctx);
+        answer_holders(self.holders.covered(holder, began, uncovered, is_compared, ctx.now.time), ctx);
         if let Some(drain) = &mut self.drain {
             // Transactions accepted here that were not compared may exist nowhere else.
             let below = self.outbox.below(|private| coverage.floor_of(private, ctx));
@@ -286,7 +287,7 @@ impl Durability {
         &mut self,
         token: u64,
         id: TxId,
-        wanted: u32,
+        wanted: WantedHolders,
         wait: Duration,
         links: &mut Links,
         ctx: &mut Context,
@@ -341,15 +342,20 @@ impl Durability {
                     && !self.holders.is_held_by(&id, &session.peer.id)
             };
             let open = links.active().filter(open);
-            let mut open: Vec<(bool, LinkId)> =
-                open.map(|session| (session.was_sent(&id), session.link)).collect();
+            let mut open: Vec<(bool, LinkId, FailureDomains)> =
+                open.map(|session| (session.was_sent(&id), session.link, session.apart)).collect();
             open.shuffle(&mut ctx.rng);
             // Prefer peers that this peer pushed it to: they have it first.
-            open.sort_by_key(|(was_sent, _)| !was_sent);
+            open.sort_by_key(|(was_sent, ..)| !was_sent);
             // Ask one peer more than needed, in case one lacks the transaction.
-            for (_, link) in open.into_iter().take(more + 1) {
+            let outside = self
+                .holders
+                .awaited_outside(&id)
+                .iter()
+                .flat_map(|domain| open.iter().filter(move |(.., apart)| apart.contains(domain)).take(2));
+            for &(_, link, _) in open.iter().take(more + 1).chain(outside) {
                 let ids = questions.entry(link).or_default();
-                if ids.len() < IDS_PER_FRAME_MAX {
+                if ids.len() < IDS_PER_FRAME_MAX && ids.last() != Some(&id) {
                     ids.push(id);
                 }
             }

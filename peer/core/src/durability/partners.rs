@@ -2,14 +2,17 @@
 
 use rand::seq::IndexedRandom;
 
+use super::holders::Holder;
 use crate::context::Context;
 use crate::links::{Links, Session};
 use crate::register::OpenRegisters;
 use crate::types::PeerId;
 
-/// Whether `peer` stores transactions durably, according to its own report.
-pub(super) fn is_keeper(peer: &PeerId, links: &Links) -> bool {
-    links.active_link_to(peer).is_none_or(|session| session.capabilities.keeps)
+/// `peer` as a holder; `None` if it has reported that it does not store durably.
+pub(super) fn as_holder(peer: &PeerId, links: &Links) -> Option<Holder> {
+    let session = links.active_link_to(peer);
+    let apart = session.map(|session| session.apart).unwrap_or_default();
+    session.is_none_or(|session| session.capabilities.keeps).then_some(Holder { peer: *peer, apart })
 }
 
 /// Picks a random established link for which `counts` is true, preferring responsive ones.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::Output;
 use crate::ban::{Ban, Subject};
 use crate::envelope::{Envelope, SignedRecord, SyncKey};
+use crate::failure_domain::FailureDomain;
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
 use crate::payload::Payload;
 use crate::register::{RegisterId, SignedDeclaration, StoredAs};
@@ -36,6 +37,17 @@ pub enum Input {
         /// Answered as soon as this many others hold it (at most 64).
         wanted: u32,
         /// Timeout after which the reply is sent anyway; zero: reply at once with the current count.
+        wait: Duration,
+    },
+    /// As [`Input::AwaitHolders`], for one holder outside this peer's failure domain. The reply counts 1 or 0.
+    AwaitHolderOutside {
+        /// Comes back in [`Output::HoldersReply`].
+        token: u64,
+        /// A transaction that this peer holds.
+        id: TxId,
+        /// The kind of domain.
+        domain: FailureDomain,
+        /// Timeout after which the reply is sent anyway.
         wait: Duration,
     },
     /// A caller wants to know how long a round trip to a peer takes now.

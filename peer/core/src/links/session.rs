@@ -32,6 +32,7 @@ use super::window::RequestWindow;
 use crate::context::Context;
 use crate::envelope::Header;
 use crate::event::{LinkOrigin, LinkUp, TransportKind};
+use crate::failure_domain::FailureDomains;
 use crate::message::{Frame, LinkPeer, Message, Push};
 use crate::register::RegisterId;
 use crate::site::Location;
@@ -111,9 +112,11 @@ pub(crate) struct Session {
     pub(crate) reachable: bool,
     /// Where its record says that it is.
     pub(crate) location: Location,
+    /// The failure domains that its record puts between it and this peer.
+    pub(crate) apart: FailureDomains,
     /// This link is or was the active link to its peer.
     pub(crate) was_active: bool,
-    /// The link was opened to a bootstrap address or to check that its peer is alive, not because the grid of rows needs it.
+    /// The link was opened to a bootstrap address or to check that its peer is alive or near, not because the grid of rows needs it.
     pub(crate) visit: bool,
     pub(crate) capabilities: Capabilities,
     pub(crate) transactions: LinkTransactions,

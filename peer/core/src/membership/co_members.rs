@@ -1,9 +1,9 @@
 //! Dials *co-members*: peers that hold the same registers (named series of transactions) as this peer. `Connector` calls this after the
 //! dials for the grid, the rows of peers through which transactions spread, whose links ignore registers.
 //!
-//! Links are wanted to the other members of private registers, to the peers that keep the same cursors, to other sites (`site_links.rs`) and, if some peers are *partial*
-//! (hold only some open registers), to peers that hold all open registers. A co-member that cannot be dialled is reached through a relay: a
-//! peer that is linked to both.
+//! Links are wanted to the other members of private registers, to the peers that keep the same cursors, to other sites (`site_links.rs`),
+//! to other failure domains if callers wait for holders there, and, if some peers are *partial* (hold only some open registers), to peers
+//! that hold all open registers. A co-member that cannot be dialled is reached through a relay: a peer that is linked to both.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,9 +13,10 @@ use super::site_links::assigned_peers;
 use crate::backoff::Retry;
 use crate::context::{Context, Operations};
 use crate::event::{DialError, Output, TransportKind};
+use crate::failure_domain::{FailureDomain, FailureDomains};
 use crate::grid;
 use crate::links::{Links, Session};
-use crate::site::Sites;
+use crate::site::{SiteId, Sites};
 use crate::timers::Timer;
 use crate::types::bounds::GRID_PEERS_MIN;
 use crate::types::{OpId, PeerId, Time};
@@ -29,6 +30,8 @@ const FIRST_DIAL_DELAY: Duration = Duration::from_millis(1500);
 const DIALS_MAX: usize = 16;
 /// Peers with all open registers that a partial peer links to: one may be down, and one behind.
 const FULL_HOLDERS: usize = 3;
+/// Peers outside a failure domain that are linked to as holders, for the same reason.
+const OUTSIDE_HOLDERS: usize = 3;
 
 /// A peer to which a link is wanted.
 #[derive(Debug, Default)]
@@ -49,6 +52,8 @@ pub(crate) struct CoMembers {
     /// The version of the registers, and the checksum, partial peers and exposed peers of the member table, that `targets` was computed from.
     computed_from: Option<(u64, u64, u16, usize)>,
     cursor_keepers: Vec<PeerId>,
+    /// Callers have waited for a holder outside these.
+    wanted_outside: FailureDomains,
     pub(crate) operations: Operations<PeerId>,
 }
 
@@ -78,8 +83,31 @@ fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     neighbours_in(&full, &ctx.me)
 }
 
+/// Peers outside this peer's failure domain, from as many sites as possible. Those that hold all registers and can be dialled come first.
+fn outside_holders(domain: FailureDomain, directory: &Directory, ctx: &Context) -> Vec<PeerId> {
+    let mut by_site: BTreeMap<SiteId, Vec<_>> = BTreeMap::new();
+    for (peer, member) in directory.members.iter() {
+        let record = &member.record.record;
+        if FailureDomains::between(&ctx.config, record).contains(domain) {
+            let rank = (
+                record.is_partial,
+                !directory.is_dialable(peer, &ctx.sites),
+                grid::preference(&ctx.me, peer),
+            );
+            by_site.entry(member.location.site).or_default().push((rank, *peer));
+        }
+    }
+    let mut ranked = Vec::new();
+    for mut peers in by_site.into_values() {
+        peers.sort_unstable();
+        ranked.extend(peers.into_iter().take(OUTSIDE_HOLDERS).enumerate());
+    }
+    ranked.sort_unstable();
+    ranked.into_iter().take(OUTSIDE_HOLDERS).map(|(_, (_, peer))| peer).collect()
+}
+
 /// Links to the peers that may relay to `peer`, best first. Those in its row come first, because `peer` is linked to every peer of its row
-/// that can be dialled.
+/// that can be dialled. This peer's site goes before a third one, which may be lost.
 fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links, sites: &Sites) -> Vec<&'a Session> {
     let serves = |session: &&Session| {
         session.capabilities.knows_registers && session.transport != TransportKind::Relayed
@@ -90,7 +118,8 @@ fn relays<'a>(peer: &PeerId, directory: &Directory, links: &'a Links, sites: &Si
     let row = directory.link_row(peer, sites);
     relays.sort_by_key(|relay| {
         let is_hidden = sites.is_split() && !relay.location.is_exposed;
-        (directory.link_row(&relay.peer.id, sites) != row, is_hidden, grid::preference(peer, &relay.peer.id))
+        let is_elsewhere = directory.link_row(&relay.peer.id, sites) != row;
+        (is_elsewhere, is_hidden, sites.is_foreign(relay.location), grid::preference(peer, &relay.peer.id))
     });
     relays
 }
@@ -102,6 +131,16 @@ impl CoMembers {
 
     pub(super) fn set_cursor_keepers(&mut self, keepers: Vec<PeerId>) {
         (self.cursor_keepers, self.computed_from) = (keepers, None);
+    }
+
+    /// Returns whether that is new.
+    pub(super) fn want_outside(&mut self, domain: FailureDomain) -> bool {
+        let is_new = !self.wanted_outside.contains(domain);
+        if is_new {
+            (self.wanted_outside, self.computed_from) =
+                (self.wanted_outside.union(FailureDomains::of(domain)), None);
+        }
+        is_new
     }
 
     /// Whether a link to this peer is wanted.
@@ -132,6 +171,7 @@ impl CoMembers {
         let keepers = self.cursor_keepers.iter().filter(|peer| directory.members.get(peer).is_some());
         let mut ranked: Vec<(usize, PeerId)> = sets
             .chain([full_holders(directory, ctx), keepers.copied().collect(), assigned_peers(directory, ctx)])
+            .chain(self.wanted_outside.iter().map(|domain| outside_holders(domain, directory, ctx)))
             .flat_map(|peers| peers.into_iter().enumerate())
             .collect();
         ranked.sort_unstable();

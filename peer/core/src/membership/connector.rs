@@ -11,9 +11,11 @@ use super::directory::Directory;
 use super::failure::{RECONNECT_DIVISOR, REPORTED_MISSING_DIVISOR};
 use super::gossip::Gossip;
 use super::known_records::Member;
+use super::near_links::NearLinks;
 use crate::context::{Context, Phase};
 use crate::envelope::SignedRecord;
 use crate::event::{DialError, Event, EvidenceKind, Output, TransportKind};
+use crate::failure_domain::FailureDomain;
 use crate::grid::Tally;
 use crate::links::session::LinkPhase;
 use crate::links::{Links, Session};
@@ -35,6 +37,7 @@ const DIAL_TIME_MAX: Duration = Duration::from_secs(40);
 pub(crate) struct Connector {
     pub(crate) dial_scheduler: DialScheduler,
     pub(super) co_members: CoMembers,
+    pub(super) near_links: NearLinks,
 }
 
 impl Connector {
@@ -59,6 +62,13 @@ impl Connector {
         ctx.wake_at(Timer::Dial, ctx.now.time);
     }
 
+    /// Keeps links to some peers outside this peer's failure domain from now on. The grid may have none, or only to a site that is lost.
+    pub(crate) fn want_links_outside(&mut self, domain: FailureDomain, ctx: &mut Context) {
+        if self.co_members.want_outside(domain) {
+            ctx.wake_at(Timer::Dial, ctx.now.time);
+        }
+    }
+
     /// A ban has ended: the peer may be dialled at once.
     pub(crate) fn readmit(&mut self, peer: &PeerId, ctx: &Context) {
         self.dial_scheduler.contacts.renewed(peer, ctx.now.time);
@@ -76,8 +86,10 @@ impl Connector {
             return;
         }
         directory.settle_rows(&self.dial_scheduler.banned, links, ctx);
+        let visits = self.near_links.advance(directory, links, ctx);
         self.close_visits(is_caught_up, directory, links, ctx);
         self.dial_scheduler.dial(directory, links, ctx);
+        self.dial_scheduler.visit(&visits, directory, links, ctx);
         let dial_scheduler = &self.dial_scheduler;
         let may_dial = |peer: &PeerId| !dial_scheduler.contacts.dialled.contains(peer);
         self.co_members.dial(&dial_scheduler.banned, may_dial, directory, links, ctx);
@@ -102,7 +114,9 @@ impl Connector {
             // A peer that answers only at a bootstrap address would be dialled there again at once.
             let is_only_way =
                 session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
-            if session.visit && !is_only_way && !self.co_members.wants(&session.peer.id) {
+            let is_wanted =
+                self.co_members.wants(&session.peer.id) || self.near_links.wants(&session.peer.id);
+            if session.visit && !is_only_way && !is_wanted {
                 visits.push((session.link, session.peer.id, row));
             } else {
                 needed.add(row, session.reachable);
@@ -336,7 +350,11 @@ impl Connector {
             PeerView {
                 id: *id,
                 uri: record.uri.clone(),
-                row: directory.wanted_grid.row(id),
+                row: if directory.is_foreign(id, ctx) {
+                    directory.link_row(id, &ctx.sites)
+                } else {
+                    directory.wanted_grid.row(id)
+                },
                 incarnation: record.incarnation,
                 addresses: record.addresses.clone(),
                 site: record.site.clone(),

@@ -37,7 +37,7 @@ const RECHECK_AFTER_LINK: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) enum DialPurpose {
     Bootstrap(Address),
-    /// `visit`: the dial only checks that the member is alive; the grid does not need the link.
+    /// `visit`: the dial only checks that the member is alive, or how near it is; the grid does not need the link.
     Member {
         peer: PeerId,
         address: Address,
@@ -153,6 +153,33 @@ impl DialScheduler {
         ctx.wake_at(Timer::Dial, next.filter(|next| *next > now));
     }
 
+    /// Dials these members for a visit, as far as the grid's dials leave room.
+    pub(super) fn visit(
+        &mut self,
+        peers: &[PeerId],
+        directory: &Directory,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        for peer in peers {
+            let may_dial = self.dialling < self.window.width
+                && links.len() + self.dialling < ctx.config.links_max
+                && !self.banned.contains(peer)
+                && self.contacts.next(peer).is_some_and(|at| at <= ctx.now.time);
+            if let Some(member) = directory.members.get(peer).filter(|_| may_dial) {
+                self.dial_member(*peer, member, true, ctx);
+            }
+        }
+    }
+
+    /// `member` has an address.
+    fn dial_member(&mut self, peer: PeerId, member: &Member, visit: bool, ctx: &mut Context) {
+        let addresses = &member.record.record.addresses;
+        let turn = self.contacts.dialling(peer, addresses.len());
+        let address = ctx.sites.rank_addresses(member.location, addresses)[turn].clone();
+        self.begin(DialPurpose::Member { peer, address: address.clone(), visit }, address, Some(peer), ctx);
+    }
+
     fn begin(&mut self, purpose: DialPurpose, address: Address, expect: Option<PeerId>, ctx: &mut Context) {
         self.dialling += 1;
         let op = self.operations.begin(purpose, ctx);
@@ -205,11 +232,8 @@ impl DialScheduler {
                 // A bootstrap dial to this peer is pending. Its end sets the timer again.
                 continue;
             }
-            let turn = self.contacts.dialling(peer, addresses.len());
-            let address = ctx.sites.rank_addresses(member.location, addresses)[turn].clone();
             linked.add(row, true);
-            let purpose = DialPurpose::Member { peer, address: address.clone(), visit: is_full };
-            self.begin(purpose, address, Some(peer), ctx);
+            self.dial_member(peer, member, is_full, ctx);
         }
     }
 

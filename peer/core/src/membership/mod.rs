@@ -31,6 +31,7 @@ mod known_records;
 mod marks;
 mod member_table;
 mod missing;
+mod near_links;
 mod own_record;
 mod renewals;
 mod site_links;
@@ -54,8 +55,9 @@ use self::missing::MissingReports;
 use self::own_record::OwnRecord;
 use self::verification::RecordVerifications;
 use crate::context::{Context, Phase};
-use crate::envelope::SignedRecord;
+use crate::envelope::{Record, SignedRecord};
 use crate::event::{Event, EvidenceKind, Output, SendPriority, Verdict};
+use crate::failure_domain::FailureDomains;
 use crate::links::{Links, Session, handshake};
 use crate::message::{Hello, Message, Missing};
 use crate::timers::Timer;
@@ -256,6 +258,7 @@ impl Membership {
         if let Some(session) = links.active_link_to_mut(&peer) {
             session.reachable = !record.record.addresses.is_empty();
             session.location = record.record.location();
+            session.apart = FailureDomains::between(&ctx.config, &record.record);
             if has_new_certificate && session.dialled {
                 let (link, certificate) = (session.link, record.certificate.clone());
                 ctx.output(Output::RenewLink { link, certificate });
@@ -425,9 +428,10 @@ impl Membership {
         session.was_active = true;
         session.reachable = self.directory.members.get(&peer.id).is_none_or(|member| member.is_reachable);
         // The record in the hello is not verified yet, but it is this peer's own claim either way.
-        let claimed = hello.record.as_ref().map(|record| record.record.location());
-        let known = self.directory.members.get(&peer.id).map(|member| member.location);
-        session.location = known.or(claimed).unwrap_or(ctx.sites.location);
+        let known = self.directory.members.get(&peer.id).map(|member| &member.record);
+        let record = known.or(hello.record.as_ref()).map(|signed| &signed.record);
+        session.location = record.map_or(ctx.sites.location, Record::location);
+        session.apart = record.map(|record| FailureDomains::between(&ctx.config, record)).unwrap_or_default();
         let ping = session.ping(self.directory.checksum(), now);
         links.send(link, SendPriority::Control, ping, ctx);
         ctx.event(Event::LinkReady { link, peer: peer.clone(), dialled });
@@ -479,7 +483,7 @@ impl Membership {
 
     /// Sizes of the bounded collections.
     pub(crate) fn sizes(&self, ctx: &Context) -> impl Iterator<Item = Size> {
-        let Connector { dial_scheduler, co_members } = &self.connector;
+        let Connector { dial_scheduler, co_members, .. } = &self.connector;
         let sizes =
             [self.missing.size(), self.verifications.size(), dial_scheduler.size(), co_members.size(ctx)];
         [self.directory.members.sizes(), self.gossip.sizes(), self.duplicates.sizes()]

@@ -57,6 +57,7 @@ impl OwnRecord {
             sequence,
             addresses: ctx.config.advertise.clone(),
             site: ctx.config.site.clone(),
+            zone: ctx.config.zone.clone(),
             leaving,
             software: ctx.config.software.clone(),
             is_partial: ctx.config.holds.is_partial(),

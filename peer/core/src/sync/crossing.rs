@@ -2,6 +2,7 @@
 //!
 //! The peer that has run longest fetches at once. Another takes only a few transactions from other sites, and asks its own site for more.
 //! It fetches them itself once its site has brought nothing for a time that grows with its rank, so no peer can keep them from it.
+//! For private registers, a peer asks a member of its own site first.
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use rand::Rng;
 
 use crate::context::Context;
 use crate::links::{Links, Session};
+use crate::register::RegisterId;
 use crate::types::{PeerId, Time};
 
 /// Transactions that any peer takes from another site in one round. Guess: what lost pushes leave.
@@ -20,6 +22,8 @@ const WAIT_PER_RANK: Duration = Duration::from_secs(2);
 const RANKS_MAX: u32 = 8;
 /// A site that keeps bringing a little is not waited for any longer.
 const DEFERRED_MAX: Duration = Duration::from_secs(600);
+/// How long private registers are fetched from other sites once the own site has had no more of them. Guess: most histories take less.
+const PRIVATE_EXHAUSTED_FOR: Duration = Duration::from_secs(60);
 /// The interval of rounds within the site while a fetch is deferred.
 pub(super) const LOCAL_ROUND_INTERVAL: Duration = Duration::from_millis(250);
 /// Peers of a site that compare with another site in one interval, on average, besides the senior one.
@@ -37,6 +41,66 @@ struct DeferredFetch {
 #[derive(Debug, Default)]
 pub(crate) struct SiteCrossing {
     deferred: Option<DeferredFetch>,
+}
+
+/// The same for private registers.
+#[derive(Debug, Default)]
+pub(crate) struct PrivateCrossing {
+    deferred: Option<DeferredFetch>,
+    /// Until then the own site is not asked first.
+    exhausted_until: Time,
+}
+
+impl PrivateCrossing {
+    /// The member of this site to ask before so many transactions of these registers are requested on this link.
+    pub(super) fn ask_first(
+        &mut self,
+        session: &Session,
+        count: usize,
+        registers: &[RegisterId],
+        links: &Links,
+        ctx: &Context,
+    ) -> Option<PeerId> {
+        let now = ctx.now.time;
+        if count <= FEW_MAX || !ctx.sites.is_foreign(session.location) || now < self.exhausted_until {
+            return None;
+        }
+        let shared = |peer: &PeerId| {
+            registers.iter().filter(|id| ctx.registers.may_disclose(Some(**id), peer)).count()
+        };
+        let local = links.active().filter(|session| !ctx.sites.is_foreign(session.location));
+        let (_, member) = local
+            .map(|session| (shared(&session.peer.id), session.peer.id))
+            .filter(|(shared, _)| *shared > 0)
+            .max()?;
+        let fetch =
+            *self.deferred.get_or_insert(DeferredFetch { from: session.peer.id, since: now, progress: now });
+        if now.since(fetch.progress) > WAIT_PER_RANK || now.since(fetch.since) > DEFERRED_MAX {
+            self.stop_deferring(now);
+            return None;
+        }
+        Some(member)
+    }
+
+    /// A round of private registers has ended. Returns the peer of another site to ask now, if this site has no more.
+    pub(super) fn round_ended(
+        &mut self,
+        peer: &PeerId,
+        has_brought: bool,
+        links: &Links,
+        ctx: &Context,
+    ) -> Option<PeerId> {
+        let is_local =
+            links.active_link_to(peer).is_some_and(|session| !ctx.sites.is_foreign(session.location));
+        let fetch = self.deferred.as_mut().filter(|_| is_local)?;
+        fetch.progress = ctx.now.time;
+        if has_brought { None } else { self.stop_deferring(ctx.now.time) }
+    }
+
+    fn stop_deferring(&mut self, now: Time) -> Option<PeerId> {
+        self.exhausted_until = now + PRIVATE_EXHAUSTED_FOR;
+        self.deferred.take().map(|fetch| fetch.from)
+    }
 }
 
 impl SiteCrossing {

@@ -18,7 +18,7 @@ mod scope;
 use rand::Rng;
 
 use self::agreement::Agreement;
-use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, SiteCrossing};
+use self::crossing::{LOCAL_ROUND_INTERVAL, Partner, PrivateCrossing, SiteCrossing};
 use self::ranges::{ListedRange, Step};
 use self::schedule::Schedule;
 use crate::context::{Context, Operations};
@@ -70,6 +70,7 @@ pub(crate) struct Reconciliation {
     pub(crate) schedule: Schedule,
     pub(crate) agreement: Agreement,
     pub(crate) crossing: SiteCrossing,
+    private_crossing: PrivateCrossing,
     /// A round has shown that this peer holds everything that another peer held.
     pub(crate) is_caught_up: bool,
     pub(crate) operations: Operations<SyncOperation>,
@@ -179,13 +180,12 @@ impl Reconciliation {
         // finds some.
         let has_brought = round.received > if self.is_caught_up { round.pushed } else { 0 };
         if !round.is_private() {
-            self.crossing.round_ended(
-                &round.peer,
-                has_brought,
-                side == Side::Own && round.is_complete(),
-                links,
-                ctx,
-            );
+            let is_complete = side == Side::Own && round.is_complete();
+            self.crossing.round_ended(&round.peer, has_brought, is_complete, links, ctx);
+        } else if side == Side::Own
+            && let Some(foreign) = self.private_crossing.round_ended(&round.peer, has_brought, links, ctx)
+        {
+            self.enqueue_private(foreign, ctx);
         }
         if self.crossing.is_deferring() {
             ctx.wake_in(Timer::SyncPeriodic, LOCAL_ROUND_INTERVAL);
@@ -389,7 +389,7 @@ impl Reconciliation {
         if !scope::is_allowed(round, ctx) {
             return self.proceed(link, side, Step::default(), false, links, ctx);
         }
-        let (is_private, requested) = (round.is_private(), round.asked);
+        let requested = round.asked;
         let (schedule, now, held_back) = (&self.schedule, ctx.now.time, transactions.intake.held_back());
         let leaves = side == Side::Answer && schedule.fills_gap(now);
         let wants = |id: &_, is_absent| {
@@ -404,11 +404,7 @@ impl Reconciliation {
         let (asked, gap) = (gap::asked(&ranges), gap::begin(&ranges).filter(|_| side == Side::Own));
         let mut step = ranges::answer(ranges, views, &listed, wants);
         let count = if gap.is_some() { usize::MAX } else { step.want.len() + requested };
-        let is_wanting = !is_private && !step.want.is_empty();
-        if links
-            .get(link)
-            .is_some_and(|session| is_wanting && self.crossing.defers(session, count, links, ctx))
-        {
+        if !step.want.is_empty() && self.leaves_to_own_site(link, side, count, links, ctx) {
             return self.proceed(link, side, Step { partial: true, ..Step::default() }, false, links, ctx);
         }
         let mut missing = ranges::without(std::mem::take(&mut step.missing), &step.want);
@@ -432,6 +428,25 @@ impl Reconciliation {
             let (ranges, listed, lists) = (vec![range], Vec::new(), lists - 1);
             self.compare(Comparison { link, side, round: number, ranges, listed, lists }, ctx);
         }
+    }
+
+    /// Whether so many transactions that a round has found are to come from this peer's own site instead.
+    fn leaves_to_own_site(
+        &mut self,
+        link: LinkId,
+        side: Side,
+        count: usize,
+        links: &Links,
+        ctx: &mut Context,
+    ) -> bool {
+        let (Some(session), Some(round)) = (links.get(link), self.schedule.get_mut(link, side)) else {
+            return false;
+        };
+        if !round.is_private() {
+            return self.crossing.defers(session, count, links, ctx);
+        }
+        let member = self.private_crossing.ask_first(session, count, &round.registers, links, ctx);
+        member.inspect(|member| self.enqueue_private(*member, ctx)).is_some()
     }
 
     /// Records the next step in its round, and sends it.

@@ -88,6 +88,7 @@ fn record(uri: &str) -> Record {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        zone: String::new(),
     }
 }
 

@@ -236,6 +236,10 @@ impl Driver {
                 self.holders.insert(token, sender);
                 self.handle(Input::AwaitHolders { token, id, wanted, wait });
             }
+            Command::AwaitHolderOutside { id, domain, wait, reply: sender } => {
+                self.holders.insert(token, sender);
+                self.handle(Input::AwaitHolderOutside { token, id, domain, wait });
+            }
             Command::Ping(peer, sender) => {
                 self.pings.insert(token, sender);
                 self.handle(Input::Ping { token, peer });

@@ -8,6 +8,7 @@ use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
+use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
 use sorcha_peer_core::types::{PeerId, TxId};
@@ -55,6 +56,17 @@ pub enum Command {
         /// Longest wait.
         wait: Duration,
         /// Gets the number of holders.
+        reply: oneshot::Sender<u32>,
+    },
+    /// Waits for a holder outside this peer's failure domain.
+    AwaitHolderOutside {
+        /// The transaction.
+        id: TxId,
+        /// The kind of domain.
+        domain: FailureDomain,
+        /// Longest wait.
+        wait: Duration,
+        /// Gets 1, or 0 if the wait has ended first.
         reply: oneshot::Sender<u32>,
     },
     /// Measures a round trip to a peer; `None`: there is no link, or it ended meanwhile.

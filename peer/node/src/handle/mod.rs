@@ -19,6 +19,7 @@ use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
 use sorcha_peer_core::failover::ServingPeers;
+use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::label;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
 use sorcha_peer_core::tree::Body;
@@ -345,6 +346,16 @@ impl NodeHandle {
     /// The number of other peers that are known to hold a transaction durably, as soon as `wanted` do or after `wait`.
     pub async fn holders(&self, id: TxId, wanted: u32, wait: Duration) -> Result<u32, Stopped> {
         self.ask(|reply| Command::AwaitHolders { id, wanted, wait, reply }).await
+    }
+
+    /// 1 as soon as a peer outside this peer's failure domain holds a transaction durably, or 0 after `wait`.
+    pub async fn holder_outside(
+        &self,
+        id: TxId,
+        domain: FailureDomain,
+        wait: Duration,
+    ) -> Result<u32, Stopped> {
+        self.ask(|reply| Command::AwaitHolderOutside { id, domain, wait, reply }).await
     }
 
     /// The time of a round trip to a peer; `None` where there is no link, or it ended meanwhile.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sorcha_peer_core::failure_domain::FailureDomains;
 use sorcha_peer_core::types::PeerId;
 use sorcha_peer_identity::tls::TlsState;
 
@@ -23,6 +24,8 @@ pub struct Identity {
     pub network: String,
     /// Site, for people.
     pub site: String,
+    /// Zone, for people.
+    pub zone: String,
     /// Number of this run: higher than that of any earlier run.
     pub incarnation: u64,
 }
@@ -38,13 +41,16 @@ pub struct SubmitSettings {
     pub is_durable: bool,
     /// Whether bodies are compressed for other peers.
     pub compresses: bool,
+    /// The failure domains that this peer has a label for. A submission can wait for a holder outside these.
+    pub domains: FailureDomains,
 }
 
 impl SubmitSettings {
     /// The default settings with another limit for bodies.
     #[cfg(any(test, feature = "testing"))]
     pub fn with_body_limit(body_bytes_max: u64) -> Self {
-        Self { body_bytes_max, total_bytes_max: 256 << 20, is_durable: true, compresses: true }
+        let domains = FailureDomains { site: true, zone: false };
+        Self { body_bytes_max, total_bytes_max: 256 << 20, is_durable: true, compresses: true, domains }
     }
 }
 

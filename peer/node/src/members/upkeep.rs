@@ -317,5 +317,6 @@ async fn publish_members(
         let lacks_root = own.borrow().lacks_root(&roster, files.uri.peer());
         context.node.set_members(list_members(&roster, last_seen, &files.uri, lacks_root));
     };
-    track_members(&context.reports, &exchange.links, &files.directory, exchange.roster.subscribe(), publish).await;
+    track_members(&context.reports, &exchange.links, &files.directory, exchange.roster.subscribe(), publish)
+        .await;
 }

@@ -67,7 +67,7 @@ impl Geography {
     }
 
     /// The delay from one peer to another; `None` without regions.
-    pub(super) fn delay(&self, seed: u64, from: usize, to: usize) -> Option<Micros> {
+    pub(super) fn delay(self, seed: u64, from: usize, to: usize) -> Option<Micros> {
         let between = || TABLE[self.region(from)].1[self.region(to)] * 500;
         (!self.is_none()).then(|| LOCAL_DELAY.base(seed, from, to) + between())
     }
@@ -82,9 +82,7 @@ mod tests {
         let world = Geography { regions: 16, ..Geography::default() };
         assert!(TABLE.len() == REGIONS_MAX && TABLE.iter().all(|(_, times)| times.len() == REGIONS_MAX));
         assert_eq!((world.label(16), world.label(12)), ("East US", "Southeast Asia"));
-        assert_eq!(
-            [12, 16].map(|to| world.delay(1, 0, to).map(|delay| (delay / 2_000) * 2)),
-            [Some(118), Some(0)]
-        );
+        let [far, near] = [12, 16].map(|to| world.delay(1, 0, to).expect("there are regions"));
+        assert!((117_500..119_500).contains(&far) && near < 2_000, "{far} and {near} us");
     }
 }

@@ -114,6 +114,7 @@ impl World {
             sequence: wall.as_unix_ms(),
             addresses: machine.advertised(),
             site: machine.site.to_owned(),
+            zone: String::new(),
             leaving: false,
             software: self.state.settings.config.software.clone(),
             is_partial: machine.holds.is_partial(),

@@ -365,6 +365,7 @@ fn record(name: &str, sequence: u64) -> Arc<SignedRecord> {
         software: String::new(),
         is_partial: false,
         knows_sites: false,
+        zone: String::new(),
     };
     Arc::new(SignedRecord {
         peer: record.peer(),

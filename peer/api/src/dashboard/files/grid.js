@@ -1,24 +1,31 @@
-// The grid, with a row of marks for each row of peers.
+// The grid, with a row of marks for each row of peers and for each other site.
 
 import { $, count, el, rtt, say } from "./page.js";
 
 const about = (peer) => `${peer.name}: ${peer.linked ? `linked by ${peer.transport}${peer.rttUs ? `, ${rtt(peer.rttUs)}` : ""}` : "known, no link"}`;
 const kind = (peer) => (!peer.linked ? "" : peer.transport === "stream" ? "linked" : "lower");
 
+/** The label of another site, or else the trust domain of its cluster. */
+const siteOf = (peers) => (peers.every((peer) => peer.site === peers[0].site) ? peers[0].site || peers[0].uri.split("/")[2] : "others");
+
+function describe(status, rows) {
+  const sites = status.sites > 1 ? `A transaction crosses to each of the ${status.sites} sites once. ` : "";
+  if (status.rows > 1) {
+    return `${sites}${sites ? "In this site it" : "A transaction"} goes to one peer of each of the ${rows} rows, and from there to the rest of the row. This peer is in row ${status.row}, with links to all peers of that row and to some of each other row.`;
+  }
+  return sites ? `${sites}In this site it goes directly to all peers.` : "A small network has one row: a transaction goes from its origin directly to all peers.";
+}
+
 export function grid() {
   let shown = "";
   return (answer, status) => {
     if (!status) return;
-    const rows = Array.from({ length: Math.max(1, status.rows) }, () => []);
+    const ownRows = Math.max(1, status.rows);
+    const rows = Array.from({ length: ownRows + (status.sites > 1 ? status.sites : 0) }, () => []);
     for (const peer of answer.peers) (rows[peer.row] ?? rows[0]).push(peer);
     // A row whose peers cannot be dialled is merged with another.
     const stands = (peers, number) => peers.length > 0 || number === status.row;
-    say(
-      $("grid-about"),
-      status.rows > 1
-        ? `A transaction goes to one peer of each of the ${rows.filter(stands).length} rows, and from there to the rest of the row. This peer is in row ${status.row}, with links to all peers of that row and to some of each other row.`
-        : "A small network has one row: a transaction goes from its origin directly to all peers.",
-    );
+    say($("grid-about"), describe(status, rows.slice(0, ownRows).filter(stands).length));
     const drawn = JSON.stringify([status.row, answer.peers.map((peer) => [peer.peerId, peer.row, kind(peer)])]);
     if (drawn === shown) return;
     shown = drawn;
@@ -32,8 +39,9 @@ export function grid() {
         const marks = peers.map((peer) => el("li", { class: kind(peer), title: about(peer) }));
         if (own) marks.unshift(el("li", { class: "self", title: `${status.name}: this peer` }));
         const linked = peers.filter((peer) => peer.linked).length;
-        const label = `Row ${number}: ${count(peers.length + (own ? 1 : 0))} peers, ${count(linked)} linked`;
-        return el("div", { class: own ? "row own" : "row" }, el("span", {}, `row ${number}`), el("ul", { "aria-label": label }, ...marks));
+        const name = number < ownRows ? `row ${number}` : siteOf(peers);
+        const label = `${number < ownRows ? `Row ${number}` : `Site ${name}`}: ${count(peers.length + (own ? 1 : 0))} peers, ${count(linked)} linked`;
+        return el("div", { class: own ? "row own" : "row" }, el("span", {}, name), el("ul", { "aria-label": label }, ...marks));
       }),
     );
   };

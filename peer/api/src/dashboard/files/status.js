@@ -25,7 +25,9 @@ function facts(status) {
   const left = status.certificateNotAfterUnixMs - Date.now();
   const failing = (status.bootstrap ?? []).filter((address) => address.failures > 0 && !address.peerId);
   const nat = (reach.outside ?? []).map((outside) => `${outside.address} (${outside.nat})`).join(", ");
-  const grid = status.rows > 1 ? `row ${status.row} of ${status.rows}` : "one row: all peers receive each transaction directly";
+  const row = status.rows > 1 ? `row ${status.row} of ${status.rows}` : "one row";
+  const alone = status.rows > 1 ? row : `${row}: all peers receive each transaction directly`;
+  const grid = status.sites > 1 ? `${row} in this site, one of ${status.sites} sites` : alone;
   const registerFaults = Object.entries(REGISTER_FAULTS).filter(([key]) => status.registers?.[key] > 0);
   return [
     ["state", status.stateReason, TONES[status.state]],

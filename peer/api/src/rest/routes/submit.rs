@@ -26,8 +26,8 @@ const KEY_CHARS_MAX: usize = 64;
 
 const REGISTER: Parameter = Parameter::query("register", text(REGISTER_BYTES_MAX, Some("")))
     .description("Register that the transaction belongs to, at most 128 bytes");
-const ACK: Parameter = Parameter::query("ack", ValueType::Pattern("^(local|[1-9]|[1-5][0-9]|6[0-4])$"))
-    .description("When to respond: `local` (durable at this peer), or the number of other peers that must hold it durably (1 to 64). Default: `local`; 1 if the peer has `state.durable: false`");
+const ACK: Parameter = Parameter::query("ack", ValueType::Pattern("^(local|site|zone|[1-9]|[1-5][0-9]|6[0-4])$"))
+    .description("When to respond: `local` (durable at this peer), the number of other peers that must hold it durably (1 to 64), or `site` or `zone` (a peer in another one holds it). Default: `local`; 1 if the peer has `state.durable: false`");
 const WAIT: Parameter = Parameter::query("wait", millis(WAIT_MS_MAX, WAIT_MS_DEFAULT))
     .description("Longest wait for holders; 0: the default");
 const IDEMPOTENCY_KEY: Parameter = Parameter::header("Idempotency-Key", text(KEY_CHARS_MAX, None))

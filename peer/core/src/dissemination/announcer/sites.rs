@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use rand::seq::IndexedRandom;
+use rand::seq::SliceRandom;
 
 use super::queue::{Announcements, BATCH_DELAY};
 use crate::dissemination::neighbours::{Neighbour, foreign_neighbours, neighbours};
@@ -111,7 +111,7 @@ pub(super) fn announce(
     } else {
         usize::from(misses.is_lossy() && is_among(LOSSY_ANNOUNCERS, members, &me))
     };
-    for to in foreign.choose_multiple(&mut net.ctx.rng, count) {
+    for to in foreign.partial_shuffle(&mut net.ctx.rng, count).0 {
         queue.add(to.link, salt, short, now + BATCH_DELAY);
     }
 }

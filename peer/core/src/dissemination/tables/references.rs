@@ -56,6 +56,7 @@ impl CertificateDigests {
 
     /// Resolves the certificate of a push, sharing the bytes with the origin's record. Returns the push as the error if the certificate is
     /// unknown.
+    #[expect(clippy::result_large_err, reason = "both variants are a push")]
     pub(crate) fn resolve(
         &mut self,
         push: Push<Carried>,

@@ -113,6 +113,7 @@ mod tests {
             name: name.to_owned(),
             network: "net".to_owned(),
             site: String::new(),
+            zone: String::new(),
             incarnation: 1,
         }
     }

@@ -230,7 +230,7 @@ impl Plan {
                 return plan.act(back, None, |world, _| world.set_partition(Partition::none()));
             }
             plan.act(at, Some("sites down"), move |world, _| {
-                (0..late).filter(is_lost).for_each(|other| world.crash(other, true))
+                (0..late).filter(is_lost).for_each(|other| world.crash(other, true));
             });
             (0..late).filter(is_lost).for_each(|other| plan.start_again(back, other));
         });

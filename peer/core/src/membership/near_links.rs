@@ -1,0 +1,123 @@
+//! Looks for a near peer in each row of the grid, where peers are far apart and no `site` says so (docs/internals/dissemination.md).
+//!
+//! The nearest link into a row is its head, and the two that the grid gives may both lead to the other side of the world. A peer is linked
+//! to its whole own row, so it knows how near a peer can be. For a few rounds it visits one more member of each row whose links are all much
+//! farther, and keeps the visit if it is the row's nearest link.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rand::seq::IndexedRandom as _;
+
+use super::directory::Directory;
+use crate::context::Context;
+use crate::event::TransportKind;
+use crate::links::{Links, Session};
+use crate::timers::Timer;
+use crate::types::{PeerId, Time};
+
+/// In a model of 1,000 peers in 16 regions, further rounds gain less than 1 %.
+const ROUNDS: u8 = 7;
+/// Guess: time for a handshake and a ping across the world.
+const ROUND_INTERVAL: Duration = Duration::from_secs(10);
+/// A row is far if its nearest link takes `FAR_MARGIN` longer than the nearest eighth of the own row. In that model, a quarter halves the
+/// visits and the gain.
+const NEAR_SHARE: usize = 8;
+/// So that peers of one region or continent do not search.
+const FAR_MARGIN: Duration = Duration::from_millis(40);
+
+/// The search, and the links that it has found.
+#[derive(Debug, Default)]
+pub(super) struct NearLinks {
+    /// The row count that was searched for.
+    rows: u32,
+    rounds_left: u8,
+    next_round: Time,
+    /// Visits that are the nearest link of their row.
+    kept: BTreeSet<PeerId>,
+    /// Visits of the last round, which are not measured yet.
+    trying: BTreeSet<PeerId>,
+}
+
+impl NearLinks {
+    /// Whether a visit to this peer is to stay open.
+    pub(super) fn wants(&self, peer: &PeerId) -> bool {
+        self.kept.contains(peer) || self.trying.contains(peer)
+    }
+
+    /// Returns the members to visit now.
+    pub(super) fn advance(&mut self, directory: &Directory, links: &Links, ctx: &mut Context) -> Vec<PeerId> {
+        let (now, rows) = (ctx.now.time, directory.wanted_grid.rows);
+        if rows <= 1 {
+            *self = Self::default();
+            return Vec::new();
+        }
+        if std::mem::replace(&mut self.rows, rows) != rows {
+            (self.rounds_left, self.next_round) = (ROUNDS, now + ROUND_INTERVAL);
+        } else if self.rounds_left == 0 && self.kept.iter().any(|peer| !links.is_linked(peer)) {
+            // One round to visit, and one to judge.
+            (self.rounds_left, self.next_round) = (2, now + ROUND_INTERVAL);
+        }
+        let mut visits = Vec::new();
+        if self.rounds_left > 0 && self.next_round <= now {
+            (self.rounds_left, self.next_round) = (self.rounds_left - 1, now + ROUND_INTERVAL);
+            let far_rows = self.judge(directory, links, ctx);
+            if self.rounds_left > 0 && !far_rows.is_empty() {
+                visits = choose_members(&far_rows, directory, links, ctx);
+            }
+            self.trying = visits.iter().copied().collect();
+        }
+        ctx.wake_at(Timer::Dial, Some(self.next_round).filter(|_| self.rounds_left > 0));
+        visits
+    }
+
+    /// Keeps the visits that are nearest in their rows. Returns the rows that are still far.
+    fn judge(&mut self, directory: &Directory, links: &Links, ctx: &Context) -> BTreeSet<u32> {
+        let grid = &directory.wanted_grid;
+        let can_be_head = |session: &&Session| {
+            session.reachable
+                && session.transport != TransportKind::Relayed
+                && !ctx.sites.is_foreign(session.location)
+        };
+        let (own_row, mut own, mut nearest) = (grid.row(&ctx.me), Vec::new(), BTreeMap::new());
+        for session in links.active().filter(can_be_head) {
+            let (peer, Some(round_trip)) = (session.peer.id, session.rtt.smoothed()) else { continue };
+            if grid.row(&peer) == own_row {
+                own.push(round_trip);
+            } else {
+                let best = nearest.entry(grid.row(&peer)).or_insert((round_trip, peer));
+                *best = (round_trip, peer).min(*best);
+            }
+        }
+        self.kept = nearest.values().map(|(_, peer)| *peer).filter(|peer| self.wants(peer)).collect();
+        own.sort_unstable();
+        let Some(near) = own.get(own.len() / NEAR_SHARE) else { return BTreeSet::new() };
+        nearest
+            .into_iter()
+            .filter(|(_, (round_trip, _))| *round_trip > *near + FAR_MARGIN)
+            .map(|(row, _)| row)
+            .collect()
+    }
+}
+
+/// A random member without a link in each of these rows. A quarter of the links stays free for the grid.
+fn choose_members(
+    rows: &BTreeSet<u32>,
+    directory: &Directory,
+    links: &Links,
+    ctx: &mut Context,
+) -> Vec<PeerId> {
+    let mut candidates: BTreeMap<u32, Vec<PeerId>> = BTreeMap::new();
+    for (peer, member) in directory.members.iter() {
+        let row = directory.wanted_grid.row(peer);
+        if rows.contains(&row)
+            && member.is_reachable
+            && !ctx.sites.is_foreign(member.location)
+            && !links.is_linked(peer)
+        {
+            candidates.entry(row).or_default().push(*peer);
+        }
+    }
+    let room = (ctx.config.links_max / 4 * 3).saturating_sub(links.len());
+    candidates.values().filter_map(|peers| peers.choose(&mut ctx.rng).copied()).take(room).collect()
+}
