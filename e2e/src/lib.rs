@@ -31,6 +31,7 @@ pub mod proxy;
 pub mod released;
 pub mod rest;
 pub mod small_disk;
+pub mod space;
 pub mod store_files;
 pub mod transcript;
 pub mod wait;

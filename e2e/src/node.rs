@@ -19,6 +19,7 @@ use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use crate::lab::Host;
 use crate::object_cache::ObjectCache;
 use crate::pod_files::{self, text};
 use crate::programs;
@@ -55,13 +56,15 @@ pub fn address_of(namespace: &str, pod: &str) -> Ipv4Addr {
 }
 
 impl Node {
-    /// Starts simulating the node for all namespaces of a server. The peers' files go below `directory`.
-    pub fn start(rest: Rest, directory: PathBuf) -> anyhow::Result<Self> {
+    /// Starts simulating the node for all namespaces of a server. The peers' files go below `directory`. On a `host`, peers use the
+    /// names of a cluster, which the host must resolve.
+    pub fn start(rest: Rest, directory: PathBuf, host: Option<Host>) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let (sender, receiver) = sync_channel(EVENTS_MAX);
         runtime().spawn(follow(rest.clone(), sender, stop.clone()));
         let (cache, abandoned) = (ObjectCache::start(rest.clone(), &stop), Namespaces::default());
-        let mut work = Work { rest, cache, directory, pods: BTreeMap::new(), abandoned: abandoned.clone() };
+        let mut work =
+            Work { rest, cache, directory, host, pods: BTreeMap::new(), abandoned: abandoned.clone() };
         let ended = stop.clone();
         let thread = std::thread::spawn(move || work.run(&receiver, &ended));
         Ok(Self { stop, abandoned, thread: Some(thread) })
@@ -117,6 +120,7 @@ struct Work {
     rest: Rest,
     cache: ObjectCache,
     directory: PathBuf,
+    host: Option<Host>,
     pods: BTreeMap<Key, Pod>,
     abandoned: Namespaces,
 }
@@ -438,6 +442,12 @@ impl Work {
         if containers.into_iter().any(|container| text(&container["image"]).contains("broken")) {
             command.env("SORCHA_LOG_LEVEL", "broken");
         }
+        if let Some(host) = &self.host {
+            command = host.run(command.env("SORCHA_ADVERTISE", advertised(name, &pod.object)));
+        } else {
+            command.env("SORCHA_ADVERTISE", format!("{address}:7450"));
+            command.env("SORCHA_BOOTSTRAP_ADDRESSES", seeds(namespace, &config));
+        }
         let process = command
             .args(["run", "--config"])
             .arg(at.join("config/peer.yaml"))
@@ -445,8 +455,6 @@ impl Work {
             .env("SORCHA_LISTEN_PEER", format!("{address}:7450"))
             .env("SORCHA_LISTEN_API", format!("{address}:7451"))
             .env("SORCHA_LISTEN_ADMIN", format!("{address}:7452"))
-            .env("SORCHA_ADVERTISE", format!("{address}:7450"))
-            .env("SORCHA_BOOTSTRAP_ADDRESSES", seeds(namespace, &config))
             .env("SORCHA_STATE_DIRECTORY", at.join("state"))
             .env("SORCHA_EXIT_WITH_STDIN", "1")
             .stdin(Stdio::piped())
@@ -554,6 +562,14 @@ impl Pod {
         }
         json!({ "type": type_, "status": if holds { "True" } else { "False" }, "lastTransitionTime": last.1 })
     }
+}
+
+/// The addresses in a pod's environment, expanded as by a kubelet.
+fn advertised(name: &str, pod: &Value) -> String {
+    let mut variables = pod["spec"]["containers"][0]["env"].as_array().into_iter().flatten();
+    let addresses = variables.find(|it| it["name"] == "SORCHA_ADVERTISE").map(|it| text(&it["value"]));
+    let ordinal = name.rsplit('-').next().unwrap_or_default();
+    addresses.unwrap_or_default().replace("$(SORCHA_NAME)", name).replace("$(PEER_ORDINAL)", ordinal)
 }
 
 /// The seeds in a configuration file, with names such as `<peer>.<pool>.<namespace>.svc:7450` replaced by pod addresses.

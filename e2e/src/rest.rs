@@ -2,7 +2,9 @@
 //!
 //! Cheaper than `kubectl` for frequent requests. Knows only the paths of the kinds that tests use.
 
-use std::sync::OnceLock;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -17,17 +19,16 @@ use tokio::runtime::Runtime;
 /// The tests' field manager for server-side apply.
 const MANAGER: &str = "tests";
 
-/// The runtime that everything asynchronous in the tests shares.
+/// The runtime that everything asynchronous in the tests shares. Each network namespace has its own, because a thread opens sockets in the
+/// namespace of the thread that has started it.
 pub fn runtime() -> &'static Runtime {
-    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
-    RUNTIME.get_or_init(|| {
+    static RUNTIMES: Mutex<BTreeMap<Option<PathBuf>, &Runtime>> = Mutex::new(BTreeMap::new());
+    let namespace = std::fs::read_link("/proc/thread-self/ns/net").ok();
+    RUNTIMES.lock().unwrap_or_else(PoisonError::into_inner).entry(namespace).or_insert_with(|| {
         // Fails only if a provider is already installed.
         drop(rustls::crypto::ring::default_provider().install_default());
-        tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(2)
-            .enable_all()
-            .build()
-            .expect("threads can be started")
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+        Box::leak(Box::new(runtime.expect("threads can be started")))
     })
 }
 

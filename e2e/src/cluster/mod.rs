@@ -55,6 +55,17 @@ impl Cluster {
         self.state.is_some()
     }
 
+    /// The administrator's kubeconfig.
+    pub fn kubeconfig(&self) -> &Path {
+        &self.kubeconfig
+    }
+
+    /// The file that stands for the test node's network namespace.
+    pub fn node_namespace_file(&self) -> anyhow::Result<PathBuf> {
+        let state = self.state.as_deref().context("only the test node can be entered")?;
+        Ok(format!("/proc/{}/ns/net", std::fs::read_to_string(state.join("pid"))?.trim()).into())
+    }
+
     /// The path of a program of the test node; for an external cluster, its name for lookup in PATH.
     fn program(&self, name: &str) -> PathBuf {
         let own = self.state.as_ref().map(|state| state.join("bin").join(name));

@@ -14,11 +14,13 @@
 //! leaves the machine.
 
 mod gateway;
+mod lines;
 mod namespace;
 mod net;
 mod servers;
 
 pub use gateway::{Gateway, Ports};
+pub use lines::{LINE, Lines, command_in};
 pub use net::{Host, Net};
 pub use servers::{Running, dnsmasq, find_traefik, miniupnpd, squid, traefik, turnserver};
 

@@ -1,7 +1,7 @@
 //! Network namespaces that act as machines: creating, entering and removing them with their processes.
 
 use std::os::fd::AsFd as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -52,16 +52,21 @@ impl Namespace {
         run(self.command("sh").args(["-ec", lines])).with_context(|| lines.to_owned())
     }
 
-    /// Sets the `/etc/resolv.conf` that programs started with `ip netns exec` see.
-    pub(super) fn resolve_by(&self, settings: &str) -> anyhow::Result<()> {
+    /// The file that stands for this namespace.
+    pub(super) fn file(&self) -> PathBuf {
+        Path::new("/run/netns").join(&self.name)
+    }
+
+    /// Sets a file of `/etc` for programs that are started with `ip netns exec`.
+    pub(super) fn set_etc_file(&self, name: &str, content: &str) -> anyhow::Result<()> {
         let directory = Path::new(SETTINGS).join(&self.name);
         std::fs::create_dir_all(&directory)?;
-        Ok(std::fs::write(directory.join("resolv.conf"), settings)?)
+        Ok(std::fs::write(directory.join(name), content)?)
     }
 
     /// Runs `work` on a thread in this namespace. Sockets that it opens stay in the namespace, whichever thread uses them.
     pub(super) fn enter<T: Send>(&self, work: impl FnOnce() -> T + Send) -> anyhow::Result<T> {
-        let file = std::fs::File::open(Path::new("/run/netns").join(&self.name))?;
+        let file = std::fs::File::open(self.file())?;
         let there = || {
             move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
             anyhow::Ok(work())

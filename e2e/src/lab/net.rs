@@ -119,7 +119,7 @@ impl Net {
 }
 
 /// A machine with one interface.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Host {
     pub(super) namespace: Arc<Namespace>,
     /// The IPv4 address.
@@ -159,7 +159,19 @@ impl Host {
 
     /// Sets `/etc/resolv.conf` for programs that start on this host from now on.
     pub fn resolve_by(&self, settings: &str) -> anyhow::Result<()> {
-        self.namespace.resolve_by(settings)
+        self.namespace.set_etc_file("resolv.conf", settings)
+    }
+
+    /// Lets programs that start on this host from now on resolve these names, and no others.
+    pub fn resolve_only(&self, names: &[(Ipv4Addr, String)]) -> anyhow::Result<()> {
+        let lines: Vec<String> = names.iter().map(|(address, name)| format!("{address} {name}\n")).collect();
+        self.namespace.set_etc_file("hosts", &lines.concat())?;
+        self.resolve_by("nameserver 127.0.0.1\n")
+    }
+
+    /// The file that stands for its network namespace.
+    pub fn namespace_file(&self) -> std::path::PathBuf {
+        self.namespace.file()
     }
 
     /// Drops all incoming packets from now on, so that connections time out instead of being refused.

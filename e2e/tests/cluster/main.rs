@@ -6,6 +6,7 @@
 mod applications;
 mod disturbances;
 mod lifecycle;
+mod sites;
 mod smoke;
 mod volumes;
 

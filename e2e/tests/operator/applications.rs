@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use sorcha_e2e::programs::{self, ProgramOutput};
 
-use crate::space::{Space, lines, on_every_server, on_newest_server};
+use sorcha_e2e::space::{Space, lines, on_every_server, on_newest_server};
 
 const DIGEST: &str = "sorcha.org/applications-digest";
 

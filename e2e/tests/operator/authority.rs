@@ -20,7 +20,7 @@ use sorcha_e2e::{plain, wait};
 use crate::enrolment::{files, read, rotate};
 use crate::peers::{await_all_held, cli, names, network, status};
 use crate::quiet::print_figure;
-use crate::space::{SOON, Space, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 /// Timeout for a whole rotation, including three operator kills that each wait out the 15 s Lease.
 const DONE: Duration = Duration::from_secs(240);

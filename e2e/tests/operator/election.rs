@@ -12,7 +12,7 @@ use sorcha_e2e::wait;
 use sorcha_stopwatch::Stopwatch;
 
 use crate::quiet::print_figure;
-use crate::space::{SOON, Space, lines, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, lines, on_newest_server};
 
 /// Maximum time for the standby to take over from a dead leader. The Lease lasts 15 s.
 const TAKEOVER_MAX: Duration = Duration::from_secs(30);

@@ -21,7 +21,7 @@ use sorcha_e2e::{programs, wait};
 
 use crate::peers::{await_all_held, cli, names, network, status};
 use crate::quiet::print_figure;
-use crate::space::{ACCOUNT, SOON, Space, on_every_server, on_newest_server, operator_from};
+use sorcha_e2e::space::{ACCOUNT, SOON, Space, on_every_server, on_newest_server, operator_from};
 
 const INVALID: u8 = 3;
 const DENIED: u8 = 7;

@@ -11,7 +11,7 @@ use sorcha_e2e::ports::free_ports;
 use sorcha_e2e::{apiserver, lab, plain, skip, wait};
 
 use crate::rights::install;
-use crate::space::{SOON, Space, World, assets, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, World, assets, on_newest_server};
 
 fn behind_gateway(replicas: u32) -> Value {
     json!({
@@ -88,7 +88,9 @@ fn routes_follow_the_peers_and_the_status_follows_the_gateway() -> anyhow::Resul
     await_routes(&space, 1).with_context(|| operator.log_tail())?;
     space.change("a", &json!({ "expose": null }))?;
     await_routes(&space, 0)?;
-    space.await_held("sorchapeernetworks", "a", |held| crate::space::condition(held, "Exposed").is_none())?;
+    space.await_held("sorchapeernetworks", "a", |held| {
+        sorcha_e2e::space::condition(held, "Exposed").is_none()
+    })?;
     space.was_allowed()?;
     operator.stop()?;
 
@@ -133,7 +135,7 @@ fn traefik_accepts_the_routes_once_its_listener_admits_them() -> anyhow::Result<
     world.server.kubectl(&["apply", "--server-side", "--filename", &definitions.to_string_lossy()])?.ok()?;
     world.server.kubectl(&["wait", "--for=condition=Established", "crd", "--all"])?.ok()?;
     let space = Space::create(&world, "traefik")?;
-    crate::space::create_namespace(&world, "gateways")?;
+    sorcha_e2e::space::create_namespace(&world, "gateways")?;
     let [port, ..] = free_ports()?;
     let apply = |object: Value| world.server.kubectl_with(&["apply"], &object.to_string())?.ok().map(drop);
     let listen = |hostname: &str, namespaces: &str| {
@@ -165,7 +167,7 @@ fn traefik_accepts_the_routes_once_its_listener_admits_them() -> anyhow::Result<
     let _operator = space.operator()?;
     let await_remedy = |remedy: &str| {
         space.await_held("sorchapeernetworks", "a", |held| {
-            crate::space::condition_message(held, "Exposed", "False", Some("RouteRejected"))
+            sorcha_e2e::space::condition_message(held, "Exposed", "False", Some("RouteRejected"))
                 .is_some_and(|it| it.contains(remedy))
         })
     };
@@ -185,7 +187,7 @@ fn traefik_accepts_the_routes_once_its_listener_admits_them() -> anyhow::Result<
     ensure!(
         writes.iter().filter(|it| it.resource == "tlsroutes").count() == 1,
         "{}",
-        crate::space::lines(&writes)
+        sorcha_e2e::space::lines(&writes)
     );
     space.was_allowed()
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 
 use crate::quiet::print_figure;
-use crate::space::{Space, condition_message, on_newest_server, operator_from};
+use sorcha_e2e::space::{Space, condition_message, on_newest_server, operator_from};
 
 /// Maximum requests in one second during faults. Allows for startup (a list and a watch for each kind, twice) or for creating a network,
 /// but not for a hot loop.

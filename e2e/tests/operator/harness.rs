@@ -10,7 +10,7 @@ use sorcha_e2e::proxy::{Fault, Meets, Outage, Rule};
 use sorcha_e2e::rest::{Rest, path};
 use sorcha_e2e::wait;
 
-use crate::space::{SOON, on_every_server, on_newest_server};
+use sorcha_e2e::space::{SOON, on_every_server, on_newest_server};
 
 fn config_map(name: &str) -> Value {
     json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } })

@@ -10,7 +10,7 @@ use sorcha_e2e::{programs, wait};
 
 use crate::peers::{names, status};
 use crate::quiet::print_figure;
-use crate::space::{SOON, Space, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 /// Manifests of a company's CA. It has an RSA key, whose signatures peers cannot verify themselves.
 const COMPANY: &str = "

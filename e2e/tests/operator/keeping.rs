@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use sorcha_e2e::wait;
 
-use crate::space::{SOON, Space, World, assets, define, on_every_server};
+use sorcha_e2e::space::{SOON, Space, World, assets, define, on_every_server};
 
 /// The objects that Argo CD would prune from an Application of this name: they carry its label, have no owner, are not in Git, and have no
 /// sync option that protects them.

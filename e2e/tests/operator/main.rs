@@ -19,7 +19,6 @@ mod peers;
 mod plugin;
 mod quiet;
 mod rights;
-mod space;
 mod taking_back;
 mod trouble;
 mod upgrade;

@@ -9,7 +9,7 @@ use sorcha_e2e::peer::Solo;
 use sorcha_e2e::prometheus::{self, Prometheus, dashboard, queries};
 use sorcha_e2e::{plain, skip, wait};
 
-use crate::space::{SOON, on_newest_server};
+use sorcha_e2e::space::{SOON, on_newest_server};
 
 /// Fails if `promtool check metrics` reports anything.
 fn is_clean(whose: &str, metrics: &str) -> anyhow::Result<()> {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::{helm, programs, rest, wait};
 
 use crate::quiet::print_figure;
-use crate::space::{SOON, Space, condition, create_namespace, lines, on_every_server};
+use sorcha_e2e::space::{SOON, Space, condition, create_namespace, lines, on_every_server};
 
 /// Every object of the single-pool network `a` that the operator restores, each with a patch that breaks it. The CA Secret is excluded: it
 /// is created once and never overwritten.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::rest::path;
 use sorcha_e2e::wait;
 
-use crate::space::{SOON, Space, World, assets};
+use sorcha_e2e::space::{SOON, Space, World, assets};
 
 /// A minimal CRD for SecurityContextConstraints, enough for API discovery.
 fn constraints() -> Value {

@@ -10,7 +10,7 @@ use sorcha_e2e::{plain, programs, wait};
 
 use crate::enrolment::{authority, bring_authority, ended, enrolled, files, join_token, read, rotate};
 use crate::quiet::print_figure;
-use crate::space::{SOON, Space, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 /// A peer on a machine of its own.
 struct Laptop {

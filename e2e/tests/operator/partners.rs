@@ -9,7 +9,7 @@ use sorcha_e2e::wait;
 
 use crate::peers::{await_all_held, status, submit};
 use crate::plugin::command;
-use crate::space::{SOON, Space, condition_message, on_two_servers};
+use sorcha_e2e::space::{SOON, Space, condition_message, on_two_servers};
 
 const FIRST: &str = "a-peers-0";
 

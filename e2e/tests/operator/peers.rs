@@ -16,7 +16,7 @@ use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::{plain, wait};
 
 use crate::quiet::{idle, is_bounded, print_figure};
-use crate::space::{SOON, Space, condition, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, condition, on_newest_server};
 
 /// Timeout for a rollout, which takes several steps.
 const DONE: Duration = Duration::from_secs(240);
@@ -223,7 +223,7 @@ fn peers_are_replaced_one_at_a_time_in_use() -> anyhow::Result<()> {
             space.change("a", &json!({ "image": "sorcha-peer:2" }))?;
             // Each step has its own timeout: on a busy machine one takes 40 s.
             let is_ready =
-                |held: &Value| crate::space::condition_message(held, "Ready", "True", None).is_some();
+                |held: &Value| sorcha_e2e::space::condition_message(held, "Ready", "True", None).is_some();
             for last in (0..pods.len()).rev() {
                 let has_reached =
                     |held: &Value| is_ready(held) || all_run(space, &pods[last..], "sorcha-peer:2");

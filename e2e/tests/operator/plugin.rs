@@ -8,7 +8,7 @@ use sorcha_e2e::programs::{self, ProgramOutput};
 use sorcha_e2e::transcript::{Transcript, stable};
 use sorcha_e2e::{kubelet, wait};
 
-use crate::space::{SOON, Space, on_newest_server};
+use sorcha_e2e::space::{SOON, Space, on_newest_server};
 
 pub(crate) fn command(space: &Space<'_>, args: &[&str]) -> Command {
     let mut command = programs::command("kubectl-sorcha");

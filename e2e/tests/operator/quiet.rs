@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use sorcha_e2e::audit::{self, Rate};
 
-use crate::space::{Space, on_every_server, operator_from};
+use sorcha_e2e::space::{Space, on_every_server, operator_from};
 
 /// How long an idle operator is observed: `SORCHA_E2E_IDLE_SECONDS`, or 20 s. The requirement is a minute; set the variable to test that.
 pub(crate) fn idle() -> Duration {
@@ -29,7 +29,7 @@ pub(crate) fn is_bounded(space: &Space<'_>, when: &str) -> anyhow::Result<Rate> 
     anyhow::ensure!(
         rate.total <= TROUBLED_REQUESTS_MAX,
         "a hot loop {when}:\n{}",
-        crate::space::lines(&asked)
+        sorcha_e2e::space::lines(&asked)
     );
     Ok(rate)
 }
@@ -85,7 +85,7 @@ fn an_operator_at_rest_writes_nothing() -> anyhow::Result<()> {
         }
         space.await_rest()?;
         let writes = space.writes(since);
-        anyhow::ensure!(writes.is_empty(), "{}", crate::space::lines(&writes));
+        anyhow::ensure!(writes.is_empty(), "{}", sorcha_e2e::space::lines(&writes));
         drop(operator);
         Ok(())
     })
@@ -108,7 +108,7 @@ fn a_restarted_operator_writes_nothing() -> anyhow::Result<()> {
         std::thread::sleep(Duration::from_secs(5));
         space.await_rest()?;
         let writes = space.writes(since);
-        anyhow::ensure!(writes.is_empty(), "{}", crate::space::lines(&writes));
+        anyhow::ensure!(writes.is_empty(), "{}", sorcha_e2e::space::lines(&writes));
         drop(operator);
         Ok(())
     })

@@ -11,7 +11,7 @@ use sorcha_e2e::rest::path;
 use sorcha_e2e::wait;
 
 use crate::quiet::print_figure;
-use crate::space::{SOON, Space, World, assets, create_namespace};
+use sorcha_e2e::space::{SOON, Space, World, assets, create_namespace};
 
 /// (verb, group, resource).
 type Right = (String, String, String);
@@ -121,7 +121,7 @@ impl Team<'_> {
         self.await_held(&format!("{name} is ready"), "sorchapeernetworks", name, |held| {
             held.is_some_and(|held| {
                 let is = |kind: &str, status: &str| {
-                    crate::space::condition(held, kind).is_some_and(|found| found["status"] == status)
+                    sorcha_e2e::space::condition(held, kind).is_some_and(|found| found["status"] == status)
                 };
                 held["status"]["observedGeneration"] == held["metadata"]["generation"]
                     && is("Ready", "True")
@@ -151,7 +151,7 @@ fn the_role_grants_exactly_the_permissions_in_use() -> anyhow::Result<()> {
     let user = space.user();
     let asked = world.audit.since(&user, began);
     let denied: Vec<_> = asked.iter().filter(|request| request.is_denied).cloned().collect();
-    anyhow::ensure!(denied.is_empty(), "rights are missing:\n{}", crate::space::lines(&denied));
+    anyhow::ensure!(denied.is_empty(), "rights are missing:\n{}", sorcha_e2e::space::lines(&denied));
     let mut used = audit::used(&asked);
     // Applying an object that does not exist yet also needs the `create` permission.
     let made = asked.iter().filter(|request| request.verb == "patch" && request.code == 201);

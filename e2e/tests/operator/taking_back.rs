@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
-use crate::space::{Space, World, on_newest_server};
+use sorcha_e2e::space::{Space, World, on_newest_server};
 
 /// Deletes a claim, with the finalizer that a controller of a real cluster would remove.
 pub(crate) fn delete_claim(world: &World, at: &str) -> anyhow::Result<()> {
@@ -146,7 +146,7 @@ fn a_refused_request_is_named_in_the_conditions() -> anyhow::Result<()> {
             let operator = sorcha_e2e::operator::Operator::start(&space.setup())?;
             let expected = format!("cannot {verb} resource \"{resource}\"");
             space.await_held("sorchapeernetworks", "a", |held| {
-                crate::space::condition_message(held, "Degraded", "True", None)
+                sorcha_e2e::space::condition_message(held, "Degraded", "True", None)
                     .is_some_and(|message| message.contains(&expected))
             })?;
             space.world.rest.merge(&role, &restore)?.ok()?;

@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use crate::quiet::is_bounded;
-use crate::space::{Space, World, assets, condition, define, on_every_server, on_newest_server};
+use sorcha_e2e::space::{Space, World, assets, condition, define, on_every_server, on_newest_server};
 
 /// Waits until a condition has this status and its message contains `expected`. Checks the form of its reason and message.
 fn await_condition_message(
@@ -280,7 +280,7 @@ fn an_outdated_crd_is_reported_and_its_known_status_fields_are_written() -> anyh
     let held = space.held("sorchapeernetworks", "a")?;
     let status = &held["status"];
     anyhow::ensure!(status["peers"].is_null() && status["readyReplicas"] == 1, "{status}");
-    let event = sorcha_e2e::wait::until("an Event tells it", crate::space::SOON, || {
+    let event = sorcha_e2e::wait::until("an Event tells it", sorcha_e2e::space::SOON, || {
         let events = world.rest.list(&space.path("events", "")).ok()?;
         events.into_iter().find(|event| event["reason"] == "DefinitionIsOlder")
     })?;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use sorcha_e2e::operator::Operator;
 use sorcha_e2e::{all_released_programs, programs};
 
-use crate::space::{Space, on_newest_server};
+use sorcha_e2e::space::{Space, on_newest_server};
 
 /// The pod template of each StatefulSet, and the uid of each pod.
 fn pods_and_templates(space: &Space<'_>) -> anyhow::Result<Vec<Value>> {

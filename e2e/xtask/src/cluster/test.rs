@@ -63,9 +63,10 @@ pub(super) fn run(workspace: &Workspace, layout: &Layout, args: &Args) -> Result
     } else {
         check_cluster(&kubeconfig)?;
     }
-    // The tests run these two programs on this machine. Selected from the whole workspace, as by `cargo xtask test`, so that
+    // The tests run these programs on this machine. Selected from the whole workspace, as by `cargo xtask test`, so that
     // features are the same and nothing is compiled twice.
-    let client = ["--bin", "sorcha-peer", "--bin", "kubectl-sorcha", "--test", "cluster"];
+    let client =
+        ["--bin", "sorcha-peer", "--bin", "sorcha-operator", "--bin", "kubectl-sorcha", "--test", "cluster"];
     run_command(workspace.cargo(["build", "--workspace"]).args(client))?;
     let mut cargo = workspace.cargo(["test", "--workspace", "--test", "cluster", "--"]);
     cargo.args(["--test-threads", "1", "--nocapture"]);

@@ -5,37 +5,46 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::apiserver::{self, ApiServer, With};
+use crate::audit::{Audit, Request};
+use crate::chart::{self, Start};
+use crate::lab::Host;
+use crate::node::Node;
+use crate::operator::{Operator, Setup};
+use crate::ports::free_ports;
+use crate::proxy::Proxy;
+use crate::rest::{Rest, path};
+use crate::wait;
 use anyhow::Context as _;
 use base64::Engine as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use sorcha_e2e::apiserver::{self, ApiServer, With};
-use sorcha_e2e::audit::{Audit, Request};
-use sorcha_e2e::chart::{self, Start};
-use sorcha_e2e::node::Node;
-use sorcha_e2e::operator::{Operator, Setup};
-use sorcha_e2e::ports::free_ports;
-use sorcha_e2e::proxy::Proxy;
-use sorcha_e2e::rest::{Rest, path};
-use sorcha_e2e::wait;
 
 /// Generous timeout for steps that take a second on an idle machine.
-pub(crate) const SOON: Duration = Duration::from_secs(120);
+pub const SOON: Duration = Duration::from_secs(120);
 
 /// Name of the operator's service account and of its Lease.
-pub(crate) const ACCOUNT: &str = chart::RELEASE;
+pub const ACCOUNT: &str = chart::RELEASE;
 
 /// An API server with the CRD, controllers, a simulated node and an audit log.
-pub(crate) struct World {
-    pub(crate) server: ApiServer,
-    pub(crate) rest: Rest,
-    pub(crate) audit: Audit,
+pub struct World {
+    /// The server's processes.
+    pub server: ApiServer,
+    /// A client with administrator permissions.
+    pub rest: Rest,
+    /// The server's audit log.
+    pub audit: Audit,
     node: Node,
 }
 
 impl World {
     /// Starts a server from the programs in `assets`.
-    pub(crate) fn start(assets: &std::path::Path) -> anyhow::Result<Self> {
+    pub fn start(assets: &std::path::Path) -> anyhow::Result<Self> {
+        Self::start_on(assets, None)
+    }
+
+    /// The same on a host of a lab, which the caller has entered.
+    pub fn start_on(assets: &std::path::Path, host: Option<Host>) -> anyhow::Result<Self> {
         let server = ApiServer::start(assets, With { audit: true, controllers: true })?;
         let rest = server.rest()?;
         define(&server)?;
@@ -50,13 +59,14 @@ impl World {
             "provisioner": "tests.example/none", "allowVolumeExpansion": true,
         });
         rest.create(&path("storageclasses", "", ""), &class)?.ok()?;
-        let (audit, node) = (server.audit(), Node::start(rest.clone(), server.directory().join("node"))?);
+        let (audit, node) =
+            (server.audit(), Node::start(rest.clone(), server.directory().join("node"), host)?);
         Ok(Self { server, rest, audit, node })
     }
 }
 
 /// Applies the CRD.
-pub(crate) fn define(server: &ApiServer) -> anyhow::Result<()> {
+pub fn define(server: &ApiServer) -> anyhow::Result<()> {
     let file = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("../crds/generated/sorchapeernetworks.sorcha.org.yaml");
     let apply = ["apply", "--server-side", "--force-conflicts", "--filename", &file.to_string_lossy()];
@@ -65,7 +75,7 @@ pub(crate) fn define(server: &ApiServer) -> anyhow::Result<()> {
 }
 
 /// The programs to test with, or why there are none.
-pub(crate) fn assets() -> Result<Vec<PathBuf>, String> {
+pub fn assets() -> Result<Vec<PathBuf>, String> {
     chart::helm()?;
     apiserver::assets(With { audit: true, controllers: true })
 }
@@ -88,38 +98,38 @@ fn worlds() -> anyhow::Result<Result<&'static [World], String>> {
 }
 
 /// Runs `check` on all servers concurrently, in a namespace for the test. Skips the test if there is no server.
-pub(crate) fn on_every_server(
+pub fn on_every_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
     let worlds = match worlds()? {
         Ok(worlds) => worlds,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
+        Err(reason) => crate::skip!(test, reason),
     };
     on(worlds, test, check)
 }
 
 /// Runs `check` on the newest server only. For slow tests that do not depend on the Kubernetes version.
-pub(crate) fn on_newest_server(
+pub fn on_newest_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
     let worlds = match worlds()? {
         Ok(worlds) => worlds,
-        Err(reason) => sorcha_e2e::skip!(test, reason),
+        Err(reason) => crate::skip!(test, reason),
     };
     on(&worlds[worlds.len().saturating_sub(1)..], test, check)
 }
 
 /// Runs `check` with a namespace on the oldest and one on the newest server, as two clusters.
-pub(crate) fn on_two_servers(
+pub fn on_two_servers(
     test: &str,
     check: impl Fn(&Space<'_>, &Space<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let (first, last) = match worlds()? {
         Ok([first, .., last]) => (first, last),
-        Ok(_) => sorcha_e2e::skip!(test, "it needs two API servers: run `cargo xtask assets`"),
-        Err(reason) => sorcha_e2e::skip!(test, reason),
+        Ok(_) => crate::skip!(test, "it needs two API servers: run `cargo xtask assets`"),
+        Err(reason) => crate::skip!(test, reason),
     };
     // The address of a pod follows from its namespace, so the two need different names.
     let name = test.replace('_', "-");
@@ -155,9 +165,11 @@ fn on(
 }
 
 /// A namespace with a service account that has exactly the permissions that the chart grants to the operator.
-pub(crate) struct Space<'a> {
-    pub(crate) world: &'a World,
-    pub(crate) name: String,
+pub struct Space<'a> {
+    /// Its server.
+    pub world: &'a World,
+    /// The name of the namespace.
+    pub name: String,
     token: String,
     start: Start,
     /// The enrolment port that peers connect to.
@@ -168,14 +180,14 @@ pub(crate) struct Space<'a> {
 
 impl<'a> Space<'a> {
     /// Creates a namespace that admits only restricted pods. Its operator watches only this namespace.
-    pub(crate) fn create(world: &'a World, name: &str) -> anyhow::Result<Self> {
+    pub fn create(world: &'a World, name: &str) -> anyhow::Result<Self> {
         let name: String = name.chars().take(40).collect::<String>().trim_end_matches('-').to_owned();
         let watched = format!("watchNamespaces=[{name:?}]");
         Self::create_with(world, &name, &[&watched])
     }
 
     /// Like `create`, with these chart values.
-    pub(crate) fn create_with(world: &'a World, name: &str, values: &[&str]) -> anyhow::Result<Self> {
+    pub fn create_with(world: &'a World, name: &str, values: &[&str]) -> anyhow::Result<Self> {
         create_namespace(world, name)?;
         let objects = chart::render(world.server.version(), name, values)?;
         for object in &objects {
@@ -210,13 +222,13 @@ impl<'a> Space<'a> {
     }
 
     /// Declares that this test's operator is expected to lack permissions.
-    pub(crate) fn expect_denials(&self) {
+    pub fn expect_denials(&self) {
         self.lacks_rights.store(true, Ordering::Relaxed);
     }
 
     /// The setup of a second operator, with its own token of the same account. Also returns the token's `jti`, which identifies its
     /// requests.
-    pub(crate) fn another(&self, pod: &str) -> anyhow::Result<(String, Setup)> {
+    pub fn another(&self, pod: &str) -> anyhow::Result<(String, Setup)> {
         let token = token(self.world, &self.name)?;
         let claims = token.split('.').nth(1).context("a token has three parts")?;
         let claims = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(claims)?;
@@ -226,22 +238,22 @@ impl<'a> Space<'a> {
     }
 
     /// The operator's user name.
-    pub(crate) fn user(&self) -> String {
+    pub fn user(&self) -> String {
         format!("system:serviceaccount:{}:{ACCOUNT}", self.name)
     }
 
     /// A client with the operator's permissions.
-    pub(crate) fn as_operator(&self, url: &str) -> anyhow::Result<Rest> {
+    pub fn as_operator(&self, url: &str) -> anyhow::Result<Rest> {
         Rest::new(url, &std::fs::read(self.world.server.root_file())?, &self.token)
     }
 
     /// A proxy in front of the server.
-    pub(crate) fn proxy(&self) -> anyhow::Result<Proxy> {
+    pub fn proxy(&self) -> anyhow::Result<Proxy> {
         Proxy::start(self.world.server.url(), &std::fs::read(self.world.server.root_file())?)
     }
 
     /// The default setup of an operator in this namespace.
-    pub(crate) fn setup(&self) -> Setup {
+    pub fn setup(&self) -> Setup {
         Setup {
             url: self.world.server.url().to_owned(),
             root: self.world.server.root_file(),
@@ -256,34 +268,34 @@ impl<'a> Space<'a> {
     }
 
     /// Starts a proxy, and returns it with the setup of an operator that reaches the server through it.
-    pub(crate) fn setup_behind_proxy(&self) -> anyhow::Result<(Proxy, Setup)> {
+    pub fn setup_behind_proxy(&self) -> anyhow::Result<(Proxy, Setup)> {
         let proxy = self.proxy()?;
         let setup = Setup { url: proxy.url(), ..self.setup() };
         Ok((proxy, setup))
     }
 
     /// Starts an operator and waits until it is ready.
-    pub(crate) fn operator(&self) -> anyhow::Result<Operator> {
+    pub fn operator(&self) -> anyhow::Result<Operator> {
         operator_from(&self.setup())
     }
 
     /// Path of an object or collection in this namespace.
-    pub(crate) fn path(&self, resource: &str, name: &str) -> String {
+    pub fn path(&self, resource: &str, name: &str) -> String {
         path(resource, &self.name, name)
     }
 
     /// Gets an object; `None` if it does not exist.
-    pub(crate) fn get(&self, resource: &str, name: &str) -> anyhow::Result<Option<Value>> {
+    pub fn get(&self, resource: &str, name: &str) -> anyhow::Result<Option<Value>> {
         self.world.rest.get(&self.path(resource, name))
     }
 
     /// Gets an object that must exist.
-    pub(crate) fn held(&self, resource: &str, name: &str) -> anyhow::Result<Value> {
+    pub fn held(&self, resource: &str, name: &str) -> anyhow::Result<Value> {
         self.get(resource, name)?.with_context(|| format!("{resource} {name} is not there"))
     }
 
     /// Waits until an object exists and satisfies `holds`.
-    pub(crate) fn await_held(
+    pub fn await_held(
         &self,
         resource: &str,
         name: &str,
@@ -298,7 +310,7 @@ impl<'a> Space<'a> {
     }
 
     /// Makes a network.
-    pub(crate) fn network(&self, name: &str, spec: &Value) -> anyhow::Result<()> {
+    pub fn network(&self, name: &str, spec: &Value) -> anyhow::Result<()> {
         let network = json!({
             "apiVersion": "sorcha.org/v1alpha1", "kind": "SorchaPeerNetwork",
             "metadata": { "name": name, "namespace": self.name }, "spec": spec,
@@ -307,13 +319,13 @@ impl<'a> Space<'a> {
     }
 
     /// Changes the spec of a network.
-    pub(crate) fn change(&self, name: &str, spec: &Value) -> anyhow::Result<()> {
+    pub fn change(&self, name: &str, spec: &Value) -> anyhow::Result<()> {
         let patch = json!({ "spec": spec });
         self.world.rest.merge(&self.path("sorchapeernetworks", name), &patch)?.ok().map(drop)
     }
 
     /// Waits until a network's condition has this status and, if given, this reason. Returns its message.
-    pub(crate) fn await_condition(
+    pub fn await_condition(
         &self,
         network: &str,
         kind: &str,
@@ -327,13 +339,13 @@ impl<'a> Space<'a> {
     }
 
     /// Waits until a network is ready.
-    pub(crate) fn await_ready(&self, network: &str) -> anyhow::Result<()> {
+    pub fn await_ready(&self, network: &str) -> anyhow::Result<()> {
         self.await_condition(network, "Ready", "True", None).map(drop)
     }
 
     /// For a network whose pods run no peers: waits until the operator reports all of them as unresponsive, which is its last status
     /// change. This takes half a minute, and pods created in different seconds are reported one after the other.
-    pub(crate) fn await_silence(&self, network: &str) -> anyhow::Result<()> {
+    pub fn await_silence(&self, network: &str) -> anyhow::Result<()> {
         self.await_held("sorchapeernetworks", network, |held| {
             let all = format!("{} peer", held["spec"]["replicas"]);
             condition_message(held, "Degraded", "True", Some("PeersSilent"))
@@ -343,12 +355,12 @@ impl<'a> Space<'a> {
     }
 
     /// The operator's writes since a time, excluding Leases.
-    pub(crate) fn writes(&self, since: Timestamp) -> Vec<Request> {
+    pub fn writes(&self, since: Timestamp) -> Vec<Request> {
         self.world.audit.writes(&self.user(), since)
     }
 
     /// Waits until the operator has written nothing for a while.
-    pub(crate) fn await_rest(&self) -> anyhow::Result<()> {
+    pub fn await_rest(&self) -> anyhow::Result<()> {
         wait::until("an operator that rests", SOON, || {
             let since = Timestamp::now() - jiff::SignedDuration::from_millis(2_500);
             std::thread::sleep(Duration::from_millis(100));
@@ -358,7 +370,7 @@ impl<'a> Space<'a> {
     }
 
     /// Fails if the operator writes during the given time.
-    pub(crate) fn stays_quiet(&self, time: Duration) -> anyhow::Result<()> {
+    pub fn stays_quiet(&self, time: Duration) -> anyhow::Result<()> {
         let since = Timestamp::now();
         std::thread::sleep(time);
         let writes = self.writes(since);
@@ -367,7 +379,7 @@ impl<'a> Space<'a> {
     }
 
     /// Fails if one of the operator's requests was denied for lack of a permission.
-    pub(crate) fn was_allowed(&self) -> anyhow::Result<()> {
+    pub fn was_allowed(&self) -> anyhow::Result<()> {
         let user = self.user();
         let refused = self.world.audit.select(|request| {
             // The audit log's own test deliberately sends a forbidden request to `default`.
@@ -383,7 +395,7 @@ impl<'a> Space<'a> {
 }
 
 /// Starts an operator with a custom setup and waits until it is ready.
-pub(crate) fn operator_from(setup: &Setup) -> anyhow::Result<Operator> {
+pub fn operator_from(setup: &Setup) -> anyhow::Result<Operator> {
     let mut operator = Operator::start(setup)?;
     wait::until("an operator that is ready", SOON, || {
         if let Some(status) = operator.ended() {
@@ -406,7 +418,7 @@ fn token(world: &World, namespace: &str) -> anyhow::Result<String> {
 }
 
 /// Creates a namespace that enforces the restricted Pod Security standard.
-pub(crate) fn create_namespace(world: &World, name: &str) -> anyhow::Result<()> {
+pub fn create_namespace(world: &World, name: &str) -> anyhow::Result<()> {
     let namespace = json!({
         "apiVersion": "v1", "kind": "Namespace",
         "metadata": { "name": name, "labels": { "pod-security.kubernetes.io/enforce": "restricted" } },
@@ -415,12 +427,12 @@ pub(crate) fn create_namespace(world: &World, name: &str) -> anyhow::Result<()> 
 }
 
 /// A condition of an object.
-pub(crate) fn condition<'a>(held: &'a Value, kind: &str) -> Option<&'a Value> {
+pub fn condition<'a>(held: &'a Value, kind: &str) -> Option<&'a Value> {
     held["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == kind)
 }
 
 /// The message of a condition, if it has this status and (if given) this reason, and the status is of the current generation.
-pub(crate) fn condition_message<'a>(
+pub fn condition_message<'a>(
     held: &'a Value,
     kind: &str,
     status: &str,
@@ -433,7 +445,7 @@ pub(crate) fn condition_message<'a>(
 }
 
 /// Formats requests, one per line.
-pub(crate) fn lines(requests: &[Request]) -> String {
+pub fn lines(requests: &[Request]) -> String {
     requests.iter().map(Request::line).collect::<Vec<_>>().join("\n")
 }
 

@@ -1,0 +1,158 @@
+//! Long lines between sites. Many kernels lack netem, so a thread delays the packets.
+//!
+//! Each site has an interface [`LINE`] to a namespace that forwards nothing. The thread reads every packet that arrives there, and sends it
+//! on when it is due. Only TCP over IPv4 passes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt::{self, Timeout};
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketType, eth, ipproto};
+
+use super::namespace::{Namespace, ip};
+use crate::programs;
+
+/// The interface of a site.
+pub const LINE: &str = "line";
+/// The longest wait for a packet, after which the thread looks whether it is to stop.
+const IDLE: Duration = Duration::from_millis(100);
+const RECEIVE_BUFFER_BYTES: usize = 8 << 20;
+const PROTOCOL_TCP: u8 = 6;
+
+/// The delay from one site to another.
+type Delays = fn(usize, usize) -> Duration;
+
+/// Lines between numbered sites. Dropping them removes the sites' interfaces.
+#[derive(Debug)]
+pub struct Lines {
+    switch: Namespace,
+    state: Arc<State>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    cut: Mutex<BTreeSet<usize>>,
+    is_stopped: AtomicBool,
+}
+
+impl Lines {
+    /// Creates lines without sites.
+    pub fn start(delays: Delays) -> anyhow::Result<Self> {
+        let switch = Namespace::new()?;
+        switch.script("echo 0 > /proc/sys/net/ipv4/ip_forward")?;
+        let (arriving, leaving) = switch.enter(|| {
+            let arriving = rustix::net::socket(AddressFamily::PACKET, SocketType::DGRAM, Some(eth::IP))?;
+            sockopt::set_socket_recv_buffer_size_force(&arriving, RECEIVE_BUFFER_BYTES)?;
+            anyhow::Ok((
+                arriving,
+                rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::RAW))?,
+            ))
+        })??;
+        let state = Arc::<State>::default();
+        let shared = Arc::clone(&state);
+        let thread = std::thread::spawn(move || carry(&arriving, &leaving, delays, &shared));
+        Ok(Self { switch, state, thread: Some(thread) })
+    }
+
+    /// The public address of a site, in 192.0.2.0/24 (RFC 5737).
+    pub fn address(site: usize) -> Ipv4Addr {
+        Ipv4Addr::new(192, 0, 2, 4 * site as u8 + 2)
+    }
+
+    /// Connects the network namespace of this file as a site.
+    pub fn connect(&self, site: usize, namespace: &Path) -> anyhow::Result<()> {
+        let (port, address) = (format!("site{site}"), Self::address(site));
+        let router = Ipv4Addr::from_bits(address.to_bits() - 1);
+        let there = namespace.to_string_lossy();
+        ip(&[
+            "link",
+            "add",
+            &port,
+            "netns",
+            self.switch.name(),
+            "type",
+            "veth",
+            "peer",
+            "name",
+            LINE,
+            "netns",
+            &there,
+        ])?;
+        self.switch.script(&format!("ip addr add {router}/30 dev {port}; ip link set {port} up"))?;
+        // A raw socket sends no packet above the MTU, so the site must not leave segmentation to the device.
+        let script = format!(
+            "ip link set {LINE} gso_max_segs 1 up; ip addr add {address}/30 dev {LINE}; ip route add 192.0.2.0/24 via {router}"
+        );
+        programs::run(command_in(namespace, "sh").args(["-ec", &script]))?.ok().map(drop)
+    }
+
+    /// Drops all packets from and to a site, or carries them again.
+    pub fn set_cut(&self, site: usize, is_cut: bool) {
+        let mut cut = self.state.cut.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_cut {
+            cut.insert(site)
+        } else {
+            cut.remove(&site)
+        };
+    }
+}
+
+impl Drop for Lines {
+    fn drop(&mut self) {
+        self.state.is_stopped.store(true, Ordering::Relaxed);
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}
+
+/// A command that runs in the network namespace of this file.
+pub fn command_in(namespace: &Path, program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new("nsenter");
+    command.arg(format!("--net={}", namespace.display())).arg("--").arg(program);
+    command
+}
+
+fn carry(arriving: &OwnedFd, leaving: &OwnedFd, delays: Delays, state: &State) {
+    let (mut in_flight, mut buffer) = (BTreeMap::<(Instant, u64), Vec<u8>>::new(), vec![0; 1 << 16]);
+    for number in (0..).take_while(|_| !state.is_stopped.load(Ordering::Relaxed)) {
+        while let Some(due) = in_flight.first_entry().filter(|next| next.key().0 <= Instant::now()) {
+            let packet = due.remove();
+            let to = SocketAddrV4::new(Ipv4Addr::new(packet[16], packet[17], packet[18], packet[19]), 0);
+            let _lost = rustix::net::sendto(leaving, &packet, SendFlags::empty(), &to);
+        }
+        let wait =
+            in_flight.keys().next().map_or(IDLE, |(due, _)| due.saturating_duration_since(Instant::now()));
+        let wait = Some(wait.max(Duration::from_micros(1)));
+        sockopt::set_socket_timeout(arriving, Timeout::Recv, wait).expect("the timeout is not zero");
+        let Ok((length, _)) = rustix::net::recv(arriving, &mut buffer[..], RecvFlags::empty()) else {
+            continue;
+        };
+        let mut packet = buffer[..length].to_vec();
+        let (from, to) = (usize::from(buffer[15] / 4), usize::from(buffer[19] / 4));
+        let cut = state.cut.lock().unwrap_or_else(PoisonError::into_inner);
+        if buffer[9] == PROTOCOL_TCP && !cut.contains(&from) && !cut.contains(&to) {
+            complete_checksum(&mut packet);
+            in_flight.insert((Instant::now() + delays(from, to), number), packet);
+        }
+    }
+}
+
+/// The sender has left the TCP checksum (RFC 9293, 3.1) to its device, and a veth computes none.
+fn complete_checksum(packet: &mut [u8]) {
+    let (header, segment) = packet.split_at_mut(usize::from(packet[0] & 0xf) * 4);
+    segment[16..18].fill(0);
+    let words = header[12..20].chunks(2).chain(segment.chunks(2));
+    let words = words.map(|word| u32::from(u16::from_be_bytes([word[0], word.get(1).copied().unwrap_or(0)])));
+    let mut sum = words.sum::<u32>() + u32::from(PROTOCOL_TCP) + segment.len() as u32;
+    while sum > 0xffff {
+        sum = (sum & 0xffff) + (sum >> 16);
+    }
+    segment[16..18].copy_from_slice(&(!(sum as u16)).to_be_bytes());
+}

@@ -1,0 +1,75 @@
+//! Traefik as the gateway of the real node, on the node's own network.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+
+use serde_json::json;
+use sorcha_e2e::cluster::{Cluster, OPERATOR_NAMESPACE};
+use sorcha_e2e::{apiserver, lab};
+
+pub(super) const NAME: &str = "edge";
+pub(super) const PORT: u16 = 443;
+
+/// Traefik, and the definitions of Gateway API.
+pub(super) struct Controller {
+    program: PathBuf,
+    definitions: PathBuf,
+}
+
+/// Dropping it stops Traefik.
+pub(super) struct Gateway(Child);
+
+impl Controller {
+    /// The error says what is missing.
+    pub(super) fn find() -> Result<Self, String> {
+        let definitions = apiserver::built("gateway-api").filter(|it| it.is_dir());
+        let definitions = definitions
+            .ok_or("the definitions of Gateway API are missing (`cargo xtask test --install=kubernetes`)")?;
+        Ok(Self { program: lab::find_traefik()?, definitions })
+    }
+
+    /// Starts a gateway for the routes of a namespace, and for all names below `domain`.
+    pub(super) fn start(
+        &self,
+        cluster: &Cluster,
+        node: &Path,
+        namespace: &str,
+        domain: &str,
+    ) -> anyhow::Result<Gateway> {
+        cluster
+            .kubectl(&["apply", "--server-side", "--filename", &self.definitions.to_string_lossy()])?
+            .ok()?;
+        cluster.kubectl(&["wait", "--for=condition=Established", "crd", "--all"])?.ok()?;
+        // A running operator takes two minutes to notice the definitions.
+        cluster.kubectl(&["rollout", "restart", "deployment", "-n", OPERATOR_NAMESPACE])?.ok()?;
+        let version = "gateway.networking.k8s.io/v1";
+        let class = json!({
+            "apiVersion": version, "kind": "GatewayClass", "metadata": {"name": "traefik"},
+            "spec": {"controllerName": "traefik.io/gateway-controller"},
+        });
+        let gateway = json!({
+            "apiVersion": version, "kind": "Gateway", "metadata": {"name": NAME, "namespace": namespace},
+            "spec": {"gatewayClassName": "traefik", "listeners": [{
+                "name": "peers", "protocol": "TLS", "port": PORT, "hostname": format!("*.{domain}"), "tls": {"mode": "Passthrough"},
+            }]},
+        });
+        for object in [class, gateway] {
+            cluster.kubectl_with(&["apply"], &object)?.ok()?;
+        }
+        let mut command = lab::command_in(node, &self.program);
+        command
+            .env_clear()
+            .env("KUBECONFIG", cluster.kubeconfig())
+            .stdin(Stdio::null())
+            .stdout(Stdio::null());
+        command.args(["--providers.kubernetesgateway=true", "--global.checknewversion=false"]);
+        Ok(Gateway(command.arg(format!("--entrypoints.peers.address=:{PORT}")).spawn()?))
+    }
+}
+
+impl Drop for Gateway {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
