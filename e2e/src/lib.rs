@@ -24,6 +24,7 @@ pub mod operator;
 pub mod peer;
 pub mod plain;
 mod pod_files;
+mod pod_peer;
 pub mod ports;
 pub mod programs;
 pub mod prometheus;

@@ -6,9 +6,8 @@
 //! A pod annotated with [`ALWAYS_READY`] is ready whatever its peer reports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::Child;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -17,12 +16,12 @@ use std::time::{Duration, Instant};
 use kube::core::WatchEvent;
 use rustix::process::{Pid, Signal};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
 use crate::lab::Host;
 use crate::object_cache::ObjectCache;
 use crate::pod_files::{self, text};
-use crate::programs;
+pub use crate::pod_peer::address_of;
+use crate::pod_peer::{self, is_ready};
 use crate::rest::{Rest, path, runtime};
 
 /// Name prefix of the namespaces in which real peers run.
@@ -46,13 +45,6 @@ pub struct Node {
     stop: Arc<AtomicBool>,
     abandoned: Namespaces,
     thread: Option<std::thread::JoinHandle<()>>,
-}
-
-/// The address of a pod, derived from its namespace and name so that no DNS is needed.
-pub fn address_of(namespace: &str, pod: &str) -> Ipv4Addr {
-    let hash = Sha256::digest(format!("{namespace}/{pod}"));
-    // 127.0.0.x and 127.255.x.x are reserved for other uses.
-    Ipv4Addr::new(127, 1 + hash[0] % 250, hash[1], 1 + hash[2] % 250)
 }
 
 impl Node {
@@ -428,39 +420,7 @@ impl Work {
         }
         let get_current = |resource, name: &str| self.rest.get(&path(resource, namespace, name));
         pod_files::write(&self.rest, get_current, &at, &pod.object)?;
-        let config = std::fs::read_to_string(at.join("config/peer.yaml"))?;
-        let log = std::fs::File::options().create(true).append(true).open(at.join("peer.log"))?;
-        let mut command = programs::command("sorcha-peer");
-        // A peer that enrols keeps its certificate on its volume.
-        if config.contains("enrolment: /run/sorcha/tls") {
-            command.env("SORCHA_TLS_ENROLMENT", at.join("tls"));
-            command.env("SORCHA_TLS_DIRECTORY", at.join("state/tls"));
-        } else {
-            command.env("SORCHA_TLS_DIRECTORY", at.join("tls"));
-        }
-        let containers = pod.object["spec"]["containers"].as_array().into_iter().flatten();
-        if containers.into_iter().any(|container| text(&container["image"]).contains("broken")) {
-            command.env("SORCHA_LOG_LEVEL", "broken");
-        }
-        if let Some(host) = &self.host {
-            command = host.run(command.env("SORCHA_ADVERTISE", advertised(name, &pod.object)));
-        } else {
-            command.env("SORCHA_ADVERTISE", format!("{address}:7450"));
-            command.env("SORCHA_BOOTSTRAP_ADDRESSES", seeds(namespace, &config));
-        }
-        let process = command
-            .args(["run", "--config"])
-            .arg(at.join("config/peer.yaml"))
-            .env("SORCHA_NAME", name)
-            .env("SORCHA_LISTEN_PEER", format!("{address}:7450"))
-            .env("SORCHA_LISTEN_API", format!("{address}:7451"))
-            .env("SORCHA_LISTEN_ADMIN", format!("{address}:7452"))
-            .env("SORCHA_STATE_DIRECTORY", at.join("state"))
-            .env("SORCHA_EXIT_WITH_STDIN", "1")
-            .stdin(Stdio::piped())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?;
+        let process = pod_peer::spawn(&at, &pod.object, self.host.as_ref())?;
         pod.process = Some(process);
         Ok(Runs::NotReady)
     }
@@ -561,53 +521,5 @@ impl Pod {
             *last = (holds, now());
         }
         json!({ "type": type_, "status": if holds { "True" } else { "False" }, "lastTransitionTime": last.1 })
-    }
-}
-
-/// The addresses in a pod's environment, expanded as by a kubelet.
-fn advertised(name: &str, pod: &Value) -> String {
-    let mut variables = pod["spec"]["containers"][0]["env"].as_array().into_iter().flatten();
-    let addresses = variables.find(|it| it["name"] == "SORCHA_ADVERTISE").map(|it| text(&it["value"]));
-    let ordinal = name.rsplit('-').next().unwrap_or_default();
-    addresses.unwrap_or_default().replace("$(SORCHA_NAME)", name).replace("$(PEER_ORDINAL)", ordinal)
-}
-
-/// The seeds in a configuration file, with names such as `<peer>.<pool>.<namespace>.svc:7450` replaced by pod addresses.
-fn seeds(namespace: &str, config: &str) -> String {
-    let hosts = config.split(|c: char| !(c.is_ascii_alphanumeric() || ".-:".contains(c)));
-    // Only addresses of other simulated pods are kept, so that no test dials beyond this machine.
-    let of_pods = hosts.clone().filter(|host| host.starts_with("127.") && host.ends_with(":7450"));
-    let peers = hosts.filter_map(|host| host.strip_suffix(".svc:7450")?.split('.').next());
-    let mut addresses: Vec<String> = peers
-        .map(|peer| format!("{}:7450", address_of(namespace, peer)))
-        .chain(of_pods.map(str::to_owned))
-        .collect();
-    addresses.sort();
-    addresses.dedup();
-    addresses.join(",")
-}
-
-fn is_ready(address: Ipv4Addr) -> bool {
-    use std::io::{Read as _, Write as _};
-    let asked = || -> std::io::Result<String> {
-        let target = (address, 7452).into();
-        let mut stream = std::net::TcpStream::connect_timeout(&target, Duration::from_millis(200))?;
-        stream.set_read_timeout(Some(Duration::from_secs(1)))?;
-        write!(stream, "GET /readyz HTTP/1.1\r\nhost: {address}:7452\r\nconnection: close\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
-    };
-    asked().is_ok_and(|answer| answer.starts_with("HTTP/1.1 200"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn seeds_are_found_by_address() {
-        let config = "bootstrap:\n  addresses:\n  - a-peers-0.a-peers.b.svc:7450\n  - other.example:7450\n";
-        assert_eq!(seeds("b", config), format!("{}:7450", address_of("b", "a-peers-0")));
     }
 }
