@@ -81,6 +81,6 @@ public enum FailureDomain
     /// <summary>The peers with the same <c>site</c>.</summary>
     Site,
 
-    /// <summary>The peers of one site with the same <c>zone</c>.</summary>
+    /// <summary>The peers with the same <c>zone</c>.</summary>
     Zone,
 }

@@ -8,7 +8,7 @@ use crate::envelope::Record;
 pub enum FailureDomain {
     /// The peers with the same `site`.
     Site,
-    /// The peers of one site with the same `zone`.
+    /// The peers with the same `zone`.
     Zone,
 }
 
@@ -39,7 +39,8 @@ impl FailureDomains {
     pub(crate) fn between(config: &ProtocolConfig, other: &Record) -> Self {
         let differ = |own: &str, other: &str| !own.is_empty() && !other.is_empty() && own != other;
         let site = differ(&config.site, &other.site);
-        Self { site, zone: site || differ(&config.zone, &other.zone) }
+        // Two organisations may have their sites in one zone of a cloud.
+        Self { site, zone: differ(&config.zone, &other.zone) || site && other.zone.is_empty() }
     }
 
     /// Whether the set has this kind.

@@ -119,7 +119,9 @@ impl Sites {
         for site in claimed.values() {
             // Fewer than `allowed` sites are larger than that.
             let is_small = claimed.len() > allowed && site.members * allowed <= peers.max(allowed);
-            if site.id == pool.id || is_small { pool.add(site) } else { all.push(*site) }
+            // In the pool, other peers would take its cluster names for addresses.
+            let must_stay = site.exposed < site.dialable && claimed.len() <= SITES_MAX;
+            if site.id == pool.id || is_small && !must_stay { pool.add(site) } else { all.push(*site) }
         }
         all.splice(..0, Some(pool).filter(|pool| pool.members > 0));
         let unlinked: usize = all.iter().filter(|site| site.is_unlinked()).map(|site| site.members).sum();
@@ -240,6 +242,7 @@ mod tests {
         assert!(sites([[2, 2, 2], [1, 0, 0]]).is_split());
         assert!(sites([[1, 1, 1], [1, 1, 0]]).is_split(), "a pod that is not exposed");
         assert!(!sites([[3, 3, 3], [3, 0, 0]]).is_split(), "an office whose machines cannot dial each other");
+        assert_eq!(sites(vec![[2, 2, 1]; 20]).len(), 20, "many small clusters");
         for count in [2, 8, 9, 1_000] {
             assert!(!sites(vec![[1, 1, 1]; count]).is_split(), "{count} sites of one peer");
         }

@@ -68,7 +68,9 @@ fn only_a_holder_with_another_label_counts_as_outside() {
 }
 
 #[test]
-fn a_peer_of_another_site_is_in_another_zone_whatever_its_name() {
-    let mut network = labelled(&[("us", "a"), ("us", "a"), ("uk", "a")]);
-    assert_eq!(await_outside(&mut network, 1, FailureDomain::Zone).0, 1);
+fn another_site_is_another_zone_unless_it_names_the_same() {
+    for (zone, holders) in [("", 1), ("a", 0), ("b", 1)] {
+        let mut network = labelled(&[("acme", "a"), ("acme", "a"), ("bank", zone)]);
+        assert_eq!(await_outside(&mut network, 1, FailureDomain::Zone).0, holders, "'{zone}'");
+    }
 }

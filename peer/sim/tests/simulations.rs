@@ -129,6 +129,13 @@ fn peers_without_sites_find_near_links_only_where_they_are_far_apart() {
 }
 
 #[test]
+fn a_peer_with_few_links_learns_that_a_peer_of_another_site_has_left() {
+    let scenario = Soak { sites: true, peers: None, seconds: 60, ..soak(1_798_700_068, 1, None) };
+    let report = scenario.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
+
+#[test]
 fn sites_that_are_closed_lost_or_claimed_falsely_lose_nothing() {
     let report = Soak { sites: true, peers: None, ..soak(1, 3, None) }.run().expect("no file is written");
     assert!(!report.failed(), "{report:#?}");

@@ -83,10 +83,16 @@ fn full_holders(directory: &Directory, ctx: &Context) -> Vec<PeerId> {
     neighbours_in(&full, &ctx.me)
 }
 
-/// Peers outside this peer's failure domain, from as many sites as possible. Those that hold all registers and can be dialled come first.
-fn outside_holders(domain: FailureDomain, directory: &Directory, ctx: &Context) -> Vec<PeerId> {
+/// Those of these peers that are outside this peer's failure domain, from as many sites as possible. Peers that hold all registers and can
+/// be dialled come first.
+fn outside_holders<'a>(
+    domain: FailureDomain,
+    peers: impl Iterator<Item = &'a PeerId>,
+    directory: &Directory,
+    ctx: &Context,
+) -> Vec<PeerId> {
     let mut by_site: BTreeMap<SiteId, Vec<_>> = BTreeMap::new();
-    for (peer, member) in directory.members.iter() {
+    for (peer, member) in peers.filter_map(|peer| Some((peer, directory.members.get(peer)?))) {
         let record = &member.record.record;
         if FailureDomains::between(&ctx.config, record).contains(domain) {
             let rank = (
@@ -133,6 +139,11 @@ impl CoMembers {
         (self.cursor_keepers, self.computed_from) = (keepers, None);
     }
 
+    /// A member has another site or zone than before.
+    pub(super) fn note_moved(&mut self) {
+        self.computed_from = None;
+    }
+
     /// Returns whether that is new.
     pub(super) fn want_outside(&mut self, domain: FailureDomain) -> bool {
         let is_new = !self.wanted_outside.contains(domain);
@@ -169,9 +180,16 @@ impl CoMembers {
         }
         let sets = ctx.registers.holder_sets().map(|set| neighbours_in(set, &ctx.me));
         let keepers = self.cursor_keepers.iter().filter(|peer| directory.members.get(peer).is_some());
+        let outside = self.wanted_outside.iter().flat_map(|domain| {
+            let of_registers = ctx
+                .registers
+                .holder_sets()
+                .map(move |set| outside_holders(domain, set.iter(), directory, ctx));
+            of_registers.chain([outside_holders(domain, directory.peers(), directory, ctx)])
+        });
         let mut ranked: Vec<(usize, PeerId)> = sets
             .chain([full_holders(directory, ctx), keepers.copied().collect(), assigned_peers(directory, ctx)])
-            .chain(self.wanted_outside.iter().map(|domain| outside_holders(domain, directory, ctx)))
+            .chain(outside)
             .flat_map(|peers| peers.into_iter().enumerate())
             .collect();
         ranked.sort_unstable();

@@ -26,6 +26,9 @@ const NEWS_FAN_OUT: usize = 4;
 /// Fan-out of the records of leaving peers, which no exchange repairs. With 12 copies six peers in a million are missed (e^-12;
 /// with 8 the soak test found one peer in 150 networks that missed one).
 const LEAVING_FAN_OUT: usize = 12;
+/// The same between sites, where a peer may have only a few links, and those to exposed peers with many. With 12 the soak test found one
+/// peer in 400 networks that missed one.
+const LEAVING_FAN_OUT_SITES: usize = 48;
 /// News waits this long to be batched into one frame. Guess.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// Batching delay for a record that only renews another and so is not urgent. By default a network of 1,000 produces one a second.
@@ -103,12 +106,14 @@ impl Gossip {
         let is_large = directory.wanted_grid.rows > 1
             || ctx.sites.is_split() && directory.network_size() >= GRID_PEERS_MIN;
         if is_large && all.len() > NEWS_FAN_OUT {
-            (leaving_count, news) = (leaving_count.min(LEAVING_FAN_OUT), NEWS_FAN_OUT);
+            let fan_out = if ctx.sites.is_split() { LEAVING_FAN_OUT_SITES } else { LEAVING_FAN_OUT };
+            (leaving_count, news) = (leaving_count.min(fan_out), NEWS_FAN_OUT);
             // `partial_shuffle` puts the chosen links at the end.
             all.partial_shuffle(&mut ctx.rng, leaving_count);
         }
         let peers = self.take_missed();
-        let recipients = if peers.is_empty() { &[] } else { &all[all.len() - leaving_count..] };
+        let missed_count = if is_large { leaving_count.min(LEAVING_FAN_OUT) } else { leaving_count };
+        let recipients = if peers.is_empty() { &[] } else { &all[all.len() - missed_count..] };
         for link in recipients {
             links.send(*link, SendPriority::Control, Message::Missed { peers: peers.clone() }, ctx);
         }

@@ -232,6 +232,12 @@ impl Membership {
         let is_frequent =
             self.directory.members.get(&peer).is_some_and(|member| now.since(member.received_at) < pause);
         let has_new_certificate = old.is_some_and(|old| record.certificate != old.certificate);
+        if old
+            .is_some_and(|old| old.record.site != record.record.site || old.record.zone != record.record.zone)
+        {
+            self.connector.co_members.note_moved();
+            ctx.wake_in(Timer::Dial, DIAL_PAUSE);
+        }
         self.make_room(record, &from, links, ctx);
         let change = self.directory.members.apply(record.clone(), &from, now);
         if change == Change::Joined && !news && !from_itself {

@@ -149,7 +149,7 @@ impl SiteCrossing {
         });
         match &mut self.deferred {
             Some(fetch) if is_local && has_brought => fetch.progress = ctx.now.time,
-            Some(_) if !is_local && is_complete => self.deferred = None,
+            Some(fetch) if is_complete && (!is_local || fetch.from == *peer) => self.deferred = None,
             _ => {}
         }
     }
@@ -159,16 +159,16 @@ impl SiteCrossing {
         if let Some(fetch) = self.deferred {
             let is_due = ctx.now.time.since(fetch.since) >= RECORDS_WAIT && !self.waits_for_site(links, ctx);
             let senior = ctx.sites.seniority.senior.filter(|senior| links.is_linked(senior));
+            let is_stale =
+                !links.is_linked(&fetch.from) || ctx.now.time.since(fetch.since) >= 2 * DEFERRED_MAX;
             return match (is_due, senior) {
-                (true, _)
-                    if links.is_linked(&fetch.from) && ctx.now.time.since(fetch.since) < 2 * DEFERRED_MAX =>
-                {
-                    Partner::Peer(fetch.from)
-                }
-                (true, _) => {
+                (true, _) if is_stale => {
                     self.deferred = None;
                     Partner::Foreign
                 }
+                // That peer may hang, or lie.
+                (true, _) if ctx.rng.random_bool(0.5) => Partner::Peer(fetch.from),
+                (true, _) => Partner::Foreign,
                 (false, Some(senior)) if ctx.rng.random_bool(0.5) => Partner::Peer(senior),
                 (false, _) => Partner::Local,
             };
