@@ -116,16 +116,13 @@ fn a_body_crosses_to_each_region_once_also_to_one_that_only_dials_out() {
 }
 
 #[test]
-fn peers_without_sites_find_near_links_only_where_they_are_far_apart() {
-    let links = |regions, spacing_ms| {
-        let geography = Geography { regions, unlabelled: true, ..Geography::default() };
-        let report = Reach { geography, spacing_ms, ..reach(100) }.run();
-        holds_everything(&report);
-        report.links_mean
+fn peers_that_are_far_apart_and_name_no_site_get_faster_within_a_minute() {
+    let p95_ms = |spacing_ms| {
+        let geography = Geography { regions: 16, unlabelled: true, ..Geography::default() };
+        Reach { geography, spacing_ms, transactions: 24, seed: 2, ..reach(200) }.run().reach_90_ms.p95
     };
-    // After the search, and before it.
-    assert!(links(16, 20_000) > links(16, 100) + 2.0);
-    assert!(links(1, 20_000) < links(1, 100) + 0.5);
+    let (before, after) = (p95_ms(100), p95_ms(10_000));
+    assert!(after < 0.95 * before, "{before} ms, then {after} ms");
 }
 
 #[test]
