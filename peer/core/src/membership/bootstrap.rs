@@ -83,6 +83,8 @@ impl Bootstrap {
         for entry in &mut self.entries {
             if entry.owner == AddressOwner::Unknown && addresses.contains(&entry.address) {
                 entry.owner = AddressOwner::Claimed(*peer, next_visit(now, rng));
+                // The address is not dialled for a while, so an error would outlast its cause.
+                entry.last_error.clear();
             }
         }
     }
@@ -253,6 +255,16 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
+
+    #[test]
+    fn an_error_ends_when_the_peer_of_that_address_becomes_known() {
+        let (mut bootstrap, mut rng) = (Bootstrap::default(), ChaCha8Rng::seed_from_u64(1));
+        let addresses = [Address::new("10.0.0.1:1")];
+        bootstrap.replace(addresses.to_vec(), &mut rng);
+        bootstrap.failed(&addresses[0], "it refuses this peer's certificate".into(), Time::ZERO, &mut rng);
+        bootstrap.claimed(&addresses, &PeerId::of_uri("other"), Time::ZERO, &mut rng);
+        assert_eq!(bootstrap.views(&PeerId::of_uri("me"))[0].last_error, "");
+    }
 
     #[test]
     fn an_address_is_dialled_until_a_peer_there_is_linked() {
