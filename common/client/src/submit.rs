@@ -142,7 +142,9 @@ pub async fn submit(ask: &impl Ask, args: &SubmitArgs, console: &mut Console<'_>
         return Ok(());
     }
     let holders = match submitted.holders {
-        0 if !outside.is_empty() => format!("no peers of another {outside}"),
+        0 if !outside.is_empty() => {
+            format!("no peers of another {outside} (those without the setting `{outside}` never count)")
+        }
         0 => "no other peers".to_owned(),
         1 => "only 1 other peer".to_owned(),
         holders => format!("only {holders} other peers"),

@@ -37,7 +37,7 @@ fn already_locked(path: &Path, network: &str) -> Failure {
     let manifest = lines.next().unwrap_or("its manifest");
     Failure::Refused(format!(
         "the network {network} is already run by process {pid} from {manifest}; edit that manifest to change \
-         the network, or stop that process first"
+         the network, stop that process first, or use another --state-dir"
     ))
 }
 
