@@ -126,6 +126,8 @@ impl Promises {
             );
             match (sealed.contains(transaction), is_refused) {
                 (true, _) if listed.is_null() => verdict.sealed += 1,
+                // A repeat that no bridge recognises any more, after a lost disk.
+                (true, true) if text(&listed["reason"]).ends_with("is sealed already") => verdict.sealed += 1,
                 (true, _) => verdict.add(Rule::EachRefusalIsTrue, format!("the sealed {detail}")),
                 (false, false) => verdict.add(Rule::EachSubmissionIsSealedOrRefused, detail),
                 (false, true) if submission.defect.is_some() => verdict.refused_malformed += 1,
