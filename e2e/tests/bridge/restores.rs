@@ -32,6 +32,28 @@ fn await_recovered(home: &Site, copy: &Site) -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_home_stops_reporting_a_missing_docket_when_it_is_back() -> anyhow::Result<()> {
+    skip_without_redis!();
+    let mut sites = site::prepare(["home", "copy"])?;
+    sites[0].create(REGISTER, "Orders", 6);
+    let backup = sites[0].installation.registers.backup();
+    sites[0].installation.registers.with(REGISTER, |register| register.dockets.remove(&2));
+    for site in &mut sites {
+        site.bridge.set("REGISTERS", format!("{REGISTER}=home"));
+        site.bridge.set("HEARTBEAT", "500ms");
+    }
+    site::launch(&mut sites)?;
+    let [home, copy] = &mut sites;
+    home.bridge.await_error(REGISTER, "docket 2 is missing")?;
+    // No further request comes, whose answer would clear the error.
+    copy.bridge.process.kill();
+    std::thread::sleep(A_WHILE);
+    home.bridge.await_error(REGISTER, "docket 2 is missing")?;
+    home.installation.registers.restore(&backup);
+    home.bridge.await_state(REGISTER, "current").map(drop)
+}
+
+#[test]
 fn a_restored_home_gets_its_dockets_back_and_a_restored_copy_fills_up() -> anyhow::Result<()> {
     skip_without_redis!();
     for sharing in [Sharing::Listed, Sharing::Private] {

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use futures::StreamExt as _;
 use sorcha_cli::text::now_unix_ms;
+use tokio::time::timeout;
 
 use super::gate::await_open;
 use crate::installation::services::Register;
@@ -19,8 +20,20 @@ pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, Task
         bridge.peer.follow(channel.cursor("requests"), vec![channel.label(Topic::Requests)]).await?;
     // Of the last answer: the number of its first docket, and when it was finished. It also covers requests that arrived before then.
     let mut answered: Option<(u64, u64)> = None;
+    // The docket at which the last answer has failed.
+    let mut unreadable: Option<u64> = None;
     loop {
-        let Some(message) = requests.next().await? else {
+        let Ok(next) = timeout(bridge.config.heartbeat, requests.next()).await else {
+            // A restore may have repaired it, and no replica need ask again.
+            if let Some(number) = unreadable
+                && is_readable(context, number).await
+            {
+                register.clear_error("old dockets");
+                unreadable = None;
+            }
+            continue;
+        };
+        let Some(message) = next? else {
             register.clear_error("requests");
             continue;
         };
@@ -37,10 +50,12 @@ pub(super) async fn answer(context: &RegisterContext) -> Result<Infallible, Task
                     next,
                     "dockets are published again"
                 );
-                match publish_again(context, next, height).await {
+                let mut number = next;
+                match publish_again(context, &mut number, height).await {
                     // A retry would publish the dockets before it again. The replica asks for the rest.
                     Err(error @ (TaskError::Damaged(_) | TaskError::NoDocket(_))) => {
                         register.set_error("old dockets", &error);
+                        unreadable = Some(number);
                     }
                     published => published.map(|()| register.clear_error("old dockets"))?,
                 }
@@ -63,8 +78,21 @@ async fn await_height(context: &RegisterContext) -> Result<u64, TaskError> {
     }
 }
 
-async fn publish_again(context: &RegisterContext, first: u64, height: u64) -> Result<(), TaskError> {
-    let mut dockets = context.read_dockets(first..height, None);
+/// Whether a docket is whole and follows the one before it, or is no longer among the published ones.
+async fn is_readable(context: &RegisterContext, number: u64) -> bool {
+    let published = context.register.observed.lock().next;
+    let mut dockets = context.read_dockets(number.saturating_sub(1)..published.min(number + 1), None);
+    while let Some(docket) = dockets.next().await {
+        if docket.is_err() {
+            return false;
+        }
+    }
+    true
+}
+
+/// Advances `next` with each docket that is published.
+async fn publish_again(context: &RegisterContext, next: &mut u64, height: u64) -> Result<(), TaskError> {
+    let mut dockets = context.read_dockets(*next..height, None);
     while let Some(docket) = dockets.next().await {
         // A replica takes the height in the latest message for the home's, so it must not be that of a while ago.
         let (record, published) = {
@@ -74,6 +102,7 @@ async fn publish_again(context: &RegisterContext, first: u64, height: u64) -> Re
         let message =
             DocketMessage { register: Register { height: published.max(height), ..record }, docket: docket? };
         context.bridge.peer.send(&context.channel, Topic::Dockets, &message).await?;
+        *next += 1;
     }
     Ok(())
 }
