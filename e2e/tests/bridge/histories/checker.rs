@@ -55,6 +55,8 @@ pub(super) struct Promises {
 
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
+    /// Malformed submissions that are shown with the validator's error, and wait in the queue's backoff for their refusal.
+    pub(super) backing_off: usize,
     pub(super) violations: Vec<Violation>,
     /// Of the promised submissions.
     pub(super) sealed: usize,
@@ -129,6 +131,12 @@ impl Promises {
                 // A repeat that no bridge recognises any more, after a lost disk.
                 (true, true) if text(&listed["reason"]).ends_with("is sealed already") => verdict.sealed += 1,
                 (true, _) => verdict.add(Rule::EachRefusalIsTrue, format!("the sealed {detail}")),
+                (false, false)
+                    if submission.defect == Some(Defect::Inexplicable)
+                        && text(&listed["reason"]).starts_with("the validator answered") =>
+                {
+                    verdict.backing_off += 1
+                }
                 (false, false) => verdict.add(Rule::EachSubmissionIsSealedOrRefused, detail),
                 (false, true) if submission.defect.is_some() => verdict.refused_malformed += 1,
                 (false, true) if sends >= SENDS => {

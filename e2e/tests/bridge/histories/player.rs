@@ -394,7 +394,7 @@ impl<'a> Player<'a> {
             let began = Stopwatch::start();
             loop {
                 let verdict = check();
-                if verdict.violations.is_empty()
+                if verdict.violations.is_empty() && verdict.backing_off == 0
                     || began.elapsed() > limit && began.elapsed_without_load() > 2 * quiet
                 {
                     return verdict;
