@@ -26,6 +26,7 @@ use crate::installation::services::VALIDATE_PATH;
 use crate::installation::submitted::{AMBIGUOUS, Submitted};
 use crate::network::channel::{Channel, Topic, is_register_id, peer_name};
 use crate::network::error::PeerError;
+use crate::network::messages::{NoteContent, Progress};
 use crate::network::peer_api::key_of;
 use crate::registers::plan::{Activity, Role};
 use crate::registers::shared::{Gate, SharedRegister};
@@ -152,6 +153,22 @@ async fn check_gate(bridge: &Bridge, register: &SharedRegister) -> Result<(), Re
     )))
 }
 
+/// A home takes a submission only from a copy whose last note names it. Right after a change of the home, that note may not be out yet.
+async fn report_new_home(
+    bridge: &Bridge,
+    register: &SharedRegister,
+    channel: &Channel,
+) -> Result<(), PeerError> {
+    let home = &register.assignment.home;
+    let is_outdated =
+        bridge.notes.borrow().home_of(channel, &bridge.view().uri).is_some_and(|noted| noted != home);
+    if !is_outdated {
+        return Ok(());
+    }
+    let progress = Progress { home: home.clone(), height: register.observed.lock().next, fork: None };
+    bridge.publish_note(channel, NoteContent::Progress(progress)).await
+}
+
 /// Returns once this peer has the transaction on disk. The home's validator gets it as soon as the network brings it there.
 async fn send_home(
     bridge: &Bridge,
@@ -172,6 +189,7 @@ async fn send_home(
     let (label, key) =
         (channel.label(Topic::Submissions), key_of(&["submission", register.id(), id, &attempt]));
     let publish = async {
+        report_new_home(bridge, register, channel).await?;
         let is_duplicate = bridge.peer.publish(&label, channel.is_private(), &key, body.clone()).await?;
         // The first one has left the list: it is sealed, or its docket was given up after a fork. The home sends neither twice.
         if is_duplicate && is_new {
