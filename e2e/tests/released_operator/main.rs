@@ -80,6 +80,12 @@ fn apply_known_differences(object: &mut Value, manifest: &Value) {
             }
             // A long repair or migration of the store is not killed.
             peer["startupProbe"]["failureThreshold"] = 302_400.into();
+            // A peer learns its zone.
+            let variables = peer["env"].as_array_mut().expect("a peer has variables");
+            let after =
+                variables.iter().position(|it| it["name"] == "SORCHA_ADVERTISE").map_or(0, |at| at + 1);
+            let field = json!({ "fieldPath": "metadata.labels['topology.kubernetes.io/zone']" });
+            variables.insert(after, json!({ "name": "SORCHA_ZONE", "valueFrom": { "fieldRef": field } }));
         }
     }
     // Istio's ambient mode sends probes from an IPv6 address too.
