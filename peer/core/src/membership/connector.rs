@@ -116,7 +116,9 @@ impl Connector {
                 session.reachable && !session.location.is_exposed && ctx.sites.is_foreign(session.location);
             let is_wanted =
                 self.co_members.wants(&session.peer.id) || self.near_links.wants(&session.peer.id);
-            if session.visit && !is_only_way && !is_wanted {
+            // Reports that its peer is missing are ignored while the link stands, so it has to end as a failure.
+            let is_silent = session.is_suspect(ctx.now.time, ctx.config.heartbeat_interval);
+            if session.visit && !is_only_way && !is_wanted && !is_silent {
                 visits.push((session.link, session.peer.id, row));
             } else {
                 needed.add(row, session.reachable);
