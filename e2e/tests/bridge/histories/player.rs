@@ -279,13 +279,13 @@ impl<'a> Player<'a> {
         self.restore(HOME, age, disk)?;
         self.submit(1, valid(&self.id), None);
         self.machines[HOME].start()?;
-        self.await_recovered()?;
+        self.await_recovered(disk == PeerDisk::Kept)?;
         self.note("  the validator starts");
         self.end(Fault::ValidatorStopped)
     }
 
-    /// Follows the advice of the home's `status` until that says `current`, or misses only the validator.
-    fn await_recovered(&mut self) -> anyhow::Result<()> {
+    /// Follows the advice of the home's `status` until that says `current`, or misses only the validator or other peers.
+    fn await_recovered(&mut self, may_be_cut: bool) -> anyhow::Result<()> {
         let mut followed = String::new();
         loop {
             let (home, id) = (&self.machines[HOME], &*self.id);
@@ -298,7 +298,12 @@ impl<'a> Player<'a> {
                     text(&status["error"]).contains(&home.installation.validator.server.address);
                 let is_complete = status["holdsSubmissions"] == false
                     && status["dockets"] == home.installation.registers.height(id);
-                is_complete && (status["state"] == "current" || misses_validator) || advice(status).is_some()
+                // A home that has started during a cut publishes nothing until that ends.
+                let is_offline = may_be_cut
+                    && status["holdsSubmissions"] == false
+                    && status["warnings"].to_string().contains("until the peer has caught up");
+                let is_settled = is_complete && (status["state"] == "current" || misses_validator);
+                is_settled || is_offline || advice(status).is_some()
             })?;
             let Some(command) = advice(&status) else { return Ok(()) };
             let output = home
@@ -343,7 +348,7 @@ impl<'a> Player<'a> {
         } else {
             self.restore_home(Age::Latest, PeerDisk::Kept)?;
         }
-        self.await_recovered()?;
+        self.await_recovered(false)?;
         self.await_copies()?;
         self.machines.iter_mut().for_each(Machine::back_up_installation);
         saved.lines().try_for_each(|docket| self.submit_saved(&serde_json::from_str(docket)?))
