@@ -135,7 +135,7 @@ impl Promises {
                     if submission.defect == Some(Defect::Inexplicable)
                         && text(&listed["reason"]).starts_with("the validator answered") =>
                 {
-                    verdict.backing_off += 1
+                    verdict.backing_off += 1;
                 }
                 (false, false) => verdict.add(Rule::EachSubmissionIsSealedOrRefused, detail),
                 (false, true) if submission.defect.is_some() => verdict.refused_malformed += 1,
