@@ -212,16 +212,7 @@ impl Bench {
         let objects = chart::render(server.version(), OWN, &[])?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         for object in &objects {
-            let resource = match object["kind"].as_str().unwrap_or_default() {
-                "ServiceAccount" => "serviceaccounts",
-                "Role" => "roles",
-                "RoleBinding" => "rolebindings",
-                "ClusterRole" => "clusterroles",
-                "ClusterRoleBinding" => "clusterrolebindings",
-                _ => continue,
-            };
-            let metadata = &object["metadata"];
-            let at = path(resource, &text(&metadata["namespace"]), &text(&metadata["name"]));
+            let Some(at) = sorcha_e2e::space::rights_path(object) else { continue };
             rest.apply(&at, object)?.ok()?;
         }
         let asked = json!({

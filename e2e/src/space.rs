@@ -102,11 +102,7 @@ pub fn on_every_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
-    let worlds = match worlds()? {
-        Ok(worlds) => worlds,
-        Err(reason) => crate::skip!(test, reason),
-    };
-    on(worlds, test, check)
+    on(|all| all, test, check)
 }
 
 /// Runs `check` on the newest server only. For slow tests that do not depend on the Kubernetes version.
@@ -114,11 +110,7 @@ pub fn on_newest_server(
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
-    let worlds = match worlds()? {
-        Ok(worlds) => worlds,
-        Err(reason) => crate::skip!(test, reason),
-    };
-    on(&worlds[worlds.len().saturating_sub(1)..], test, check)
+    on(|all| &all[all.len().saturating_sub(1)..], test, check)
 }
 
 /// Runs `check` with a namespace on the oldest and one on the newest server, as two clusters.
@@ -142,10 +134,14 @@ pub fn on_two_servers(
 }
 
 fn on(
-    worlds: &'static [World],
+    choose: fn(&[World]) -> &[World],
     test: &str,
     check: impl Fn(&Space<'_>) -> anyhow::Result<()> + Sync,
 ) -> anyhow::Result<()> {
+    let worlds = match worlds()? {
+        Ok(all) => choose(all),
+        Err(reason) => crate::skip!(test, reason),
+    };
     let check = &check;
     std::thread::scope(|scope| {
         let run = |world: &'static World| {
@@ -191,21 +187,9 @@ impl<'a> Space<'a> {
         create_namespace(world, name)?;
         let objects = chart::render(world.server.version(), name, values)?;
         for object in &objects {
-            let resource = match object["kind"].as_str().unwrap_or_default() {
-                "ServiceAccount" => "serviceaccounts",
-                "Role" => "roles",
-                "RoleBinding" => "rolebindings",
-                "ClusterRole" => "clusterroles",
-                "ClusterRoleBinding" => "clusterrolebindings",
-                _ => continue,
-            };
-            let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-            let metadata = &object["metadata"];
             // Skip the smoke test's service account and roles.
-            if metadata["annotations"]["helm.sh/hook"].is_string() {
-                continue;
-            }
-            let at = path(resource, &text(&metadata["namespace"]), &text(&metadata["name"]));
+            let is_hook = object["metadata"]["annotations"]["helm.sh/hook"].is_string();
+            let Some(at) = rights_path(object).filter(|_| !is_hook) else { continue };
             world.rest.apply(&at, object)?.ok().with_context(|| at.clone())?;
         }
         let start = Start::read(&objects, name)?;
@@ -405,6 +389,20 @@ pub fn operator_from(setup: &Setup) -> anyhow::Result<Operator> {
     })
     .with_context(|| operator.log_tail())??;
     Ok(operator)
+}
+
+/// The path of a service account, role or binding; `None` for other objects.
+pub fn rights_path(object: &Value) -> Option<String> {
+    let resource = match object["kind"].as_str()? {
+        "ServiceAccount" => "serviceaccounts",
+        "Role" => "roles",
+        "RoleBinding" => "rolebindings",
+        "ClusterRole" => "clusterroles",
+        "ClusterRoleBinding" => "clusterrolebindings",
+        _ => return None,
+    };
+    let field = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
+    Some(path(resource, field("namespace"), field("name")))
 }
 
 /// A token of the operator's account.
