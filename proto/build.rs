@@ -1,7 +1,8 @@
 //! Compiles the .proto files in Rust (protox), so that no protoc is needed.
 
 /// Messages that REST and command lines write as JSON, each with the name of its schema in the OpenAPI document.
-const JSON_MESSAGES: [(&str, &str); 35] = [
+const JSON_MESSAGES: [(&str, &str); 40] = [
+    ("BackupReport", "Backup"),
     ("BanEntry", "Ban"),
     ("Bans", "Bans"),
     ("BootstrapAddress", "Bootstrap"),
@@ -9,6 +10,9 @@ const JSON_MESSAGES: [(&str, &str); 35] = [
     ("Cursor", "Cursor"),
     ("Cursors", "Cursors"),
     ("DrainResponse", "Drain"),
+    ("ErasureInfo", "Erasure"),
+    ("ErasureMember", "ErasureMember"),
+    ("Erasures", "Erasures"),
     ("Event", "Event"),
     ("Gap", "Gap"),
     ("Holders", "Holders"),
@@ -32,6 +36,7 @@ const JSON_MESSAGES: [(&str, &str); 35] = [
     ("RegisterHistoryEntry", "RegisterHistoryEntry"),
     ("RegisterInfo", "Register"),
     ("ListRegistersResponse", "Registers"),
+    ("RestoreRefusal", "RestoreRefusal"),
     ("Status", "Status"),
     ("SubmitResponse", "Submitted"),
     ("Trace", "Trace"),
@@ -56,7 +61,12 @@ const JSON_IDS: [(&str, &str); 9] = [
 ];
 
 /// Other fields whose JSON differs from their type.
-const JSON_FIELDS: [(&str, &str); 9] = [
+const JSON_FIELDS: [(&str, &str); 11] = [
+    (
+        "Status.backup",
+        r#"#[serde(skip_serializing_if = "Option::is_none")] #[schemars(with = "BackupReport")]"#,
+    ),
+    ("Transaction.erased", r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#),
     ("RegisterInfo.history", r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#),
     (
         "Status.registers",
@@ -81,8 +91,10 @@ const JSON_FIELDS: [(&str, &str); 9] = [
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = ["enrol", "envelope", "failover", "link", "node", "operate", "register", "report", "roster"]
-        .map(|name| format!("sorcha/peer/v1/{name}.proto"));
+    let files = [
+        "backup", "enrol", "envelope", "failover", "link", "node", "operate", "register", "report", "roster",
+    ]
+    .map(|name| format!("sorcha/peer/v1/{name}.proto"));
     println!("cargo:rerun-if-changed=proto");
     let descriptors = protox::compile(files, ["proto"])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);

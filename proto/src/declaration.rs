@@ -24,17 +24,31 @@ pub fn to_proto(signed: &SignedDeclaration) -> v1::SignedDeclaration {
 
 /// Decodes a signed declaration and checks everything but its signature. The error is a sentence.
 pub fn from_proto(signed: &v1::SignedDeclaration) -> Result<SignedDeclaration, String> {
-    let parts = [
-        ("declaration", &signed.declaration, DECLARATION_BYTES_MAX),
-        ("declaration's signature", &signed.signature, SIGNATURE_BYTES_MAX),
-        ("declaration's certificate", &signed.certificate, CERTIFICATE_BYTES_MAX),
-    ];
-    if let Some((what, bytes, max)) = parts.iter().find(|(_, bytes, max)| bytes.len() > *max) {
-        return Err(format!("a {what} has {} bytes, more than {max}", bytes.len()));
+    if signed.declaration.len() > DECLARATION_BYTES_MAX {
+        return Err(format!(
+            "a declaration has {} bytes, more than {DECLARATION_BYTES_MAX}",
+            signed.declaration.len()
+        ));
     }
+    let (signature, certificate) = copy_proof("a declaration", &signed.signature, &signed.certificate)?;
     let declaration = decode(&signed.declaration)?;
     declaration.check()?;
-    // Copied, because the fields share the buffer of their whole frame, and a declaration is kept for long.
-    let [signed, signature, certificate] = parts.map(|(_, bytes, _)| Bytes::copy_from_slice(bytes));
+    let signed = Bytes::copy_from_slice(&signed.declaration);
     Ok(SignedDeclaration { declaration: Arc::new(declaration), signed, signature, certificate })
+}
+
+/// Checks the lengths of a signature and a certificate, and copies them: they share the buffer of their whole frame, and are kept for long.
+pub(crate) fn copy_proof(
+    owner: &str,
+    signature: &[u8],
+    certificate: &[u8],
+) -> Result<(Bytes, Bytes), String> {
+    let parts =
+        [("signature", signature, SIGNATURE_BYTES_MAX), ("certificate", certificate, CERTIFICATE_BYTES_MAX)];
+    match parts.iter().find(|(_, bytes, max)| bytes.len() > *max) {
+        Some((what, bytes, max)) => {
+            Err(format!("{owner}'s {what} has {} bytes, more than {max}", bytes.len()))
+        }
+        None => Ok((Bytes::copy_from_slice(signature), Bytes::copy_from_slice(certificate))),
+    }
 }

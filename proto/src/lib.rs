@@ -10,6 +10,7 @@
 #[cfg(feature = "grpc")]
 pub mod codec;
 pub mod declaration;
+pub mod erasure;
 mod json;
 
 /// `sorcha.peer.v1`: envelopes, frames between peers, the local `Node` service, the operator's `Operate`, `Enrolment`.
@@ -24,6 +25,9 @@ mod json;
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/sorcha.peer.v1.rs"));
 }
+
+/// Bytes of a message of the service `Backup`: a full batch, and then the largest body.
+pub const BACKUP_MESSAGE_BYTES_MAX: usize = 272 * 1024 * 1024;
 
 /// The encoded `FileDescriptorSet` of all files, for gRPC server reflection.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use sorcha_proto::v1::backup_client::BackupClient;
 use sorcha_proto::v1::node_client::NodeClient;
 use sorcha_proto::v1::{self, GetStatusRequest};
 use sorcha_text::api_address::ApiAddress;
@@ -41,7 +42,7 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// A connected client.
 #[derive(Clone)]
 pub struct Client {
-    node: NodeClient<InterceptedService<Channel, Token>>,
+    channel: InterceptedService<Channel, Token>,
     place: String,
     timeout: Duration,
 }
@@ -69,17 +70,23 @@ impl Client {
         let channel = connecting.await.map_err(|_| {
             Failure::TimedOut(format!("{address} did not answer within {timeout:?}: try a longer --timeout"))
         })??;
-        Ok(Self { node: NodeClient::with_interceptor(channel, token), place: address.to_string(), timeout })
+        Ok(Self { channel: InterceptedService::new(channel, token), place: address.to_string(), timeout })
     }
 
     /// Uses an open channel. Messages call the peer `place`.
     pub fn over(channel: Channel, place: String, timeout: Duration) -> Self {
-        Self { node: NodeClient::with_interceptor(channel, Token::default()), place, timeout }
+        Self { channel: InterceptedService::new(channel, Token::default()), place, timeout }
     }
 
     /// The gRPC client, for one request.
     pub fn node(&self) -> NodeClient<InterceptedService<Channel, Token>> {
-        self.node.clone()
+        NodeClient::new(self.channel.clone())
+    }
+
+    /// The gRPC client of the service for backups, for one request.
+    pub fn backup(&self) -> BackupClient<InterceptedService<Channel, Token>> {
+        BackupClient::new(self.channel.clone())
+            .max_decoding_message_size(sorcha_proto::BACKUP_MESSAGE_BYTES_MAX)
     }
 
     /// The timeout of one request.

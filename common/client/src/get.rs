@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use sorcha_cli::{Console, Failure};
+use sorcha_cli::{Console, Failure, escape};
 use sorcha_proto::v1::{BodyPart, GetTransactionRequest};
 use tonic::Streaming;
 
@@ -64,6 +64,12 @@ enum BodySource {
 async fn locate(client: &Client, id: &TypedId) -> Result<BodySource, Failure> {
     let id = id.bytes(client).await?;
     match trace::read_trace(client, id.clone(), Duration::ZERO).await {
+        Ok(trace) if trace.transaction.as_ref().is_some_and(|transaction| transaction.erased) => {
+            let register = escape::text(&trace.transaction.unwrap_or_default().register);
+            Err(Failure::Refused(format!(
+                "its body is erased: `register show {register} --erasures` says why"
+            )))
+        }
         Ok(trace) => Ok(BodySource::Position(trace.position)),
         Err(refusal @ Failure::Refused(_)) => {
             let request = GetTransactionRequest { id, header_only: false };

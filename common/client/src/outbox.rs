@@ -3,20 +3,18 @@
 //! `outbox` manages the transactions that the peer has accepted and no other peer is known to hold. `holders` counts the other peers that
 //! have one transaction on disk. `quarantine` lists the transactions that the peer has set aside because it does not trust their signer.
 
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use bytes::Bytes;
 use clap::{Args, Subcommand};
 use sorcha_cli::text::{self, duration};
 use sorcha_cli::{Cell, Console, Failure, Format, Tone};
 use sorcha_proto::v1::{
-    GetHoldersRequest, GetTransactionRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry,
-    OutboxIds, QuarantineEntry,
+    GetHoldersRequest, ListOutboxRequest, ListQuarantineRequest, OutboxEntry, OutboxIds, QuarantineEntry,
 };
 
-use crate::client::{Ask, Client};
+use crate::client::Ask;
+use crate::export::{export, import};
 use crate::ids::TypedId;
 use crate::print_list;
 
@@ -34,12 +32,18 @@ pub enum OutboxVerb {
         /// Their ids, or the beginnings of them; none: those that are undeliverable, at most the oldest 512
         ids: Vec<String>,
     },
-    /// Write a transaction to a file: its header as JSON in the first line, then its body (up to 4 MiB)
+    /// Write a transaction to a file: its header as JSON in the first line, then its body
     Export {
         /// Its id, or the beginning of it
         id: String,
         /// File, which must not be there yet, or - for standard output
         file: PathBuf,
+    },
+    /// Store exported transactions at this peer, with their ids and origins
+    Import {
+        /// Files that `outbox export` has written, or - for standard input
+        #[arg(required = true)]
+        files: Vec<PathBuf>,
     },
     /// Take transactions out of the outbox; they stay in this peer's store, except those of a removed writer
     Discard {
@@ -68,7 +72,7 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
     let typed = match verb {
         OutboxVerb::Retry { ids } | OutboxVerb::Discard { ids } => ids.as_slice(),
         OutboxVerb::Export { id, .. } => std::slice::from_ref(id),
-        OutboxVerb::List { .. } => &[],
+        OutboxVerb::List { .. } | OutboxVerb::Import { .. } => &[],
     };
     let typed: Vec<TypedId> = typed.iter().map(|id| TypedId::parse(id)).collect::<Result<_, _>>()?;
     let client = ask.connect().await?;
@@ -82,6 +86,7 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
         }
         OutboxVerb::Retry { .. } => client.answer(client.node().retry_outbox(named)).await?,
         OutboxVerb::Discard { .. } => client.answer(client.node().discard_outbox(named)).await?,
+        OutboxVerb::Import { files } => return import(&client, files, ask.output(), console).await,
         OutboxVerb::Export { file, .. } => {
             let id = named.ids.into_iter().next().unwrap_or_default();
             return export(&client, id, file, console).await;
@@ -113,21 +118,6 @@ pub async fn outbox(ask: &impl Ask, verb: &OutboxVerb, console: &mut Console<'_>
         0 => Ok(()),
         more => Ok(writeln!(console.out, "and {more} more, of earlier starts or beyond --limit")?),
     }
-}
-
-async fn export(client: &Client, id: Bytes, path: &Path, console: &mut Console<'_>) -> Result<(), Failure> {
-    let request = GetTransactionRequest { id, header_only: false };
-    let transaction = client.answer(client.node().get_transaction(request)).await?;
-    let mut content = serde_json::to_vec(&transaction).expect("text and numbers");
-    content.push(b'\n');
-    content.extend_from_slice(&transaction.body);
-    if path.as_os_str() == "-" {
-        return Ok(console.out.write_all(&content)?);
-    }
-    let failed =
-        |error: std::io::Error| Failure::Failed(format!("{} cannot be written: {error}", path.display()));
-    let mut file = std::fs::File::create_new(path).map_err(failed)?;
-    file.write_all(&content).and_then(|()| file.sync_all()).map_err(failed)
 }
 
 /// `holders`.

@@ -1,6 +1,7 @@
 //! The command `register`: creates, changes, lists and shows private registers (named series of transactions that only members get).
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -14,6 +15,7 @@ use sorcha_proto::v1::{
 };
 
 use crate::client::{Ask, Client};
+use crate::erasures::{self, EraseArgs};
 use crate::ids::TypedId;
 use crate::print_list;
 
@@ -90,6 +92,15 @@ pub enum RegisterVerb {
         #[arg(long, conflicts_with = "owner")]
         force: bool,
     },
+    /// Erase the bodies of transactions at all members, for good; their headers stay
+    Erase {
+        /// What to erase.
+        #[command(flatten)]
+        args: EraseArgs,
+        /// For a register of `sorcha-operator local`: the folder of its certificate authority
+        #[arg(long, value_name = "DIR")]
+        ca: Option<PathBuf>,
+    },
     /// The subcommands that change nothing.
     #[command(flatten)]
     Read(RegisterReadVerb),
@@ -116,6 +127,9 @@ pub struct ShowArgs {
     /// Show who could have read this transaction: every member since its publication
     #[arg(long, value_name = "ID")]
     pub transaction: Option<String>,
+    /// Show the erasures, and which members have confirmed them
+    #[arg(long, conflicts_with_all = ["at", "transaction"])]
+    pub erasures: bool,
 }
 
 /// The answer to `show --at` and `show --transaction`.
@@ -147,6 +161,11 @@ fn parse_time(given: &str) -> Result<u64, String> {
 
 /// `register`.
 pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<'_>) -> Result<(), Failure> {
+    if let RegisterVerb::Erase { args, ca } = &verb {
+        let authority =
+            async || ca.as_deref().map(sorcha_pki::files::read_authority).transpose().map_err(Failure::usage);
+        return erasures::erase(ask, args, authority, console).await;
+    }
     let client = ask.connect().await?;
     let is_new = matches!(verb, RegisterVerb::Create { .. });
     let is_claim = matches!(verb, RegisterVerb::Recover { owner: None, .. });
@@ -155,6 +174,7 @@ pub async fn register(ask: &impl Ask, verb: RegisterVerb, console: &mut Console<
             let request = RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force };
             client.answer(client.node().recover_register(request)).await?
         }
+        RegisterVerb::Erase { .. } => unreachable!("handled above"),
         RegisterVerb::Read(verb) => return read_with(&client, ask.output(), &verb, console).await,
         RegisterVerb::Create { name, members, writers, owners, retention_age } => {
             let request = CreateRegisterRequest {
@@ -223,6 +243,9 @@ async fn read_with(
 ) -> Result<(), Failure> {
     match verb {
         RegisterReadVerb::List => list(client, format, console).await,
+        RegisterReadVerb::Show(args) if args.erasures => {
+            erasures::show(client, &args.register, format, console).await
+        }
         RegisterReadVerb::Show(args) => show(client, format, args, console).await,
     }
 }

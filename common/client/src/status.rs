@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use sorcha_cli::{Console, Failure, Format, Tone};
 use sorcha_cli::{escape, text};
-use sorcha_proto::v1::{BootstrapAddress, ListMembersRequest, MemberInfo, Status};
+use sorcha_proto::v1::{BackupReport, BootstrapAddress, ListMembersRequest, MemberInfo, Status};
 
 use crate::client::{Ask, Client};
 
@@ -79,6 +79,7 @@ pub async fn status(ask: &impl Ask, console: &mut Console<'_>) -> Result<(), Fai
         ("banned", warning_if(status.bans.into(), &banned)),
         ("store", store),
         ("disk", disk(console, &status)),
+        ("backup", status.backup.as_ref().map(|report| backup(console, report)).unwrap_or_default()),
         ("certificate", certificate(console, status.certificate_not_after_unix_ms)),
         ("renewal", toned(console, Tone::Warning, &status.certificate_fault)),
         ("configuration", toned(console, Tone::Warning, &status.config_warnings.join("; "))),
@@ -105,6 +106,27 @@ async fn hide_spare_addresses(client: &Client, status: &mut Status) {
     if members.is_ok_and(|answer| answer.members.iter().any(|member| member.issuer)) {
         status.bootstrap.retain(|at| !is_spare(at));
     }
+}
+
+/// The age of the last backup, and what needs attention.
+fn backup(console: &Console<'_>, report: &BackupReport) -> String {
+    let age = match report.completed_unix_ms {
+        0 => "none yet".to_owned(),
+        completed => format!("{} ago", text::span(text::now_unix_ms().saturating_sub(completed))),
+    };
+    let mut parts = vec![format!("{age}, to {}", escape::text(&report.location))];
+    if !report.fault.is_empty() {
+        parts.push(toned(console, Tone::Bad, &report.fault));
+    }
+    if !report.lacking_registers.is_empty() {
+        parts.push(toned(console, Tone::Warning, &format!("lacks {}", report.lacking_registers.join(", "))));
+    }
+    if let Some(first) = report.locked_objects.first() {
+        let locked =
+            format!("erased bodies stay in {} locked objects, such as {first}", report.locked_objects.len());
+        parts.push(toned(console, Tone::Warning, &locked));
+    }
+    parts.join("; ")
 }
 
 /// The private registers, and those that need attention. Empty if there are none.

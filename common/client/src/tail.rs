@@ -59,6 +59,9 @@ pub struct TailArgs {
     /// Write the bodies as they are, and nothing else
     #[arg(long)]
     pub raw: bool,
+    /// Also print the erasures of the registers, on standard error
+    #[arg(long)]
+    pub erasures: bool,
     /// End when all that is held has been printed
     #[arg(long)]
     pub no_follow: bool,
@@ -231,6 +234,11 @@ async fn show_next(
         }
         Event::AckDurable(ack) => printed.settle(ack.position),
         Event::CaughtUp(_) => return Ok(!args.no_follow),
+        Event::Erasure(erasure) => {
+            let (register, ids) =
+                (escape::text(&erasure.register), escape::text(&erasure.transactions.join(" ")));
+            writeln!(console.err, "{}: erased in register {register}: {ids}", console.program)?;
+        }
         Event::BodyPart(_) => {}
     }
     Ok(true)
@@ -329,6 +337,7 @@ impl Subscription {
             cursor: args.cursor.clone(),
             registers: args.registers.clone(),
             origins: args.origins.clone(),
+            erasures: args.erasures,
             ..args.from.clone()
         };
         let (requests, queued) = mpsc::channel(ACKS_QUEUED_MAX);

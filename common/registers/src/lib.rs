@@ -9,6 +9,7 @@ mod declaration;
 mod declarations;
 mod edit;
 mod encoding;
+mod erasure;
 mod migration;
 mod name;
 mod notice;
@@ -22,7 +23,10 @@ pub use declaration::{Change, Declaration, Retention, Role, TransactionNumber};
 pub use declarations::{Admission, Declarations, Provenance};
 pub use edit::{Edit, EditError, Roles};
 pub use encoding::{decode, encode};
-pub use name::{NAME_BYTES_MAX, NameError, RegisterId, full_name, operator_uri, trust_domain_of};
+pub use erasure::{
+    ERASED_IDS_MAX, ERASURE_BYTES_MAX, ERASURE_DOMAIN, ERASURE_REASON_BYTES_MAX, Erasure, SignedErasure,
+};
+pub use name::{NAME_BYTES_MAX, NameError, RegisterId, backup_uri, full_name, operator_uri, trust_domain_of};
 pub use notice::{correction, notice_of_removal};
 pub use pattern::{PatternError, PeerPattern};
 pub use sender::{Sender, SignerCheck};

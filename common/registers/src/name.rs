@@ -85,3 +85,8 @@ pub fn trust_domain_of(uri_or_name: &str) -> &str {
 pub fn operator_uri(trust_domain: &str, network: &str) -> String {
     format!("{SCHEME}{trust_domain}/{network}/operator")
 }
+
+/// The identity of the backup that an operator runs for a network.
+pub fn backup_uri(trust_domain: &str, network: &str) -> String {
+    format!("{SCHEME}{trust_domain}/{network}/backup.operator")
+}

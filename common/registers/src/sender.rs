@@ -14,6 +14,20 @@ pub enum SignerCheck {
     Revoked,
 }
 
+impl SignerCheck {
+    /// For a declaration that a member has stored. `known`: what this peer knows of the register.
+    pub fn of_stored(offered: &Declaration, known: Option<&Declaration>) -> Self {
+        let would_change =
+            |known: &Declaration| known.is_of_owner(offered) || offered.recoveries > known.recoveries;
+        // A member that has the stolen key of an owner must not change the register with it.
+        if offered.is_of_operator() || known.is_some_and(would_change) {
+            Self::Superseded
+        } else {
+            Self::Revoked
+        }
+    }
+}
+
 /// The remote peer that has sent a declaration.
 #[derive(Debug, Clone, Copy)]
 pub struct Sender<'a> {
@@ -29,13 +43,8 @@ impl Sender<'_> {
         // The id of an operator's register is no secret, and the operator signs again by itself.
         if offered.is_of_operator() || !known.unwrap_or(offered).has(self.uri, Role::Member) {
             SignerCheck::Current
-        } else if known
-            .is_some_and(|known| known.is_of_owner(offered) || offered.recoveries > known.recoveries)
-        {
-            // A member that has the stolen key of an owner must not change the register with it.
-            SignerCheck::Superseded
         } else {
-            SignerCheck::Revoked
+            SignerCheck::of_stored(offered, known)
         }
     }
 

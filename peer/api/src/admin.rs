@@ -94,6 +94,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
         cursors.clear();
     }
     let reach = admin.node.reach().view();
+    let backup = admin.node.backup();
     let snapshot = Snapshot {
         identity: admin.node.identity(),
         now,
@@ -106,6 +107,7 @@ async fn scrape(State(admin): State<AdminState>, extensions: Extensions) -> Resp
         cursors: &cursors,
         members: &admin.node.members(),
         missed: admin.node.removed_while_away().count(),
+        backup: backup.as_deref(),
         certificate: admin.readiness.certificate(),
     };
     let mut text = admin.metrics.render(&snapshot);

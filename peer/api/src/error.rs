@@ -27,6 +27,8 @@ pub(crate) enum ErrorKind {
     TooLarge,
     /// Not found.
     NotFound,
+    /// The body is erased.
+    Erased,
     /// The path has no such method.
     WrongMethod,
     /// The request comes from a web page of another origin, or names another host.
@@ -58,6 +60,7 @@ impl ErrorKind {
             Self::InvalidInput => (400, Code::InvalidArgument, "A value is not valid"),
             Self::TooLarge => (413, Code::InvalidArgument, "The body is too large"),
             Self::NotFound => (404, Code::NotFound, "Not found"),
+            Self::Erased => (410, Code::NotFound, "The body is erased"),
             Self::WrongMethod => (405, Code::Unimplemented, "The method is not allowed here"),
             Self::Forbidden => (403, Code::PermissionDenied, "Not allowed from here"),
             Self::Denied => (403, Code::PermissionDenied, "Permission denied"),

@@ -16,6 +16,7 @@
 pub mod admin;
 pub mod application_port;
 pub mod auth;
+mod backup;
 mod context;
 pub mod dashboard;
 mod error;

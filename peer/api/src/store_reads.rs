@@ -32,6 +32,25 @@ pub(crate) fn transaction_not_found(id: &impl Display) -> ApiError {
     ApiError::new(ErrorKind::NotFound, message)
 }
 
+/// Whether an erasure names a transaction, also one that has come since the transaction was read.
+pub(crate) fn is_erased(store: &Store, stored: &StoredTransaction) -> bool {
+    let private = stored.envelope.header().private;
+    stored.is_erased
+        || private.is_some_and(|register| store.erasure_of(register, &stored.envelope.id()).is_some())
+}
+
+/// Fails if the body of a transaction is erased.
+pub(crate) fn check_not_erased(store: &Store, stored: &StoredTransaction) -> Result<(), ApiError> {
+    if !is_erased(store, stored) {
+        return Ok(());
+    }
+    let (id, register) = (stored.envelope.id(), &stored.envelope.header().register);
+    let message = format!(
+        "the body of transaction {id} is erased: `sorcha-peer register show {register} --erasures` says why"
+    );
+    Err(ApiError::new(ErrorKind::Erased, message))
+}
+
 /// Reads the body of a transaction in chunks.
 #[derive(Debug)]
 pub(crate) struct BodyReader {

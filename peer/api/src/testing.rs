@@ -336,7 +336,9 @@ async fn drive(mut queue: mpsc::Receiver<Command>, store: Store, leaving: onesho
             Command::OwnedRegisters(reply) => drop(reply.send(Vec::new())),
             Command::RegisterNames(reply) => drop(reply.send(Vec::new())),
             Command::Registers(_, reply) => drop(reply.send(Vec::new())),
-            Command::Declare(_, reply) => {
+            Command::Erasures(_, reply) => drop(reply.send(None)),
+            Command::Restore(_, reply) => drop(reply.send(Vec::new())),
+            Command::Admit(_, reply) => {
                 drop(reply.send(Err("the test peer admits no declaration".to_owned())));
             }
             Command::Disclosable { peers, reply, .. } => drop(reply.send(vec![[].into(); peers.len()])),

@@ -5,12 +5,16 @@
 //! input. `Operations` tracks a subsystem's unanswered effects by token.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::config::{Identity, ProtocolConfig};
+use crate::envelope::Header;
+use crate::erasure::SignedErasure;
+use crate::erasure_table::ErasureTable;
 use crate::event::{Event, EvidenceKind, Output, StoreFault};
 use crate::message::Push;
 use crate::refused_registers::RefusedRegisters;
@@ -98,8 +102,10 @@ pub(crate) enum Signal {
     UnknownCertificate { link: LinkId, from: PeerId },
     /// A transaction from `from` has an untrusted signer and is to be quarantined.
     Untrusted { push: Push, from: PeerId, reason: String },
-    /// The outbox has changed, and one round of reconciliation confirms more of it than many single queries.
-    CompareOutbox,
+    /// Rounds of reconciliation are due: they confirm a changed outbox with fewer queries, and bring restored transactions to other peers.
+    Compare,
+    /// An erasure was admitted.
+    Erased(Arc<SignedErasure>),
     /// The members, writers or retention of a private register have changed, or it is new or gone. `removed`: the peers that a
     /// declaration has just removed.
     RegisterChanged { id: RegisterId, removed: Vec<PeerId> },
@@ -121,6 +127,7 @@ pub(crate) struct Context {
     pub(crate) lifecycle: Lifecycle,
     pub(crate) store: StoreStatus,
     pub(crate) registers: RegisterTable,
+    pub(crate) erasures: ErasureTable,
     /// Kept up to date by the membership subsystem.
     pub(crate) sites: Sites,
     pub(crate) refusals: RefusedRegisters,
@@ -155,6 +162,7 @@ impl Context {
             lifecycle: Lifecycle::default(),
             store,
             registers: RegisterTable::default(),
+            erasures: ErasureTable::default(),
             sites: Sites::default(),
             refusals: RefusedRegisters::default(),
             reputation: Reputation::default(),
@@ -187,6 +195,12 @@ impl Context {
             detail: detail.chars().take(EVIDENCE_CHARS_MAX).collect(),
         });
         self.event(Event::Evidence { peer, kind, detail });
+    }
+
+    /// The retention floor of a transaction's register: transactions published before this time are not accepted.
+    pub(crate) fn floor_of(&self, header: &Header) -> WallTime {
+        let private = header.private.and_then(|id| self.registers.get(&id));
+        private.map_or(self.store.floor, |register| register.floor(self.now.wall))
     }
 
     /// Updates the store's fault status from the result of a write.

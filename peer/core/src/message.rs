@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::chunk_set::ChunkSet;
 use crate::envelope::{Carried, Envelope, SignedRecord};
+use crate::erasure::ErasureMessage;
 use crate::payload::{Codings, Payload};
 use crate::register::{OpenRegisters, RegisterId, Scope, SignedDeclaration};
 use crate::sha256::sha256;
@@ -207,6 +208,8 @@ pub enum Message {
         /// Each signed by a present or former owner.
         declarations: Vec<Arc<SignedDeclaration>>,
     },
+    /// A step of the exchange of erasures.
+    Erasures(ErasureMessage),
     /// A frame of a later version, or an extension: ignored, and not acknowledged.
     Unknown,
     /// A push or chunk whose compressed bytes do not decompress correctly. Produced by decoding, never sent.
@@ -269,6 +272,8 @@ pub struct Hello {
     pub offers: bool,
     /// The sender reads witnessed declarations, and follows the recovery of a register.
     pub witnesses: bool,
+    /// The sender reads erasures, and stores the headers of erased transactions.
+    pub erasures: bool,
     /// The open registers that the sender holds. `None`: an older version, which holds all of them and knows neither private
     /// registers nor relays.
     pub holds: Option<OpenRegisters>,

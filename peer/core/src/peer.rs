@@ -34,11 +34,14 @@ use crate::config::{Identity, ProtocolConfig};
 use crate::context::{Context, Signal, StoreStatus};
 use crate::dissemination::{self, Dissemination};
 use crate::durability::{Durability, WantedHolders};
+use crate::erasure_table::ErasureTable;
+use crate::erasures::{ErasureSource, Erasures};
 use crate::event::{DialError, Event, EvidenceKind, Input, Output, Privacy, Wake};
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
 use crate::membership::{self, Membership, SignReason};
 use crate::register_table::RegisterTable;
 use crate::registers::{DeclarationSource, Registers};
+use crate::restore::Restores;
 use crate::submission::Submissions;
 use crate::sync::{self, Reconciliation};
 use crate::timers::Timer;
@@ -58,6 +61,8 @@ pub struct Peer {
     sync: Reconciliation,
     durability: Durability,
     registers: Registers,
+    erasures: Erasures,
+    restores: Restores,
     submissions: Submissions,
     trust: Trust,
 }
@@ -65,7 +70,18 @@ pub struct Peer {
 impl Peer {
     /// A peer that has just started; its first outputs wait in `poll_output`.
     pub fn new(config: ProtocolConfig, identity: Identity, start: Start, now: Now) -> Self {
-        let Start { incarnation, seed, known, held, outbox, floor, bans, registers } = start;
+        let Start {
+            incarnation,
+            seed,
+            known,
+            held,
+            outbox,
+            floor,
+            bans,
+            registers,
+            erasures,
+            accepts_expired_before,
+        } = start;
         let store = StoreStatus::new(held, floor);
         let mut peer = Self {
             links: Links::default(),
@@ -77,12 +93,17 @@ impl Peer {
             sync: Reconciliation::default(),
             durability: Durability::new(outbox, now),
             registers: Registers::default(),
+            erasures: Erasures::default(),
+            restores: Restores::default(),
             submissions: Submissions::default(),
             trust: Trust::default(),
             context: Context::new(config, identity, incarnation, seed, store, now),
         };
         let ctx = &mut peer.context;
         ctx.registers = RegisterTable::load(registers, &ctx.uri);
+        ctx.registers.accept_expired(accepts_expired_before);
+        ctx.erasures = ErasureTable::load(erasures);
+        peer.erasures.start(ctx);
         peer.trust.start(bans, ctx);
         peer.membership.start(&known, peer.trust.bans.peers(), ctx);
         sync::plan_round(1, ctx);
@@ -147,6 +168,21 @@ impl Peer {
             Input::Declare { token, declaration } => {
                 registers.receive_declaration(declaration, DeclarationSource::Caller(token), links, ctx);
             }
+            Input::RestoreDeclaration { token, declaration, is_witnessed } => {
+                registers.receive_declaration(
+                    declaration,
+                    DeclarationSource::Backup { token, is_witnessed },
+                    links,
+                    ctx,
+                );
+            }
+            Input::Erase { token, erasure, is_restored } => {
+                let source =
+                    if is_restored { ErasureSource::Backup(token) } else { ErasureSource::Caller(token) };
+                self.erasures.verify(erasure, source, ctx);
+            }
+            Input::Restore { token, transactions } => self.restores.begin(token, transactions, ctx),
+            Input::AcceptExpired { token } => durability.retention.accept_expired(token, ctx),
             Input::TrustDomains { domains } => submissions.set_trust_domains(domains, ctx),
             Input::Removals { removed_at } => {
                 for id in ctx.registers.set_removals(removed_at, &ctx.uri) {
@@ -209,6 +245,12 @@ impl Peer {
             Input::Verified { op, verdict } if registers.operations.contains(op) => {
                 registers.verified(op, verdict, links, ctx);
             }
+            Input::Verified { op, verdict } if self.erasures.operations.contains(op) => {
+                self.erasures.verified(op, verdict, ctx);
+            }
+            Input::Verified { op, verdict } if self.restores.operations.contains(op) => {
+                self.restores.verified(op, verdict, ctx);
+            }
             Input::Verified { op, verdict } => {
                 dissemination.verified(op, verdict, &mut membership.network(links, ctx));
             }
@@ -225,6 +267,9 @@ impl Peer {
             }
             Input::LookedUp { op, held } if durability.operations.contains(op) => {
                 durability.looked_up(op, &held);
+            }
+            Input::LookedUp { op, held } if self.restores.operations.contains(op) => {
+                self.restores.looked_up(op, &held, ctx);
             }
             Input::LookedUp { op, held } => {
                 dissemination.looked_up(op, &held, &mut membership.network(links, ctx));
@@ -293,6 +338,8 @@ impl Peer {
                     sync.enqueue_private(peer, ctx);
                 }
             }
+            Timer::Erasures => self.erasures.follow_up(links, ctx),
+            Timer::Purge => self.erasures.purge(ctx),
             Timer::Bans => BanEnforcer::of(self).expire(),
         }
     }
@@ -324,7 +371,8 @@ impl Peer {
                     ctx.event(Event::Unresolved { from });
                 }
                 Signal::Untrusted { push, from, reason } => trust.quarantine(push, from, reason, ctx),
-                Signal::CompareOutbox => {
+                Signal::Erased(signed) => dissemination.erase(&signed, ctx),
+                Signal::Compare => {
                     sync.enqueue_random(links, ctx);
                     sync.enqueue_co_members(links, ctx);
                     ctx.wake_at(Timer::SyncRound, ctx.now.time);

@@ -190,6 +190,8 @@ pub(crate) struct RegisterTable {
     sets: BTreeMap<HolderSet, BTreeSet<RegisterId>>,
     /// See [`Input::Removals`](crate::Input::Removals). The roster of the network bounds it.
     removed_at: BTreeMap<String, u64>,
+    /// See [`Start::accepts_expired_before`](crate::Start::accepts_expired_before).
+    accepts_expired_before: WallTime,
     /// Counts changes of `sets`.
     pub(crate) version: u64,
 }
@@ -281,6 +283,14 @@ impl RegisterTable {
     pub(crate) fn awaits_consent(&self, signed: &SignedDeclaration) -> bool {
         self.named(&signed.declaration.name)
             .is_some_and(|(_, register)| register.offers().any(|one| **one == *signed))
+    }
+
+    /// Ignores from now on what declarations say has expired before this time.
+    pub(crate) fn accept_expired(&mut self, before: WallTime) {
+        self.accepts_expired_before = before;
+        for register in self.by_id.values_mut().filter(|register| register.expired_before <= before) {
+            register.expired_before = WallTime::default();
+        }
     }
 
     /// Ends the name conflicts whose other register is no longer offered: this peer may have missed its removal from that one.
@@ -434,12 +444,15 @@ impl RegisterTable {
             basis: *basis,
         };
         let encoded = declarations.kept().iter().map(encode).collect();
+        let expired_before = WallTime::from_unix_ms(declaration.expired_before_unix_ms);
+        let expired_before =
+            if expired_before > self.accepts_expired_before { expired_before } else { WallTime::default() };
         self.version += 1;
         self.by_id.entry(id).or_insert(Register {
             encoded,
             name,
             retention_age_ms: declaration.retention.age_ms,
-            expired_before: WallTime::from_unix_ms(declaration.expired_before_unix_ms),
+            expired_before,
             is_of_operator: declaration.is_of_operator(),
             is_owner: declaration.has(me, Role::Owner),
             has_owner: declaration.is_of_operator() || declaration.with_role(Role::Owner).next().is_some(),

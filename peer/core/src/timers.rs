@@ -34,6 +34,8 @@ pub(crate) enum Timer {
     Holds,
     FlowControl,
     Undecided,
+    Erasures,
+    Purge,
 }
 
 impl Timer {
@@ -58,9 +60,10 @@ impl Timer {
             | Self::Drain
             | Self::Holders
             | Self::Holds
-            | Self::Registers => Wake::Sync,
+            | Self::Registers
+            | Self::Erasures => Wake::Sync,
             Self::Forget | Self::Quarantine | Self::Bans => Wake::Membership,
-            Self::Retention => Wake::Retention,
+            Self::Retention | Self::Purge => Wake::Retention,
         }
     }
 }

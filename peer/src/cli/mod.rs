@@ -112,6 +112,9 @@ enum Command {
     /// Create, change and show private registers, whose transactions only their members get
     #[command(subcommand)]
     Register(RegisterVerb),
+    /// Back up a running peer to a bucket or a directory; verify and restore such a backup
+    #[command(subcommand)]
+    Backup(sorcha_backup::BackupCommand),
     /// Show the state of the peer: links, outbox, disk, certificate
     Status {
         /// Show every peer of the local network, one per line
@@ -271,6 +274,7 @@ fn dispatch(cli: Cli, console: &mut Console<'_>) -> Result<(), Failure> {
         Command::Quarantine { retry } => block_on(outbox::quarantine(&options, retry, console)),
         Command::Cursors(command) => block_on(cursors::cursors(&options, &command, console)),
         Command::Register(command) => block_on(registers::register(&options, command, console)),
+        Command::Backup(command) => block_on(sorcha_backup::run(&options, &command, console)),
         Command::Status { all: true } => block_on(status::of_all(&options, console)),
         Command::Status { all: false } => block_on(sorcha_client::status::status(&options, console)),
         Command::Peers => block_on(links::peers(&options, console)),

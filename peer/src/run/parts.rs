@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sorcha_config::Config;
+use sorcha_peer_api::grpc::backup::BackupService;
 use sorcha_peer_api::grpc::operate::OperateService;
 use sorcha_peer_core::ban::Ban;
 use sorcha_peer_core::peer::Peer;
@@ -174,7 +175,7 @@ fn create_handle(config: &Config, store: Store, incarnation: u64) -> (NodeHandle
     (node, commands)
 }
 
-/// Opens the peer port, which also serves the operator and the roster. Returns the transport, its address, and the receiver of its inputs.
+/// Opens the peer port, which also serves the operator, its backup and the roster. Returns the transport, its address, and the receiver of its inputs.
 fn start_transport(
     config: &Config,
     operator: OperateService,
@@ -182,7 +183,12 @@ fn start_transport(
 ) -> Result<(Transport, SocketAddr, mpsc::Receiver<Input>), RunError> {
     let (tls, operator_transport) = (Arc::clone(&operator.tls), Arc::clone(&operator.transport));
     let (inputs, network) = mpsc::channel(INPUTS_MAX);
-    let routes = roster_exchange.map(RosterExchange::router).unwrap_or_default().merge(operator.router());
+    let backup = BackupService::new(operator.node.clone()).peer_port_router();
+    let routes = roster_exchange
+        .map(RosterExchange::router)
+        .unwrap_or_default()
+        .merge(operator.router())
+        .merge(backup);
     let (transport, address) = Transport::start(settings::transport_config(config), tls, inputs, routes)
         .map_err(|error| RunError::Machine(format!("listen.peer: {error}")))?;
     // This is the only place that sets it.
@@ -212,6 +218,8 @@ impl Parts {
                 floor: recovered.floor,
                 bans,
                 registers: recovered.registers,
+                erasures: recovered.erasures,
+                accepts_expired_before: recovered.accepts_expired_before,
             },
             clock.now(),
         )

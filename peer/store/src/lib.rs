@@ -51,10 +51,12 @@ mod write;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 pub use sorcha_peer_core::delivery::{CursorState, Run};
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
+use sorcha_peer_core::erasure::{Confirmations, SignedErasure};
 use sorcha_peer_core::event::{
     OutboxList, RangeQuery, RangeView, RetentionLimits, RetentionStep, StoreFault,
 };
@@ -65,10 +67,13 @@ use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use tokio::sync::watch;
 
 use self::contents::Contents;
+use self::log::change::{Change, PositionSet};
+use self::log::record::Record;
 use self::open::Settings;
 use self::operation::WriteOperation;
 use self::read::{by_id, by_position, numbers, summaries};
 use self::shared::Shared;
+use self::state::erasures::confirmations_to_change;
 
 pub use self::commands::{check, import, read_stats, repair};
 pub use self::error::OpenError;
@@ -83,7 +88,7 @@ pub use self::report::{
 pub use self::shared::Gathering;
 pub use self::types::{
     CursorChange, CursorLag, FilteredLog, LogItem, RecoveredState, ReplicatedCursor, Source, StoreOptions,
-    StoreStats, StoredChunk, StoredTransaction,
+    StoreStats, StoredChunk, StoredErasure, StoredTransaction,
 };
 
 /// A handle to an open store. Clones share it. The store stays open until [`Store::close`], also after the last handle is dropped.
@@ -152,10 +157,37 @@ impl Store {
         self.shared.push(WriteOperation::Replace(envelope), reply, |outcome| outcome.position);
     }
 
-    /// Removes the body of a transaction, and keeps its header and position. No read finds the body afterwards, and other peers are not
-    /// sent the transaction. Its bytes leave the disk with the next compaction. The reply is whether the store had the body.
-    pub fn erase_body(&self, id: TxId, reply: Reply<bool>) {
-        self.shared.push(WriteOperation::EraseBody(id), reply, |outcome| outcome.existed);
+    /// As [`Self::persist`], for a transaction of another peer whose body is erased.
+    pub fn persist_header(&self, envelope: Arc<Envelope>, received: WallTime, reply: Reply<u64>) {
+        self.shared
+            .push(WriteOperation::PersistHeader { envelope, received }, reply, |outcome| outcome.position);
+    }
+
+    /// Stores an erasure, and removes the bodies that it names in its register. Their headers and positions stay. No read finds such a body
+    /// afterwards, and its bytes leave the disk with the next compaction. The reply is whether the store had any of them.
+    pub fn erase(&self, erasure: Arc<SignedErasure>, received: WallTime, reply: Reply<bool>) {
+        self.shared.push(WriteOperation::Erase { erasure, received }, reply, |outcome| outcome.existed);
+    }
+
+    /// Replaces the confirmations of a register's erasures. After a crash they may be missing.
+    pub fn save_confirmations(&self, confirmations: &Confirmations) {
+        let record = Record::Change(confirmations_to_change(confirmations));
+        self.shared.queue.push(WriteOperation::Append(vec![record]), None);
+    }
+
+    /// Lowers the floor to the epoch, until retention raises it again.
+    pub fn accept_expired(&self, at: WallTime, reply: Reply<u64>) {
+        let record = Record::Change(Change::AcceptExpired(at.as_unix_ms()));
+        self.shared.push(WriteOperation::Append(vec![record]), reply, |outcome| outcome.position);
+    }
+
+    /// As [`Self::compact`], but fails if removed bytes are left on the disk.
+    pub fn purge(&self) -> Result<(), StoreFault> {
+        self.compact()?;
+        if self.shared.counters.is_compaction_blocked.load(Ordering::SeqCst) {
+            return Err(StoreFault::Full("there is no room to rewrite a file of the store".to_owned()));
+        }
+        Ok(())
     }
 
     /// Rewrites every segment that has removed transactions or erased bodies now, instead of within the hour. Blocks until that is done.
@@ -381,6 +413,41 @@ impl Store {
         mut visit: impl FnMut(&str) -> ControlFlow<()>,
     ) -> Result<(), StoreFault> {
         self.shared.read(|| summaries::visit_open_registers_of(&self.shared, self.own, &mut visit))
+    }
+
+    /// The erasure that names a transaction of this private register. Does not block.
+    pub fn erasure_of(&self, register: RegisterId, id: &TxId) -> Option<Arc<SignedErasure>> {
+        self.shared.contents.lock().state.erasures.find(register, id).map(|stored| Arc::clone(&stored.signed))
+    }
+
+    /// At most `limit` erasures in their order of arrival, after the first `skip`. Does not block.
+    pub fn erasures_after(&self, skip: usize, limit: usize) -> Vec<StoredErasure> {
+        self.shared.contents.lock().state.erasures.all().iter().skip(skip).take(limit).cloned().collect()
+    }
+
+    /// The declarations of at most `limit` private registers whose full names sort after `name`.
+    pub fn registers_after(&self, name: &str, limit: usize) -> Result<Vec<RegisterUpdate>, StoreFault> {
+        self.read_contents(|contents| contents.state.registers.updates_after(name).take(limit).collect())
+    }
+
+    /// Whether this store has assigned a position, and not another store of this peer. Does not block.
+    pub fn has_assigned(&self, position: u64) -> bool {
+        let positions = &self.shared.contents.lock().state.positions;
+        position <= positions.head && !positions.is_foreign(position + 1)
+    }
+
+    /// The positions of the transactions, also of damaged ones, as a Roaring treemap in its portable format.
+    pub fn held_positions(&self) -> Result<Vec<u8>, StoreFault> {
+        let held =
+            self.read_contents(|contents| &contents.state.positions.held | &contents.state.positions.lost)?;
+        Ok(PositionSet::from(&held).into_bytes())
+    }
+
+    /// The names and states of all cursors.
+    pub fn cursor_states(&self) -> Result<Vec<(String, CursorState)>, StoreFault> {
+        self.read_contents(|contents| {
+            contents.state.cursors.iter().map(|(name, cursor)| (name.clone(), cursor.state.clone())).collect()
+        })
     }
 
     /// The names of the private registers that this peer is or was a member of. Does not block.

@@ -7,10 +7,11 @@ use std::sync::Arc;
 
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
+use sorcha_peer_core::erasure::SignedErasure;
 use sorcha_peer_core::event::{OutboxList, RetentionLimits, RetentionStep, StoreFault};
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 use sorcha_peer_core::tree::Body;
-use sorcha_peer_core::types::{PeerId, TxId, WallTime};
+use sorcha_peer_core::types::{PeerId, WallTime};
 
 use crate::filter::CursorFilter;
 use crate::log::record::Record;
@@ -30,8 +31,16 @@ pub(crate) enum WriteOperation {
     },
     /// Replaces the envelope of a transaction by that of a later publication.
     Replace(Arc<Envelope>),
-    /// Replaces the record of a transaction by one without its body.
-    EraseBody(TxId),
+    /// Stores a transaction whose body is erased.
+    PersistHeader {
+        envelope: Arc<Envelope>,
+        received: WallTime,
+    },
+    /// Stores an erasure, and replaces the records of its transactions by ones without their bodies.
+    Erase {
+        erasure: Arc<SignedErasure>,
+        received: WallTime,
+    },
     /// Lists the outbox, at most this number of transactions.
     ListOutbox(usize),
     RemoveFromOutbox(Vec<SyncKey>),
@@ -56,7 +65,7 @@ pub(crate) enum WriteOperation {
     /// Stores the record of another peer.
     SaveRecord(Arc<SignedRecord>),
     DeleteRecord(PeerId),
-    /// Appends records that a start, a repair or an import has made.
+    /// Appends records that need no planning, such as those of a start, a repair or an import.
     Append(Vec<Record>),
     /// Seals the open segment, and begins the next.
     Seal,
@@ -73,7 +82,9 @@ impl WriteOperation {
         let bytes_of = |envelope: &Envelope| envelope.signed().len() + envelope.certificate().len() + 256;
         match self {
             Self::Persist { envelope, body, .. } => body.bytes().len() + bytes_of(envelope),
-            Self::Replace(envelope) => bytes_of(envelope),
+            Self::Replace(envelope) | Self::PersistHeader { envelope, .. } => bytes_of(envelope),
+            // Each id stands for a header that is written again.
+            Self::Erase { erasure, .. } => 2048 + 512 * erasure.erasure.ids.len(),
             Self::Acknowledge { name, state, .. } => name.len() + 64 + 16 * state.ahead.len(),
             Self::ChangeCursor(name, change) => {
                 let entries = change.update.parked.iter().count() + change.update.acknowledged.iter().count();
@@ -88,12 +99,8 @@ impl WriteOperation {
                     update.declarations.iter().map(|one| one.signed.len() + one.certificate.len() + 256);
                 declarations.sum::<usize>() + 64 * update.last_valid.len() + 256
             }
-            // Their callers wait for each before they send the next.
-            Self::Append(_)
-            | Self::Seal
-            | Self::EraseBody(_)
-            | Self::ListOutbox(_)
-            | Self::DeleteRecord(_) => 64,
+            // Their callers wait for each before they send the next, or send few.
+            Self::Append(_) | Self::Seal | Self::ListOutbox(_) | Self::DeleteRecord(_) => 64,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What the `Store` handles share with the writer and the maintenance thread, and the retry loop that reads run in.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -40,6 +40,8 @@ pub(crate) struct Counters {
     pub(crate) commits_us: AtomicU64,
     pub(crate) removed: AtomicU64,
     pub(crate) overtaken_keys: AtomicU64,
+    /// A segment with removed bytes could not be rewritten or deleted.
+    pub(crate) is_compaction_blocked: AtomicBool,
     /// Measured by the maintenance thread, and raised by the writer in between.
     pub(crate) disk_bytes: AtomicU64,
 }

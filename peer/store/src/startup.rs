@@ -142,5 +142,7 @@ fn read_recovered(shared: &Shared) -> RecoveredState {
         transactions: state.positions.held.len(),
         outbox: state.outbox.len(),
         floor: state.floor,
+        erasures: state.erasures.to_stored(),
+        accepts_expired_before: state.accepts_expired_before,
     }
 }

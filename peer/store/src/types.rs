@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use sorcha_peer_core::delivery::{CursorState, SkippedNumbers};
 use sorcha_peer_core::envelope::{Envelope, SignedRecord};
+use sorcha_peer_core::erasure::{SignedErasure, StoredErasures};
 use sorcha_peer_core::failover::CursorReplica;
 use sorcha_peer_core::register::{RegisterId, StoredRegister};
 use sorcha_peer_core::types::{Hash, PeerId, WallTime};
@@ -42,6 +43,19 @@ pub struct RecoveredState {
     pub outbox: u64,
     /// Retention has removed all open transactions published before this time.
     pub floor: WallTime,
+    /// The erasures of private registers.
+    pub erasures: StoredErasures,
+    /// When [`Store::accept_expired`](crate::Store::accept_expired) was last called.
+    pub accepts_expired_before: WallTime,
+}
+
+/// An erasure in the store.
+#[derive(Debug, Clone)]
+pub struct StoredErasure {
+    /// Verified when it arrived.
+    pub signed: Arc<SignedErasure>,
+    /// When it arrived.
+    pub received: WallTime,
 }
 
 /// The sender of a transaction.
@@ -101,6 +115,8 @@ pub struct StoredTransaction {
     pub received: WallTime,
     /// The body, where it is small.
     pub body: Option<Bytes>,
+    /// Only the header is left.
+    pub is_erased: bool,
 }
 
 /// A stretch of the log, of which a filter has left only some transactions.

@@ -29,6 +29,7 @@ use sorcha_proto::v1;
 
 use crate::address;
 use crate::coding::{read_coding, unpack};
+use crate::erasures::{self, ERASURE_EXCHANGE};
 use crate::error::FrameError;
 use crate::fields::{CHUNK_OFFER, WITNESSED_DECLARATIONS, at_most, exactly, list, value_at_most};
 use crate::registers;
@@ -90,7 +91,11 @@ pub fn decode_header(signed: Bytes) -> Result<Header, FrameError> {
 }
 
 /// Reads the time at which a transaction was republished. 0 on the wire means never, and gives `None`.
-fn again(field: &'static str, header: &Header, unix_ms: u64) -> Result<Option<WallTime>, FrameError> {
+pub(crate) fn again(
+    field: &'static str,
+    header: &Header,
+    unix_ms: u64,
+) -> Result<Option<WallTime>, FrameError> {
     let again = (unix_ms > 0).then(|| WallTime::from_unix_ms(unix_ms));
     if again.is_some_and(|again| again < header.published) {
         let rule = "nothing is published again before it was published";
@@ -304,6 +309,7 @@ fn message(body: v1::frame::Body) -> Result<Message, FrameError> {
         Body::RegisterDigest(digest) => registers::read_digest(digest)?,
         Body::RegisterList(list) => registers::read_list(&list)?,
         Body::RegisterDeclarations(proto) => registers::read_declarations(&proto)?,
+        Body::ErasureExchange(exchange) => erasures::from_proto(exchange)?,
         Body::WitnessedDeclarations(witnessed) => {
             Message::WitnessedDeclarations { declarations: registers::read_signed(&witnessed.declarations)? }
         }
@@ -343,6 +349,7 @@ fn hello(hello: v1::Hello) -> Result<Hello, FrameError> {
         references: hello.references,
         offers: hello.extensions.contains(&CHUNK_OFFER),
         witnesses: hello.extensions.contains(&WITNESSED_DECLARATIONS),
+        erasures: hello.extensions.contains(&ERASURE_EXCHANGE),
         quiet: hello.quiet,
     })
 }

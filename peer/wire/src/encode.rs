@@ -13,6 +13,7 @@ use sorcha_peer_core::types::bounds::DETAIL_BYTES_MAX;
 use sorcha_peer_core::types::{Hash, TxId, WallTime};
 use sorcha_proto::{declaration, v1};
 
+use crate::erasures::{self, ERASURE_EXCHANGE};
 use crate::fields::{CHUNK_OFFER, WITNESSED_DECLARATIONS};
 use crate::registers;
 
@@ -163,6 +164,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 .flat_map(|_| registers::EXTENSIONS)
                 .chain(hello.offers.then_some(CHUNK_OFFER))
                 .chain(hello.witnesses.then_some(WITNESSED_DECLARATIONS))
+                .chain(hello.erasures.then_some(ERASURE_EXCHANGE))
                 .collect(),
             chosen: match &hello.holds {
                 Some(OpenRegisters::Chosen(ids)) => Some(v1::ChosenRegisters {
@@ -252,6 +254,7 @@ fn body(message: &Message) -> Option<v1::frame::Body> {
                 refused: registers::id_bytes(refused),
             })
         }
+        Message::Erasures(message) => Body::ErasureExchange(erasures::to_proto(message)),
         Message::WitnessedDeclarations { declarations } => {
             Body::WitnessedDeclarations(v1::WitnessedDeclarations {
                 declarations: declarations.iter().map(|signed| declaration::to_proto(signed)).collect(),

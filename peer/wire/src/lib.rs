@@ -6,20 +6,24 @@
 //! Bodies are decompressed here, and those that cannot be decompressed are refused here.
 
 mod address;
+mod batch;
 mod coding;
 mod decode;
 mod encode;
+mod erasures;
 mod error;
 mod failover;
 mod fields;
 mod push_group;
 mod registers;
 
+pub use batch::{BATCH_TRANSACTIONS_MAX, add_to_batch, batch_envelopes};
 pub use coding::{PACK_BYTES_MIN, pack};
 pub use decode::{decode_frame, decode_header, decode_record, decode_record_bytes, frame_from_proto};
 pub use encode::{
     encode_frame, encode_header, encode_record, encode_record_bytes, frame_len, frame_to_proto,
 };
+pub use erasures::{confirmations_from_proto, confirmations_to_proto};
 pub use error::FrameError;
 pub use failover::{CURSOR_EXCHANGE, decode_replica, encode_replica, exchange_from_proto, exchange_to_proto};
 pub use push_group::{GROUP_BYTES_MAX, OpenGroup, PUSH_GROUP, split_group};

@@ -58,7 +58,7 @@ const NEVER: [(&[&str], &[&[&str]]); 11] = [
         &[DATABASE],
     ),
     (
-        &["sorcha-peer-system", "sorcha-peer-identity", "sorcha-peer-net"],
+        &["sorcha-peer-system", "sorcha-peer-identity", "sorcha-peer-net", "sorcha-backup"],
         &[CLUSTER_TYPES, CLUSTER_CLIENT, DATABASE],
     ),
     (

@@ -8,7 +8,7 @@ use super::source::Source;
 const CORE: &str = "peer/core";
 
 /// The subsystems, each with those that it may import; what concerns any other passes through `peer.rs`.
-const SUBSYSTEMS: [(&str, &[&str]); 8] = [
+const SUBSYSTEMS: [(&str, &[&str]); 10] = [
     ("links", &[]),
     ("trust", &[]),
     ("submission", &[]),
@@ -17,6 +17,8 @@ const SUBSYSTEMS: [(&str, &[&str]); 8] = [
     ("sync", &["links", "dissemination"]),
     ("durability", &["links"]),
     ("registers", &["links"]),
+    ("erasures", &["links"]),
+    ("restore", &["dissemination"]),
 ];
 
 /// One import. Both paths begin with the folder of the crate.

@@ -1,7 +1,9 @@
 //! The gRPC services. The local API has `sorcha.peer.v1.Node`, `grpc.health.v1` and server reflection; the peer port has `Operate`.
+//! Both have `Backup`.
 //!
 //! A new method of `Node` needs a handler in `node.rs` and a line in `permissions.rs`.
 
+pub mod backup;
 mod node;
 pub mod operate;
 pub(crate) mod permissions;
@@ -18,17 +20,19 @@ use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::HealthServer;
 use tonic_health::server::{HealthReporter, HealthService};
 
+use self::backup::BackupService;
 use self::node::{MESSAGE_BYTES_MAX, NodeService};
 use crate::error::{ApiError, ErrorKind};
 use crate::state::LocalApi;
 
 /// The gRPC services of the local API.
 pub(crate) fn router(api: LocalApi, health: &HealthReporter) -> Router {
+    let backup = BackupService::new(api.node.clone()).router();
     let node = NodeServer::new(NodeService::new(api)).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let health = HealthServer::new(HealthService::from_health_reporter(health.clone()));
     let node = Routes::from(Router::new()).add_service(node).into_axum_router();
     let app = Routes::from(node.layer(map_response(explain_too_large)));
-    reflection::add_routes(app.add_service(health).into_axum_router())
+    reflection::add_routes(app.add_service(health).into_axum_router().merge(backup))
 }
 
 /// Replaces tonic's error for a message that is too large by one with advice. No handler returns its code, `OutOfRange`.

@@ -21,7 +21,7 @@ use crate::publish::ack_level::AckLevel;
 use crate::publish::submit::{self, CompleteSubmission};
 use crate::registers::{self, label_warnings};
 use crate::state::LocalApi;
-use crate::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader};
+use crate::store_reads::{BODY_CHUNK_BYTES_MAX, BodyReader, check_not_erased};
 use crate::subscribe::take_request::read_lease;
 use crate::subscribe::{cursors, parked, subscription};
 use crate::transactions::lookup::{self, IdPrefix};
@@ -211,6 +211,7 @@ impl Node for NodeService {
         let id = stored.envelope.id();
         let mut transaction = view::transaction(&stored);
         if !header_only {
+            check_not_erased(self.api.node.store(), &stored)?;
             if transaction.body_bytes > WHOLE_BODY_BYTES_MAX {
                 let message = format!(
                     "the body has {} bytes, too many for one message: use Subscribe or GET /v1/transactions/{id}/body, or request the header only",
@@ -353,6 +354,17 @@ impl Node for NodeService {
     ) -> GrpcResult<v1::RegisterInfo> {
         let context = self.context(&request);
         Ok(Response::new(registers::recover(&context, request.into_inner()).await?))
+    }
+
+    async fn erase(&self, request: Request<v1::EraseRequest>) -> GrpcResult<v1::ErasureInfo> {
+        let context = self.context(&request);
+        Ok(Response::new(registers::erasures::erase(&context, request.into_inner()).await?))
+    }
+
+    async fn list_erasures(&self, request: Request<v1::ListErasuresRequest>) -> GrpcResult<v1::Erasures> {
+        let context = self.context(&request);
+        let v1::ListErasuresRequest { name, limit } = request.into_inner();
+        Ok(Response::new(registers::erasures::list(&context, &name, limit).await?))
     }
 
     async fn list_bans(&self, _: Request<v1::ListBansRequest>) -> GrpcResult<v1::Bans> {

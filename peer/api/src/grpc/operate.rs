@@ -212,6 +212,7 @@ impl OperateService {
             partners: Vec::new(),
             duplicate: status.duplicate.unwrap_or_default(),
             failed_dials,
+            backup: self.node.backup().as_deref().cloned(),
         })
     }
 }

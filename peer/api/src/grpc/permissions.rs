@@ -4,6 +4,7 @@
 //! so a test compares this table with the `.proto` file.
 
 use axum::extract::Request;
+use sorcha_proto::v1::backup_server;
 use sorcha_proto::v1::node_server::SERVICE_NAME;
 
 use crate::auth::access::{Access, Permission};
@@ -32,6 +33,7 @@ const METHODS: &[(&str, Permission)] = &[
     ("GetReturnedBody", Permission::Application),
     ("ListRegisters", Permission::Application),
     ("GetRegister", Permission::Application),
+    ("ListErasures", Permission::Application),
     ("ListMembers", Permission::Admin),
     ("WatchEvents", Permission::Admin),
     ("Drain", Permission::Admin),
@@ -49,11 +51,16 @@ const METHODS: &[(&str, Permission)] = &[
     ("RemoveFromRegister", Permission::Admin),
     ("SetRegisterRetention", Permission::Admin),
     ("RecoverRegister", Permission::Admin),
+    ("Erase", Permission::Admin),
 ];
 
-/// Fails if the request is for a method of `Node` that the caller may not use. A method that is not in the table is administrative.
+/// Fails if the request is for a method of `Node` that the caller may not use. A method that is not in the table is administrative, as
+/// are all methods of `Backup`.
 pub(crate) fn check(request: &Request) -> Result<(), ApiError> {
     let path = request.uri().path().trim_start_matches('/');
+    if path.starts_with(backup_server::SERVICE_NAME) {
+        return Access::of(request.extensions()).check_permission(Permission::Admin, "Backup");
+    }
     let Some(method) = path.strip_prefix(SERVICE_NAME) else { return Ok(()) };
     let method = method.trim_start_matches('/');
     Access::of(request.extensions())

@@ -1,6 +1,7 @@
 //! Lists, shows and changes private registers for the REST and gRPC handlers. A private register is a series of transactions that only its
 //! members get; its declaration is the signed history of its members, writers and owners. `sorcha_peer_node::registers` signs the changes.
 
+pub(crate) mod erasures;
 pub(crate) mod label_warnings;
 pub(crate) mod warnings;
 

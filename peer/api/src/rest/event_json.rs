@@ -66,6 +66,7 @@ pub(super) fn describe(event: Event) -> Option<(&'static str, Value)> {
         Event::CaughtUp(caught_up) => ("caught-up", json!(caught_up)),
         Event::Gap(gap) => ("gap", json!(gap)),
         Event::OriginGap(gap) => ("origin-gap", json!(gap)),
+        Event::Erasure(erasure) => ("erasure", json!(erasure)),
         // Not sent over REST, where the response to the POST confirms an acknowledgement.
         Event::AckDurable(_) => return None,
     })

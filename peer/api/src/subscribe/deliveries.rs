@@ -15,7 +15,7 @@ use sorcha_peer_core::delivery::{
 };
 use sorcha_peer_core::failover::{CursorReplica, Stream};
 use sorcha_peer_core::register::RegisterId;
-use sorcha_peer_core::types::PeerId;
+use sorcha_peer_core::types::{PeerId, TxId};
 use sorcha_peer_store::{FilteredLog, LogItem, Run, Store, StoredTransaction};
 use sorcha_peer_system::clock::{Clock, wall_now};
 use sorcha_proto::v1;
@@ -24,7 +24,8 @@ use tokio::sync::mpsc;
 
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
-use crate::store_reads::{BodyReader, read_store};
+use crate::store_reads::{BodyReader, is_erased, read_store};
+use crate::subscribe::erasures::ErasureFeed;
 use crate::subscribe::filter::{SubscriptionFilter, read_batch};
 use crate::subscribe::registry::{SharedProgress, lock};
 use crate::view;
@@ -59,9 +60,11 @@ pub(super) struct Deliveries<'a> {
     pub(super) clock: Clock,
     /// Whether events carry a token, see [`OutgoingEvent`].
     pub(super) with_tokens: bool,
-    /// The stored name of the cursor, if it fails over.
-    pub(super) failover_cursor: Option<&'a str>,
-    /// Its replica before the current step. What other peers have acknowledged is skipped.
+    /// Set if the subscriber has asked for erasures.
+    pub(super) erasures: Option<ErasureFeed>,
+    /// The stored name of the cursor, if there is one.
+    pub(super) cursor: Option<&'a str>,
+    /// Its replica before the current step. What was acknowledged at other peers, or before a restore, is skipped.
     pub(super) replica: Option<Arc<CursorReplica>>,
 }
 
@@ -76,7 +79,8 @@ impl Deliveries<'_> {
         loop {
             // `head` is the store's last position. It is marked as seen before the read, so that a later commit ends the wait below.
             let seen = *head.borrow_and_update();
-            self.replica = self.failover_cursor.and_then(|name| self.context.node.store().replica(name));
+            self.send_erasures().await;
+            self.replica = self.cursor.and_then(|name| self.context.node.store().replica(name));
             match self.feed.next_step(seen, self.clock.now().time) {
                 FeedStep::CaughtUp(position) => self.send(Event::CaughtUp(v1::CaughtUp { position })).await,
                 FeedStep::Read(after) => self.read_next_batch(after, seen).await?,
@@ -90,6 +94,24 @@ impl Deliveries<'_> {
                 }
             }
         }
+    }
+
+    async fn send_erasures(&mut self) {
+        let (context, filter) = (self.context, Arc::clone(&self.filter));
+        while let Some(erasures) =
+            self.erasures.as_mut().and_then(|feed| feed.next(context.node.store(), &filter.registers))
+        {
+            for erasure in erasures {
+                self.send(Event::Erasure(erasure)).await;
+            }
+        }
+    }
+
+    /// An erased transaction is left out like one that the filter does not match: a released client would wait for its body.
+    fn is_delivered(&self, stored: &StoredTransaction) -> bool {
+        self.filter.matches(stored)
+            && !self.is_acknowledged_elsewhere(stored)
+            && !is_erased(self.context.node.store(), stored)
     }
 
     /// Reads the batch after a position, and delivers what may be delivered.
@@ -231,9 +253,7 @@ impl Deliveries<'_> {
                         read_ahead.extend(read_again(store, &self.filter, position, items.as_slice()).await?);
                     }
                     match stored.or_else(|| read_ahead.remove(&position)) {
-                        Some(stored)
-                            if self.filter.matches(&stored) && !self.is_acknowledged_elsewhere(&stored) =>
-                        {
+                        Some(stored) if self.is_delivered(&stored) => {
                             self.send_transaction(stored, late).await?;
                         }
                         Some(_) => self.skip_positions((position, position))?,
@@ -377,7 +397,7 @@ async fn read_again(
     Ok(found.collect())
 }
 
-/// Builds the delivery of a position again, for another consumer of a shared cursor; a gap if retention has removed the transaction. The
+/// Builds the delivery of a position again, for another consumer of a shared cursor; a gap if the transaction was removed or erased. The
 /// filter of a shared cursor includes only bodies that fit into one part.
 pub(super) async fn repeat_delivery(
     store: &Store,
@@ -386,9 +406,8 @@ pub(super) async fn repeat_delivery(
     late: bool,
 ) -> Result<Event, ApiError> {
     let gap = Event::Gap(v1::Gap { from: position, to: position });
-    let Some(stored) = read_again(store, filter, position, &[]).await?.remove(&position) else {
-        return Ok(gap);
-    };
+    let stored = read_again(store, filter, position, &[]).await?.remove(&position);
+    let Some(stored) = stored.filter(|stored| !is_erased(store, stored)) else { return Ok(gap) };
     let mut transaction = view::transaction(&stored);
     if filter.includes_body(&stored) {
         transaction.body = match BodyReader::new(store.clone(), &stored).next_chunk().await {
@@ -433,7 +452,19 @@ fn body_interrupted(error: ApiError, position: u64) -> ApiError {
         return error;
     }
     let message = format!(
-        "retention removed the transaction at position {position} while its body was being sent: subscribe again to continue after it"
+        "the transaction at position {position} was removed or erased while its body was being sent: subscribe again to continue after it"
     );
     ApiError::new(ErrorKind::Unavailable, message)
+}
+
+/// Replaces a delivery that was read ahead by a gap, if its body has been erased since.
+pub(super) fn hide_erased(store: &Store, event: Event) -> Event {
+    let Event::Delivery(v1::Delivery { position, transaction: Some(transaction), .. }) = &event else {
+        return event;
+    };
+    let register = if transaction.private { store.private_id(&transaction.register) } else { None };
+    let erasure = register
+        .zip(TxId::from_slice(&transaction.id))
+        .and_then(|(register, id)| store.erasure_of(register, &id));
+    if erasure.is_some() { Event::Gap(v1::Gap { from: *position, to: *position }) } else { event }
 }

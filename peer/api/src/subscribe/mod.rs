@@ -3,6 +3,7 @@
 pub(crate) mod client_kind;
 pub(crate) mod cursors;
 pub(crate) mod deliveries;
+mod erasures;
 mod filter;
 pub(crate) mod parked;
 mod parking;

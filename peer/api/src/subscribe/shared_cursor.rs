@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::subscribe::client_kind::ClientKind;
-use crate::subscribe::deliveries::repeat_delivery;
+use crate::subscribe::deliveries::{hide_erased, repeat_delivery};
 use crate::subscribe::filter::SubscriptionFilter;
 use crate::subscribe::parking::{Failed, Parking};
 use crate::subscribe::read_ahead::{BATCH_BODY_BYTES, ReadAhead, body_bytes};
@@ -41,6 +41,7 @@ enum LeasedEvent {
     Transaction { position: u64, id: TxId, late: bool },
     Gap(Run),
     OriginGap(v1::OriginGap),
+    Erasure(Box<v1::ErasureInfo>),
 }
 
 impl LeasedEvent {
@@ -55,6 +56,7 @@ impl LeasedEvent {
             }
             Event::Gap(gap) => Job::new(Self::Gap((gap.from, gap.to)), false),
             Event::OriginGap(gap) => Job::new(Self::OriginGap(gap.clone()), false),
+            Event::Erasure(erasure) => Job::new(Self::Erasure(Box::new(erasure.clone())), false),
             Event::BodyPart(_) | Event::CaughtUp(_) | Event::AckDurable(_) => unreachable!("not gathered"),
         }
     }
@@ -63,14 +65,14 @@ impl LeasedEvent {
         match self {
             Self::Transaction { position, .. } => Some((*position, *position)),
             Self::Gap(run) => Some(*run),
-            Self::OriginGap(_) => None,
+            Self::OriginGap(_) | Self::Erasure(_) => None,
         }
     }
 
     fn id(&self) -> Option<TxId> {
         match self {
             Self::Transaction { id, .. } => Some(*id),
-            Self::Gap(_) | Self::OriginGap(_) => None,
+            Self::Gap(_) | Self::OriginGap(_) | Self::Erasure(_) => None,
         }
     }
 }
@@ -390,6 +392,7 @@ impl SharedCursor {
                 }
                 LeasedEvent::Gap((from, to)) => Event::Gap(v1::Gap { from, to }),
                 LeasedEvent::OriginGap(gap) => Event::OriginGap(gap),
+                LeasedEvent::Erasure(erasure) => Event::Erasure(*erasure),
             };
             bytes += body_bytes(&event);
             events.push((event, failures));
@@ -404,6 +407,8 @@ impl SharedCursor {
     fn lease_gathered(&self, source: &mut ReadAhead, request: &TakeRequest) -> Option<v1::Batch> {
         let mut queue = self.queue.lock();
         let events = source.take(UNFINISHED_MAX.saturating_sub(queue.unfinished()).min(request.max));
+        let events: Vec<Event> =
+            events.into_iter().map(|event| hide_erased(self.context.node.store(), event)).collect();
         if events.is_empty() {
             return None;
         }

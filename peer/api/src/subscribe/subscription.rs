@@ -27,6 +27,7 @@ use crate::failover::keeper::{NewCursor, Tenure, fails_over};
 use crate::store_reads::read_store;
 use crate::subscribe::client_kind::ClientKind;
 use crate::subscribe::deliveries::{Deliveries, EVENTS_QUEUED_MAX, OutgoingEvent};
+use crate::subscribe::erasures::ErasureFeed;
 use crate::subscribe::filter::SubscriptionFilter;
 use crate::subscribe::registry::{Share, SharedProgress, SubscriptionRegistry, lock, not_delivered};
 use crate::subscribe::stored_cursor::StoredCursor;
@@ -165,6 +166,11 @@ async fn run(
                 None => std::future::pending().await,
             }
         };
+        let erasures = if open.erasures {
+            Some(ErasureFeed::start(context.node.store(), state.position).await?)
+        } else {
+            None
+        };
         let feed = Feed::new(state, *context.node.store().head().borrow());
         let deliveries = Deliveries {
             context,
@@ -176,7 +182,8 @@ async fn run(
             feed: if context.node.is_partial() { feed.by_register() } else { feed },
             clock: Clock::start(),
             with_tokens,
-            failover_cursor: tenure.map(|_| open.cursor.as_str()),
+            erasures,
+            cursor: has_cursor.then_some(open.cursor.as_str()),
             replica: None,
         };
         let moved = async {

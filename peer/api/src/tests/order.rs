@@ -48,7 +48,7 @@ impl Reader {
             Event::Gap(gap) => format!("gone {}-{}", gap.from, gap.to),
             Event::AckDurable(_) => "acknowledged".to_owned(),
             Event::CaughtUp(_) => "end of what was held".to_owned(),
-            other @ Event::BodyPart(_) => panic!("{other:?}"),
+            other @ (Event::BodyPart(_) | Event::Erasure(_)) => panic!("{other:?}"),
         }
     }
 

@@ -135,5 +135,5 @@ pub(crate) async fn find_stored_or_returned(
     let (envelope, body) = returned.ok_or(not_found)?;
     check_readable(context, envelope.header())?;
     let received = envelope.header().published;
-    Ok((StoredTransaction { position: 0, envelope, received, body: None }, Some(body)))
+    Ok((StoredTransaction { position: 0, envelope, received, body: None, is_erased: false }, Some(body)))
 }

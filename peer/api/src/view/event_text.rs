@@ -119,6 +119,15 @@ pub(super) fn describe_event(event: &Event) -> EventText {
             "register.refused",
             format!("sent a declaration of register {register} that is refused: {reason}"),
         ),
+        Event::Erased { register, signer, count } => own_event(
+            "register.erased",
+            format!("{signer} has erased {count} transactions of register {register}"),
+        ),
+        Event::ErasureRefused { register, from, reason } => peer_event(
+            from,
+            "register.refused",
+            format!("sent an erasure in register {register} that is refused: {reason}"),
+        ),
         Event::Evidence { peer, kind, detail } => {
             peer_event(peer, "evidence", format!("{}: {detail}", kind.as_str()))
         }

@@ -59,6 +59,7 @@ pub(crate) fn transaction(stored: &StoredTransaction) -> v1::Transaction {
         body_bytes: header.body_bytes,
         body: bytes::Bytes::new(),
         private: header.private.is_some(),
+        erased: stored.is_erased,
     }
 }
 
@@ -86,6 +87,7 @@ pub(crate) fn status(node: &NodeHandle, view: &StatusView, readiness: &Readiness
         peers_linked: view.peers_linked as u32,
         sites: view.sites as u32,
         zone: identity.zone.clone(),
+        backup: node.backup().as_deref().cloned(),
         rows: view.rows,
         row: view.row,
         transactions: stats.transactions,

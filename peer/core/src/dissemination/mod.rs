@@ -30,7 +30,7 @@ use self::neighbours::offer_interval;
 use self::receiver::{Receiver, download, offers, verification};
 use self::sender::{FetchRequest, Sender};
 use self::tables::bodies::Bodies;
-use self::tables::intake::Intake;
+use self::tables::intake::{Intake, VerifiedPart};
 use self::tables::misses::LossEstimate;
 use self::tables::references::CertificateDigests;
 use self::tables::seen::RecentTransactions;
@@ -38,6 +38,7 @@ use self::tables::{DisseminationOperation, Tables};
 use crate::chunk_set::ChunkSet;
 use crate::context::{Context, Operations};
 use crate::envelope::{Carried, Envelope, SyncKey};
+use crate::erasure::{SignedErasure, erased_ids};
 use crate::event::{Loaded, Verdict};
 use crate::links::Links;
 use crate::links::budget::Item;
@@ -106,15 +107,20 @@ impl Dissemination {
 
     // Changes at this peer.
 
-    /// Records that a transaction of this peer is durable.
-    pub(crate) fn own_persisted(&mut self, envelope: &Envelope, ctx: &mut Context) {
+    /// Records that a transaction is durable which no other peer has sent.
+    pub(crate) fn note_stored(&mut self, envelope: &Envelope, ctx: &mut Context) {
         let SyncKey { published, id } = envelope.key();
         self.seen.held(id, published, ctx.now.time);
         ctx.store.held += 1;
         ctx.store.note_transaction(envelope.header().private);
         ctx.registers.note_stored(envelope.header().private);
+    }
+
+    /// Records that a transaction of this peer is durable.
+    pub(crate) fn own_persisted(&mut self, envelope: &Envelope, ctx: &mut Context) {
+        self.note_stored(envelope, ctx);
         // The origin pushes to its own row itself, so a later push that makes it a head must not be relayed.
-        self.seen.relay(&id);
+        self.seen.relay(&envelope.id());
         self.receiver.record_own_sequence(envelope);
     }
 
@@ -135,6 +141,19 @@ impl Dissemination {
         }
         ctx.store.held = ctx.store.held.saturating_sub(ids.len() as u64);
         ctx.store.open_changes += 1;
+    }
+
+    /// Stops waiting for the bodies that an erasure names, and stores their headers.
+    pub(crate) fn erase(&mut self, signed: &SignedErasure, ctx: &mut Context) {
+        let (tables, ..) = &mut self.split();
+        for id in erased_ids(signed) {
+            let awaits_body =
+                tables.intake.get(&id).is_some_and(|it| matches!(it.verified, VerifiedPart::Header));
+            if awaits_body && tables.intake.private_register_of(&id) == Some(signed.erasure.register) {
+                verification::persist_header(id, tables, ctx);
+                ctx.wake_at(Timer::Bodies, ctx.now.time);
+            }
+        }
     }
 
     /// Processes a quarantined transaction again.
@@ -302,7 +321,10 @@ impl Dissemination {
         let (tables, _, receiver) = &mut self.split();
         if let Some(stored) = receiver.persisted(id, is_durable, is_wanted, tables, net) {
             self.confirmations.add(&stored, net.ctx);
-            self.announcer.announce(&stored, &self.misses, net);
+            // A member of version 0.1.0 would fetch it in vain.
+            if !net.ctx.erasures.covers(&stored.push.envelope) {
+                self.announcer.announce(&stored, &self.misses, net);
+            }
         }
     }
 

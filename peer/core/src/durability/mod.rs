@@ -438,7 +438,7 @@ impl Durability {
 
     fn compare_soon(&mut self, ctx: &mut Context) {
         if self.outbox.len() > 0 {
-            ctx.signal(Signal::CompareOutbox);
+            ctx.signal(Signal::Compare);
         }
     }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::context::{Context, Operations};
-use crate::event::{Event, Output, RetentionLimits, RetentionStep};
+use crate::event::{Event, Output, RetentionLimits, RetentionStep, StoreFault};
 use crate::links::Links;
 use crate::register::RegisterId;
 use crate::register_table::Register;
@@ -35,11 +35,13 @@ pub(crate) struct Retention {
     checked_at: Now,
     stable_since: Time,
     pub(crate) operations: Operations<()>,
+    /// Requests to accept expired transactions, each with its token and its time.
+    pub(crate) acceptances: Operations<(u64, WallTime)>,
 }
 
 impl Retention {
     pub(super) fn new(now: Now) -> Self {
-        Self { checked_at: now, stable_since: now.time, operations: Operations::default() }
+        Self { checked_at: now, stable_since: now.time, ..Self::default() }
     }
 
     /// Returns how long the wall clock has run without a jump.
@@ -88,6 +90,25 @@ impl Retention {
         ctx.store.removed_before = floors.fold(ctx.store.removed_before, WallTime::max);
         let op = self.operations.begin((), ctx);
         ctx.output(Output::Expire { op, limits, private });
+    }
+
+    /// Asks the store to lower its floor, which otherwise keeps expired transactions out after the retention was lengthened.
+    pub(crate) fn accept_expired(&mut self, token: u64, ctx: &mut Context) {
+        let at = ctx.now.wall;
+        let op = self.acceptances.begin((token, at), ctx);
+        ctx.output(Output::AcceptExpired { op, at });
+    }
+
+    /// Handles the store's answer to [`Output::AcceptExpired`]. The next run raises the floor as far as the present retention does.
+    pub(crate) fn expired_accepted(&mut self, op: OpId, result: Result<(), StoreFault>, ctx: &mut Context) {
+        let Some((token, at)) = self.acceptances.end(op) else { return };
+        if result.is_ok() {
+            ctx.store.floor = WallTime::default();
+            ctx.store.open_changes += 1;
+            ctx.registers.accept_expired(at);
+            ctx.wake_at(Timer::Retention, ctx.now.time);
+        }
+        ctx.output(Output::DeclareReply { token, result: result.map_err(|fault| fault.to_string()) });
     }
 
     /// Handles the store's result, and schedules the next run: at once if there is more to remove.

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use super::Output;
+use super::restore::RestoredTransaction;
 use crate::ban::{Ban, Subject};
 use crate::envelope::{Envelope, SignedRecord, SyncKey};
+use crate::erasure::SignedErasure;
 use crate::failure_domain::FailureDomain;
 use crate::message::{Fingerprint, Frame, LinkPeer, SyncBound};
 use crate::payload::Payload;
@@ -77,6 +79,36 @@ pub enum Input {
         /// Signed by an owner.
         declaration: Arc<SignedDeclaration>,
     },
+    /// As [`Input::Declare`], for a declaration from a backup. Its signer's certificate may have been replaced since.
+    RestoreDeclaration {
+        /// Comes back in [`Output::DeclareReply`].
+        token: u64,
+        /// Signed by a present or former owner.
+        declaration: Arc<SignedDeclaration>,
+        /// Whether the peer that was backed up had witnessed it.
+        is_witnessed: bool,
+    },
+    /// The local API hands over an erasure. It is verified like one from a peer.
+    Erase {
+        /// Comes back in [`Output::DeclareReply`].
+        token: u64,
+        /// Signed by an owner.
+        erasure: Arc<SignedErasure>,
+        /// It comes from a backup, so its signer may be a former owner.
+        is_restored: bool,
+    },
+    /// Verify transactions from a backup, and store them in this order.
+    Restore {
+        /// Comes back in [`Output::RestoreReply`].
+        token: u64,
+        /// The caller bounds their number and size.
+        transactions: Vec<RestoredTransaction>,
+    },
+    /// Accept transactions again that have expired under an earlier retention, as far as the present one allows.
+    AcceptExpired {
+        /// Comes back in [`Output::DeclareReply`].
+        token: u64,
+    },
     /// This peer has a new certificate: its record is signed again, so that other peers learn of it.
     CertificateChanged,
     /// Send these transactions to other peers now. Those not in the outbox (the list of those without a known holder) are skipped.
@@ -122,7 +154,7 @@ pub enum Input {
         /// The result of the verification.
         verdict: Verdict,
     },
-    /// Answer to [`Output::Persist`], [`Output::Replace`] and [`Output::SaveRegister`].
+    /// Answer to [`Output::Persist`] and the other writes to the store.
     Persisted {
         /// The effect's token.
         op: OpId,

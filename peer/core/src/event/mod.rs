@@ -5,6 +5,7 @@
 mod input;
 mod notice;
 mod output;
+mod restore;
 
 pub use crate::types::TransportKind;
 pub use input::{
@@ -13,3 +14,4 @@ pub use input::{
 };
 pub use notice::{Event, EvidenceKind};
 pub use output::{Accepted, Output, RetentionLimits, SendPriority, SubmitRefused, Verifiable, Wake};
+pub use restore::{RestoreOutcome, RestoreRefusal, RestoredTransaction};

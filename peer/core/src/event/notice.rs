@@ -199,6 +199,24 @@ pub enum Event {
         /// Human-readable reason.
         reason: String,
     },
+    /// An erasure was admitted.
+    Erased {
+        /// The register's full name.
+        register: String,
+        /// SPIFFE URI of the owner that signed it.
+        signer: String,
+        /// The number of transactions that it names.
+        count: usize,
+    },
+    /// An erasure from another peer was not admitted.
+    ErasureRefused {
+        /// The register's full name.
+        register: String,
+        /// The peer that sent it.
+        from: PeerId,
+        /// Human-readable reason.
+        reason: String,
+    },
     /// Evidence was recorded about a peer.
     Evidence {
         /// The peer that the evidence concerns.

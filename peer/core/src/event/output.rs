@@ -10,9 +10,10 @@ use bytes::Bytes;
 
 #[cfg(doc)]
 use super::Input;
-use super::{Event, LoadWhat, RangeQuery, StoreFault};
+use super::{Event, LoadWhat, RangeQuery, RestoreOutcome, StoreFault};
 use crate::ban::Ban;
 use crate::envelope::{Envelope, Header, Record, SignedRecord, SyncKey};
+use crate::erasure::{Confirmations, SignedErasure};
 use crate::message::Frame;
 use crate::register::{RegisterId, RegisterUpdate, Selection, SignedDeclaration, SignerCheck};
 use crate::tree::Body;
@@ -113,6 +114,13 @@ pub enum Output {
         /// Of a transaction that was submitted here: its idempotency key, which may be empty.
         submitted: Option<String>,
     },
+    /// Store a transaction whose body is erased.
+    PersistHeader {
+        /// Answered by `Persisted`.
+        op: OpId,
+        /// Header and proof.
+        envelope: Arc<Envelope>,
+    },
     /// Replace the earlier publication of this transaction, in the outbox too.
     Replace {
         /// Answered by `Persisted`.
@@ -170,6 +178,28 @@ pub enum Output {
         /// What to store.
         update: Arc<RegisterUpdate>,
     },
+    /// Store an erasure, and replace the transactions that it names in its register by their headers, after all earlier writes. It may be
+    /// stored already.
+    SaveErasure {
+        /// Answered by `Persisted`.
+        op: OpId,
+        /// The verified erasure.
+        erasure: Arc<SignedErasure>,
+    },
+    /// Remove the bytes of all bodies from the disk that saved erasures have replaced.
+    Purge {
+        /// Answered by `Persisted`.
+        op: OpId,
+    },
+    /// Replace the stored confirmations of a register's erasures; not answered.
+    SaveConfirmations(Confirmations),
+    /// Lower the floor to the epoch, and store the time of that.
+    AcceptExpired {
+        /// Answered by `Persisted`.
+        op: OpId,
+        /// See [`Start::accepts_expired_before`](crate::Start::accepts_expired_before).
+        at: WallTime,
+    },
     /// Persist this record across restarts; not answered.
     SaveRecord {
         /// The verified record.
@@ -196,12 +226,19 @@ pub enum Output {
         /// Other peers that are known to hold it; at most 64 are counted.
         holders: u32,
     },
-    /// Answer to [`Input::Declare`].
+    /// Answer to [`Input::Declare`], and to the other inputs that name it.
     DeclareReply {
         /// The request's token.
         token: u64,
-        /// The declaration is admitted and durable, or why not, as a sentence.
+        /// The change is admitted and durable, or why not, as a sentence.
         result: Result<(), String>,
+    },
+    /// Answer to [`Input::Restore`].
+    RestoreReply {
+        /// The request's token.
+        token: u64,
+        /// One for each transaction.
+        outcomes: Vec<RestoreOutcome>,
     },
     /// Answer to [`Input::Ping`].
     PingReply {
@@ -221,6 +258,10 @@ impl Output {
             Self::Dial { op, .. }
             | Self::DialThrough { op, .. }
             | Self::SaveRegister { op, .. }
+            | Self::SaveErasure { op, .. }
+            | Self::Purge { op }
+            | Self::AcceptExpired { op, .. }
+            | Self::PersistHeader { op, .. }
             | Self::Sign { op, .. }
             | Self::SignAgain { op, .. }
             | Self::SignRecord { op, .. }
@@ -260,6 +301,8 @@ pub enum Verifiable {
     Record(Arc<SignedRecord>),
     /// A register's declaration: the certificate must have been valid when it was issued, and must pass this check now.
     Declaration(Arc<SignedDeclaration>, SignerCheck),
+    /// An erasure: as for a declaration.
+    Erasure(Arc<SignedErasure>, SignerCheck),
 }
 
 /// A submission that is durable.

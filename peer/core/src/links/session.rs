@@ -205,7 +205,8 @@ impl Session {
             | Message::RegisterDigest { .. }
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }
-            | Message::WitnessedDeclarations { .. } => 0,
+            | Message::WitnessedDeclarations { .. }
+            | Message::Erasures(_) => 0,
             _ => {
                 self.sent += 1;
                 self.sent

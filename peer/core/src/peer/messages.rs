@@ -7,8 +7,8 @@ use crate::links::handshake;
 use crate::membership::{ReceivedRecord, RecordSource, RecordsRequest};
 use crate::message::{Frame, Message, Sync};
 use crate::register::Scope;
-use crate::registers;
 use crate::types::{LinkId, PeerId, Time};
+use crate::{erasures, registers};
 
 /// Applies the acknowledgement that a frame carries, checks the frame, and dispatches its message.
 pub(super) fn receive_frame(local: &mut Peer, link: LinkId, frame: Frame) {
@@ -121,7 +121,12 @@ fn dispatch(local: &mut Peer, link: LinkId, peer: PeerId, sequence: u64, message
                 }
             }
         }
-        Message::RegisterDigest { sums } => registers::answer_digest(link, &sums, links, ctx),
+        Message::RegisterDigest { sums } => {
+            registers::answer_digest(link, &sums, links, ctx);
+            // Members send digests when a link comes up, after a change, and periodically: erasures are compared as often.
+            erasures::send_summaries(link, links, ctx);
+        }
+        Message::Erasures(message) => local.erasures.receive(link, peer, message, links, ctx),
         Message::RegisterList { ids, entries } => registers::answer_list(link, &ids, entries, links, ctx),
         Message::RegisterDeclarations { declarations, wanted, refused } => {
             local.submissions.domain_knowledge().note_offers(&declarations, ctx);

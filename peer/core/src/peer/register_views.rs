@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::Context;
+use crate::erasure::{ErasuresView, MemberErasures, MemberPresence};
+use crate::erasure_table::RegisterErasures;
 use crate::links::{Links, Session};
 use crate::membership::Membership;
 use crate::register::{RegisterId, Role};
@@ -62,6 +64,28 @@ impl<'a> RegisterViews<'a> {
             }
         }
         counts
+    }
+
+    pub(super) fn erasures(&self, id: RegisterId, register: &Register) -> ErasuresView {
+        let Self { links, membership, ctx, .. } = self;
+        let none = RegisterErasures::default();
+        let known = ctx.erasures.get(&id).unwrap_or(&none);
+        let marks = known.marks_in_order();
+        let member = |uri: &str| {
+            let peer = PeerId::of_uri(uri);
+            let presence = match links.active_link_to(&peer) {
+                Some(session) if !session.capabilities.reads_erasures => MemberPresence::Unsupported,
+                None if peer != ctx.me && membership.directory.uri_of(&peer).is_none() => {
+                    MemberPresence::Away
+                }
+                _ => MemberPresence::Online,
+            };
+            MemberErasures { uri: uri.to_owned(), confirmed: known.count_confirmed(&peer, &marks), presence }
+        };
+        ErasuresView {
+            erasures: marks.iter().map(|mark| known.by_mark[mark].clone()).collect(),
+            members: register.declaration().with_role(Role::Member).map(member).collect(),
+        }
     }
 
     pub(super) fn view(&self, id: RegisterId, register: &Register) -> RegisterView {

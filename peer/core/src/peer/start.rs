@@ -1,6 +1,7 @@
 //! The state that the driver passes to `Peer::new`: mostly what it has read from the store.
 
 use crate::ban::Ban;
+use crate::erasure::StoredErasures;
 use crate::membership::KnownRecords;
 use crate::register::StoredRegister;
 use crate::types::WallTime;
@@ -24,4 +25,8 @@ pub struct Start {
     pub bans: Vec<Ban>,
     /// The private registers in the store.
     pub registers: Vec<StoredRegister>,
+    /// Their erasures.
+    pub erasures: StoredErasures,
+    /// When [`Input::AcceptExpired`](crate::Input::AcceptExpired) last came. What a declaration says has expired before then is accepted.
+    pub accepts_expired_before: WallTime,
 }

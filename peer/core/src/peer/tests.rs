@@ -119,6 +119,7 @@ fn message() -> impl Strategy<Value = Message> {
                 references: true,
                 offers: true,
                 witnesses: true,
+                erasures: true,
                 holds: Some(OpenRegisters::All),
                 quiet: true,
             })
@@ -305,6 +306,7 @@ fn hello() -> Message {
         references: true,
         offers: true,
         witnesses: true,
+        erasures: true,
         holds: Some(OpenRegisters::All),
         quiet: false,
     })

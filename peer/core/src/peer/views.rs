@@ -6,6 +6,7 @@ use super::Peer;
 use super::register_views::RegisterViews;
 use crate::ban::Ban;
 use crate::dissemination::PENDING_MAX;
+use crate::erasure::ErasuresView;
 use crate::event::TransportKind;
 use crate::links::budget::LOADS_MAX;
 use crate::register::RegisterId;
@@ -97,6 +98,15 @@ impl Views<'_> {
         self.peer.context.registers.named(name).map(|(id, register)| self.register_views().view(id, register))
     }
 
+    /// The erasures of the private register with this full name.
+    pub fn erasures(&self, name: &str) -> Option<ErasuresView> {
+        self.peer
+            .context
+            .registers
+            .named(name)
+            .map(|(id, register)| self.register_views().erasures(id, register))
+    }
+
     /// All other peers that are known, by id.
     pub fn peers(&self, now: Now) -> Vec<PeerView> {
         self.peer.membership.connector.peer_views(
@@ -158,6 +168,8 @@ impl Views<'_> {
             self.peer.context.reputation.size(),
             self.peer.trust.bans.size(),
             self.peer.context.registers.size(),
+            self.peer.context.erasures.size(),
+            self.peer.erasures.size(),
             self.peer.heartbeats.size(),
             Size { name: "submissions under way", len: submissions, max: config.submissions_max },
             Size { name: "effects under way", len: effects, max: effects_max },
@@ -169,6 +181,10 @@ impl Views<'_> {
     pub fn effects_under_way(&self) -> usize {
         self.peer.membership.effects_under_way()
             + self.peer.registers.operations.len()
+            + self.peer.erasures.operations.len()
+            + self.peer.erasures.purges.operations.len()
+            + self.peer.restores.operations.len()
+            + self.peer.durability.retention.acceptances.len()
             + self.peer.dissemination.operations.len()
             + self.peer.sync.operations.len()
             + self.peer.durability.operations.len()

@@ -28,8 +28,18 @@ pub(super) fn write_completed(local: &mut Peer, op: OpId, result: Result<(), Sto
     let Peer {
         context: ctx, links, membership, dissemination, sync, durability, registers, submissions, ..
     } = local;
+    if local.erasures.purges.operations.contains(op) {
+        // A store without room to rewrite a segment may still accept transactions.
+        return local.erasures.purges.finish(op, result.is_ok(), ctx);
+    }
     ctx.note_written(&result);
-    if registers.operations.contains(op) {
+    if local.erasures.operations.contains(op) {
+        local.erasures.saved(op, result, ctx);
+    } else if local.restores.operations.contains(op) {
+        local.restores.persisted(op, result, dissemination, ctx);
+    } else if durability.retention.acceptances.contains(op) {
+        durability.retention.expired_accepted(op, result, ctx);
+    } else if registers.operations.contains(op) {
         if let Some(id) = registers.saved(op, result, links, ctx) {
             durability.register_saved(id, ctx);
         }

@@ -39,11 +39,21 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) enum DeclarationSource {
     /// The local API or the operator, which waits for the reply with this token.
     Caller(u64),
+    /// The same, from a backup. `is_witnessed`: by the peer that was backed up.
+    Backup { token: u64, is_witnessed: bool },
     /// Another peer. `is_witness`: it says that it stored the declaration before it learnt of any removal of the signer.
     Link { link: LinkId, peer: PeerId, is_witness: bool },
 }
 
 impl DeclarationSource {
+    /// The token of the caller that waits.
+    fn token(self) -> Option<u64> {
+        match self {
+            Self::Caller(token) | Self::Backup { token, .. } => Some(token),
+            Self::Link { .. } => None,
+        }
+    }
+
     /// How a declaration from here is admitted, and what its certificate must satisfy. `known`: what this peer knows of the register.
     fn admission_rules(
         self,
@@ -60,6 +70,14 @@ impl DeclarationSource {
             }
             Self::Caller(_) if *offered.signer == *ctx.uri => (Provenance::Own, SignerCheck::Current),
             Self::Caller(_) => (Provenance::Peer, SignerCheck::Current),
+            Self::Backup { is_witnessed, .. } => {
+                let unwitnessed =
+                    if *offered.signer == *ctx.uri { Provenance::Own } else { Provenance::Peer };
+                (
+                    if is_witnessed { Provenance::Witness } else { unwitnessed },
+                    SignerCheck::of_stored(offered, known),
+                )
+            }
             Self::Link { link, is_witness, .. } => {
                 let uri = links.get(link).map_or("", |session| &session.peer.uri);
                 let sender = Sender { uri, is_witness };
@@ -140,7 +158,9 @@ impl Registers {
                 }
             }
             DeclarationSource::Link { .. } if self.operations.len() >= PENDING_MAX => {}
-            DeclarationSource::Caller(token) if self.operations.len() >= PENDING_MAX => {
+            DeclarationSource::Caller(token) | DeclarationSource::Backup { token, .. }
+                if self.operations.len() >= PENDING_MAX =>
+            {
                 let result = Err(format!("{PENDING_MAX} declarations are under way: try again in a moment"));
                 ctx.output(Output::DeclareReply { token, result });
             }
@@ -165,7 +185,7 @@ impl Registers {
             Verdict::Valid => ctx.registers.admit(signed.clone(), provenance, &ctx.uri),
             Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
         };
-        let token = if let DeclarationSource::Caller(token) = source { Some(token) } else { None };
+        let token = source.token();
         let admitted = match admitted {
             Err(reason) => return refuse(&signed, source, reason, links, ctx),
             // The declaration is known, but an earlier write may have failed. Save again: the caller is answered only once it is durable.
@@ -314,7 +334,7 @@ fn refuse(
 ) {
     let (register, id) = (signed.declaration.name.clone(), signed.declaration.id());
     match source {
-        DeclarationSource::Caller(token) => {
+        DeclarationSource::Caller(token) | DeclarationSource::Backup { token, .. } => {
             let result = Err(format!("the declaration of register {register} is refused: {reason}"));
             ctx.output(Output::DeclareReply { token, result });
         }

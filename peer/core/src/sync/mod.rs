@@ -564,11 +564,16 @@ fn has_fetched(round: &Round, links: &mut Links) -> bool {
 fn send_step(
     link: LinkId,
     (round, scope): (u64, Scope),
-    step: Step,
+    mut step: Step,
     opening: bool,
     links: &mut Links,
     ctx: &mut Context,
 ) {
+    if scope == Scope::Private
+        && let Some(session) = links.get(link)
+    {
+        scope::hide_erased(&mut step.ranges, session, ctx);
+    }
     let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
     let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
     links.send(link, SendPriority::Bulk, Message::Sync(sync), ctx);

@@ -8,6 +8,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use super::schedule::Round;
 use crate::context::Context;
 use crate::links::{Links, Session};
+use crate::message::{SyncContent, SyncRange};
 use crate::register::{RegisterId, Scope, Selection};
 use crate::types::{PeerId, WallTime};
 
@@ -48,6 +49,20 @@ pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option
     };
     (round.scope != Scope::Open)
         .then(|| Selection { is_open, registers: round.registers.iter().map(floor_of).collect() })
+}
+
+/// Leaves erased transactions out of the lists for a peer that cannot store a header alone: it would ask for them in every round.
+pub(super) fn hide_erased(ranges: &mut [SyncRange], session: &Session, ctx: &Context) {
+    if session.capabilities.reads_erasures {
+        return;
+    }
+    for (register, _) in ctx.erasures.iter().filter(|(register, _)| session.may_know(Some(**register), ctx)) {
+        for range in &mut *ranges {
+            if let SyncContent::Ids(ids) = &mut range.content {
+                ids.retain(|id| !ctx.erasures.is_erased(Some(*register), id));
+            }
+        }
+    }
 }
 
 /// Whether the remote peer of this link is as good a partner as any: it holds all open registers, or no linked peer does.

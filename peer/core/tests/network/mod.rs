@@ -571,7 +571,15 @@ impl Network {
             Output::Expire { op, limits, .. } => {
                 Some(Input::Expired { op, result: Some(disk.expire(&limits)) })
             }
-            Output::DialThrough { .. } | Output::SaveRegister { .. } | Output::DeclareReply { .. } => {
+            Output::DialThrough { .. }
+            | Output::SaveRegister { .. }
+            | Output::DeclareReply { .. }
+            | Output::PersistHeader { .. }
+            | Output::SaveErasure { .. }
+            | Output::SaveConfirmations(_)
+            | Output::Purge { .. }
+            | Output::AcceptExpired { .. }
+            | Output::RestoreReply { .. } => {
                 unreachable!("registers are tested in the simulator")
             }
             Output::SaveBans(_) | Output::RenewLink { .. } => None,

@@ -20,7 +20,9 @@ use sorcha_peer_core::event::{Verdict, Verifiable};
 use sorcha_peer_core::types::bounds::PUBLISHED_AHEAD_MS_MAX;
 use sorcha_peer_core::types::{Hash, PeerId, RECORD_DOMAIN, WallTime};
 use sorcha_pki::{CheckError, PublicKey, VerifiedChain};
-use sorcha_registers::{DECLARATION_DOMAIN, Declaration, SignedDeclaration, SignerCheck};
+use sorcha_registers::{
+    DECLARATION_DOMAIN, Declaration, ERASURE_DOMAIN, Erasure, SignedDeclaration, SignedErasure, SignerCheck,
+};
 
 pub use self::header_signer::HeaderSigner;
 use self::job_queue::JobSender;
@@ -149,6 +151,14 @@ pub fn sign_declaration(
     Ok(Arc::new(SignedDeclaration { declaration: Arc::new(declaration), signed, signature, certificate }))
 }
 
+/// Encodes and signs an erasure on the calling thread.
+pub fn sign_erasure(credentials: &Credentials, erasure: Erasure) -> SignResult<SignedErasure> {
+    let signed = erasure.encode();
+    let signature = sign_message(credentials, &[ERASURE_DOMAIN, &signed].concat())?;
+    let certificate = Bytes::copy_from_slice(&credentials.certificate);
+    Ok(Arc::new(SignedErasure { erasure, signed, signature, certificate }))
+}
+
 /// Verifies the signature of a stored transaction with its own certificate, which was verified when the transaction arrived.
 pub fn check_signature(signatures: &SignatureCache, envelope: &Envelope) -> Result<(), String> {
     let verify = |message: &[u8], der: &[u8]| {
@@ -174,6 +184,7 @@ impl Verifier {
             Verifiable::Envelope(envelope) => self.verify_envelope(envelope),
             Verifiable::Record(record) => self.verify_record(record),
             Verifiable::Declaration(signed, check) => self.verify_declaration(signed, *check),
+            Verifiable::Erasure(signed, check) => self.verify_erasure(signed, *check),
         }
     }
 
@@ -197,6 +208,14 @@ impl Verifier {
             find_signer(&credentials, &record.certificate, &digest, record.peer, network, wall_now())?;
         check_root_is_current(&credentials, &chain)?;
         verify_message(&chain, &[RECORD_DOMAIN, &record.signed].concat(), &record.signature)
+    }
+
+    fn verify_erasure(&self, signed: &SignedErasure, check: SignerCheck) -> Result<(), Verdict> {
+        let Erasure { signer, network, issued_unix_ms, .. } = &signed.erasure;
+        let claim =
+            SignerClaim { certificate: &signed.certificate, signer, network, at_unix_ms: *issued_unix_ms };
+        let chain = claim.check(&self.tls.current(), check)?;
+        verify_message(&chain, &[ERASURE_DOMAIN, &signed.signed].concat(), &signed.signature)
     }
 
     fn verify_declaration(&self, signed: &SignedDeclaration, check: SignerCheck) -> Result<(), Verdict> {
@@ -225,30 +244,40 @@ fn check_declaration_signer(
     signed: &SignedDeclaration,
     check: SignerCheck,
 ) -> Result<Arc<VerifiedChain>, Verdict> {
-    let SignedDeclaration { declaration, certificate, .. } = signed;
-    let (signer, at) =
-        (PeerId::of_uri(&declaration.signer), WallTime::from_unix_ms(declaration.issued_unix_ms));
-    let chain = if check == SignerCheck::Revoked {
-        let chain = credentials.all_roots.check_chain(certificate, &[] as &[&[u8]], to_timestamp(at));
-        check_identity(chain.map(Arc::new), signer, &declaration.network)?
-    } else {
-        find_signer(
-            credentials,
-            certificate,
-            &certificate_digest(certificate),
-            signer,
-            &declaration.network,
-            at,
-        )?
-    };
-    if declaration.network != credentials.uri.network() {
-        return Err(Verdict::Forged(format!("its signer {} is of another network", chain.uri)));
+    let Declaration { signer, network, issued_unix_ms, .. } = &*signed.declaration;
+    SignerClaim { certificate: &signed.certificate, signer, network, at_unix_ms: *issued_unix_ms }
+        .check(credentials, check)
+}
+
+/// What a declaration or an erasure says about its signer.
+struct SignerClaim<'a> {
+    certificate: &'a [u8],
+    /// SPIFFE URI.
+    signer: &'a str,
+    network: &'a str,
+    at_unix_ms: u64,
+}
+
+impl SignerClaim<'_> {
+    /// The verified chain of the certificate.
+    fn check(&self, credentials: &Credentials, check: SignerCheck) -> Result<Arc<VerifiedChain>, Verdict> {
+        let Self { certificate, network, .. } = *self;
+        let (signer, at) = (PeerId::of_uri(self.signer), WallTime::from_unix_ms(self.at_unix_ms));
+        let chain = if check == SignerCheck::Revoked {
+            let chain = credentials.all_roots.check_chain(certificate, &[] as &[&[u8]], to_timestamp(at));
+            check_identity(chain.map(Arc::new), signer, network)?
+        } else {
+            find_signer(credentials, certificate, &certificate_digest(certificate), signer, network, at)?
+        };
+        if network != credentials.uri.network() {
+            return Err(Verdict::Forged(format!("its signer {} is of another network", chain.uri)));
+        }
+        if check == SignerCheck::Current {
+            check_root_is_current(credentials, &chain)?;
+            credentials.chains.check_member(&chain).map_err(|error| Verdict::Untrusted(error.to_string()))?;
+        }
+        Ok(chain)
     }
-    if check == SignerCheck::Current {
-        check_root_is_current(credentials, &chain)?;
-        credentials.chains.check_member(&chain).map_err(|error| Verdict::Untrusted(error.to_string()))?;
-    }
-    Ok(chain)
 }
 
 /// Replaces the advice for an unknown root in the verdict on a transaction. Its signer may be a firm that has left, which a root in

@@ -93,6 +93,20 @@ impl Effects {
                 let source = submitted.map_or_else(|| self.source_of(envelope.header()), Source::Client);
                 self.store.persist(envelope, body, source, wall_now(), self.complete_write(op));
             }
+            Output::PersistHeader { op, envelope } => {
+                self.store.persist_header(envelope, wall_now(), self.complete_write(op));
+            }
+            Output::SaveErasure { op, erasure } => {
+                self.store.erase(erasure, wall_now(), self.complete_write(op));
+            }
+            Output::SaveConfirmations(confirmations) => self.store.save_confirmations(&confirmations),
+            Output::Purge { op } => self.read(move |store| {
+                let result = store
+                    .purge()
+                    .inspect_err(|error| tracing::warn!("erased bodies are still on the disk: {error}"));
+                Input::Persisted { op, result }
+            }),
+            Output::AcceptExpired { op, at } => self.store.accept_expired(at, self.complete_write(op)),
             Output::Replace { op, envelope } => self.store.replace(envelope, self.complete_write(op)),
             Output::SaveRegister { op, update } => self.store.save_register(update, self.complete_write(op)),
             Output::RemoveFromOutbox(keys) => self.store.remove_from_outbox(keys),
@@ -129,6 +143,7 @@ impl Effects {
             Output::SubmitReply { .. }
             | Output::HoldersReply { .. }
             | Output::DeclareReply { .. }
+            | Output::RestoreReply { .. }
             | Output::PingReply { .. }
             | Output::Event(_) => {
                 unreachable!("the driver handles replies and events itself")
@@ -199,11 +214,8 @@ impl Effects {
         Box::new(move |result| completions.add(input(result)))
     }
 
-    fn complete_write(&self, op: OpId) -> Reply<u64> {
-        self.complete(move |result: Result<u64, StoreFault>| Input::Persisted {
-            op,
-            result: result.map(drop),
-        })
+    fn complete_write<T: 'static>(&self, op: OpId) -> Reply<T> {
+        self.complete(move |result: Result<T, StoreFault>| Input::Persisted { op, result: result.map(drop) })
     }
 
     /// Sends `None` after an error, which is logged.
@@ -217,7 +229,7 @@ impl Effects {
         })
     }
 
-    /// Reads the store on a blocking thread.
+    /// Calls the store on a blocking thread.
     fn read(&self, work: impl FnOnce(&Store) -> Input + Send + 'static) {
         let (store, completions) = (self.store.clone(), self.completions.clone());
         tokio::task::spawn_blocking(move || completions.send(work(&store)));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use sorcha_peer_core::event::{Accepted, Event, Privacy, Submit, SubmitRefused};
+use sorcha_peer_core::event::{Accepted, Event, Privacy, RestoreOutcome, Submit, SubmitRefused};
 use sorcha_peer_core::peer::Peer;
 use sorcha_peer_core::view::LinkView;
 use sorcha_peer_core::{Input, Output};
@@ -77,7 +77,8 @@ pub struct Driver {
     submissions: BTreeMap<u64, oneshot::Sender<Result<Accepted, SubmitRefused>>>,
     holders: BTreeMap<u64, oneshot::Sender<u32>>,
     pings: BTreeMap<u64, oneshot::Sender<Option<Duration>>>,
-    declarations: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
+    admissions: BTreeMap<u64, oneshot::Sender<Result<(), String>>>,
+    restores: BTreeMap<u64, oneshot::Sender<Vec<RestoreOutcome>>>,
 }
 
 impl Driver {
@@ -97,7 +98,8 @@ impl Driver {
             submissions: BTreeMap::new(),
             holders: BTreeMap::new(),
             pings: BTreeMap::new(),
-            declarations: BTreeMap::new(),
+            admissions: BTreeMap::new(),
+            restores: BTreeMap::new(),
         }
     }
 
@@ -263,9 +265,14 @@ impl Driver {
                 let views: Vec<_> = names.iter().filter_map(|name| self.core.view().register(name)).collect();
                 reply(sender, views);
             }
-            Command::Declare(declaration, sender) => {
-                self.declarations.insert(token, sender);
-                self.handle(Input::Declare { token, declaration });
+            Command::Admit(admission, sender) => {
+                self.admissions.insert(token, sender);
+                self.handle(admission.into_input(token));
+            }
+            Command::Erasures(name, sender) => reply(sender, self.core.view().erasures(&name)),
+            Command::Restore(transactions, sender) => {
+                self.restores.insert(token, sender);
+                self.handle(Input::Restore { token, transactions });
             }
             Command::Disclosable { peers, registers, reply: sender } => {
                 let view = self.core.view();
@@ -323,7 +330,8 @@ impl Driver {
                 }
                 Output::HoldersReply { token, holders } => reply(self.holders.remove(&token), holders),
                 Output::PingReply { token, rtt } => reply(self.pings.remove(&token), rtt),
-                Output::DeclareReply { token, result } => reply(self.declarations.remove(&token), result),
+                Output::DeclareReply { token, result } => reply(self.admissions.remove(&token), result),
+                Output::RestoreReply { token, outcomes } => reply(self.restores.remove(&token), outcomes),
                 effect => self.effects.start(effect),
             }
         }

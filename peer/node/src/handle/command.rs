@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
-use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
+use sorcha_peer_core::erasure::{ErasuresView, SignedErasure};
+use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::SharedKey;
 use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::register::{RegisterId, SignedDeclaration};
@@ -23,6 +24,41 @@ pub struct PeerWithTraffic {
     pub peer: PeerView,
     /// Bytes sent and received on the link to it, if there is one.
     pub traffic: Traffic,
+}
+
+/// A change that the core admits and stores.
+#[derive(Debug)]
+pub enum Admission {
+    /// The signed members and roles of a private register.
+    Declaration(Arc<SignedDeclaration>),
+    /// See [`Input::RestoreDeclaration`].
+    RestoredDeclaration {
+        /// The declaration.
+        declaration: Arc<SignedDeclaration>,
+        /// Whether the peer that was backed up had witnessed it.
+        is_witnessed: bool,
+    },
+    /// A new erasure.
+    Erasure(Arc<SignedErasure>),
+    /// An erasure from a backup.
+    RestoredErasure(Arc<SignedErasure>),
+    /// See [`Input::AcceptExpired`].
+    ExpiredTransactions,
+}
+
+impl Admission {
+    /// The input that the core answers with this token.
+    pub(crate) fn into_input(self, token: u64) -> Input {
+        match self {
+            Self::Declaration(declaration) => Input::Declare { token, declaration },
+            Self::RestoredDeclaration { declaration, is_witnessed } => {
+                Input::RestoreDeclaration { token, declaration, is_witnessed }
+            }
+            Self::Erasure(erasure) => Input::Erase { token, erasure, is_restored: false },
+            Self::RestoredErasure(erasure) => Input::Erase { token, erasure, is_restored: true },
+            Self::ExpiredTransactions => Input::AcceptExpired { token },
+        }
+    }
 }
 
 /// Requests of the APIs to the driver.
@@ -92,9 +128,12 @@ pub enum Command {
     Registers(Vec<Arc<str>>, oneshot::Sender<Vec<RegisterView>>),
     /// Lists the full names of the private registers that this peer owns.
     OwnedRegisters(oneshot::Sender<Vec<String>>),
-    /// Passes a declaration (the signed members and roles of a private register) to the core. The reply comes once it is admitted and
-    /// durable, or says why it is not.
-    Declare(Arc<SignedDeclaration>, oneshot::Sender<Result<(), String>>),
+    /// Passes a change to the core. The reply comes once it is admitted and durable, or says why it is not.
+    Admit(Admission, oneshot::Sender<Result<(), String>>),
+    /// Looks up the erasures of the private register with this full name.
+    Erasures(String, oneshot::Sender<Option<ErasuresView>>),
+    /// Verifies and stores transactions from a backup.
+    Restore(Vec<RestoredTransaction>, oneshot::Sender<Vec<RestoreOutcome>>),
     /// Finds out which peers may learn of which private registers.
     Disclosable {
         /// The peers.

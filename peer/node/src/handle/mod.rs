@@ -13,11 +13,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use sorcha_peer_core::Input;
 use sorcha_peer_core::ban::Ban;
-use sorcha_peer_core::event::{Accepted, Privacy, SubmitRefused};
+use sorcha_peer_core::erasure::ErasuresView;
+use sorcha_peer_core::event::{Accepted, Privacy, RestoreOutcome, RestoredTransaction, SubmitRefused};
 use sorcha_peer_core::failover::ServingPeers;
 use sorcha_peer_core::failure_domain::FailureDomain;
 use sorcha_peer_core::label;
@@ -29,12 +30,12 @@ use sorcha_peer_core::view::{DrainView, OutboxView, QuarantineView, RegisterView
 use sorcha_peer_identity::tls::TlsState;
 use sorcha_peer_net::reach::ReachHandle;
 use sorcha_peer_store::Store;
-use sorcha_proto::v1::MembersResponse;
+use sorcha_proto::v1::{BackupReport, MembersResponse};
 use sorcha_registers::trust_domain_of;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::Instant;
 
-pub use self::command::{Command, PeerWithTraffic};
+pub use self::command::{Admission, Command, PeerWithTraffic};
 use self::history::{EventHistory, NodeEvent};
 pub(crate) use self::name_locks::NameGuard;
 use self::name_locks::NameLocks;
@@ -68,6 +69,7 @@ pub struct NodeHandle {
     history: EventHistory,
     removed_while_away: RemovedWhileAway,
     members: Arc<ArcSwap<MembersResponse>>,
+    backup: Arc<ArcSwapOption<BackupReport>>,
     register_settings: Arc<RegisterSettings>,
     register_locks: Arc<NameLocks>,
     ban_file: Option<BanFile>,
@@ -93,6 +95,7 @@ impl NodeHandle {
             history: EventHistory::new(events),
             removed_while_away: RemovedWhileAway::default(),
             members: Arc::default(),
+            backup: Arc::default(),
             register_settings: Arc::default(),
             register_locks: Arc::default(),
             ban_file: None,
@@ -217,6 +220,16 @@ impl NodeHandle {
         self.members.store(Arc::new(members));
     }
 
+    /// What the writer of a backup has last reported since the start.
+    pub fn backup(&self) -> Option<Arc<BackupReport>> {
+        self.backup.load_full()
+    }
+
+    /// Replaces what [`Self::backup`] returns.
+    pub fn set_backup(&self, report: BackupReport) {
+        self.backup.store(Some(Arc::new(report)));
+    }
+
     /// Recent events.
     pub fn history(&self) -> &EventHistory {
         &self.history
@@ -322,7 +335,25 @@ impl NodeHandle {
 
     /// Has a declaration verified and admitted, and waits until it is durable. The inner error says why it is not.
     pub async fn declare(&self, signed: Arc<SignedDeclaration>) -> Result<Result<(), String>, Stopped> {
-        self.ask(|reply| Command::Declare(signed, reply)).await
+        self.admit(Admission::Declaration(signed)).await
+    }
+
+    /// As [`Self::declare`], for any change.
+    pub async fn admit(&self, admission: Admission) -> Result<Result<(), String>, Stopped> {
+        self.ask(|reply| Command::Admit(admission, reply)).await
+    }
+
+    /// The erasures of the private register with this full name.
+    pub async fn erasures(&self, full_name: String) -> Result<Option<ErasuresView>, Stopped> {
+        self.ask(|reply| Command::Erasures(full_name, reply)).await
+    }
+
+    /// Has transactions from a backup verified, and waits until those that pass are durable.
+    pub async fn restore(
+        &self,
+        transactions: Vec<RestoredTransaction>,
+    ) -> Result<Vec<RestoreOutcome>, Stopped> {
+        self.ask(|reply| Command::Restore(transactions, reply)).await
     }
 
     /// Starts reconciliation with the linked members of a private register. [`RegisterView::compared`] shows the result.

@@ -5,6 +5,7 @@
 
 mod change;
 mod editor;
+mod erase;
 mod known_peers;
 mod last_owner;
 mod name_list;
@@ -16,6 +17,7 @@ mod writer_removal;
 
 pub use change::{RegisterChange, RegisterError};
 pub use editor::RegisterEditor;
+pub use erase::{ErasureRequest, prepare_erasure, sign_and_admit_erasure};
 pub use known_peers::DECODED_MAX;
 pub use last_owner::registers_without_other_owner;
 pub use name_list::summarize_names;

@@ -88,6 +88,12 @@ pub(crate) fn log_event(event: &Event) {
         Event::DeclarationRefused { register, from, reason } => {
             tracing::warn!(register, %from, reason, "refused a declaration of a private register");
         }
+        Event::Erased { register, signer, count } => {
+            tracing::info!(register, signer, count, "admitted an erasure");
+        }
+        Event::ErasureRefused { register, from, reason } => {
+            tracing::warn!(register, %from, reason, "refused an erasure");
+        }
         Event::Evidence { peer, kind: EvidenceKind::UntrustedSigner | EvidenceKind::Unanswered, detail } => {
             tracing::debug!(%peer, "{detail}");
         }

@@ -12,7 +12,7 @@ use crate::filter::CursorFilter;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct ChangeRecord {
-    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "Change", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub(crate) change: Option<Change>,
 }
 
@@ -46,6 +46,14 @@ pub(crate) enum Change {
     Restore(Box<Summary>),
     #[prost(message, tag = "12")]
     MergeReplica(ReplicaRecord),
+    #[prost(message, tag = "13")]
+    SaveErasure(ErasureRecord),
+    /// An encoded `ErasureConfirmations`, which replaces that of its register.
+    #[prost(bytes = "vec", tag = "14")]
+    SaveConfirmations(Vec<u8>),
+    /// Lowers the floor to the epoch. The time of that, in milliseconds.
+    #[prost(uint64, tag = "15")]
+    AcceptExpired(u64),
 }
 
 /// Positions, as a Roaring bitmap in its portable format.
@@ -65,6 +73,10 @@ impl From<&RoaringTreemap> for PositionSet {
 }
 
 impl PositionSet {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.bitmap
+    }
+
     pub(crate) fn decode_positions(&self) -> RoaringTreemap {
         RoaringTreemap::deserialize_from(&self.bitmap[..]).unwrap_or_default()
     }
@@ -164,6 +176,16 @@ pub(crate) struct ReplicaRecord {
     /// The replica now has the numbers of all transactions up to this position.
     #[prost(uint64, tag = "2")]
     pub(crate) exported_to: u64,
+}
+
+/// An erasure. The records of the transactions that it replaces follow.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ErasureRecord {
+    /// An encoded `SignedErasure`.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) erasure: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    pub(crate) received_unix_ms: u64,
 }
 
 /// What another peer says about itself.

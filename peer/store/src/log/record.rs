@@ -211,6 +211,7 @@ impl From<Transaction> for StoredTransaction {
             position,
             envelope,
             received,
+            is_erased: matches!(body, StoredBody::Erased),
             body: if let StoredBody::Small(body) = body { Some(body) } else { None },
         }
     }

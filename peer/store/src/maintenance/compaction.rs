@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use roaring::RoaringTreemap;
@@ -129,6 +130,9 @@ impl Compactor {
             |usage: &Usage| (usage.number(), self.waiting_since.get(&usage.number()).copied().unwrap_or(now));
         self.waiting_since = segments.iter().filter(|usage| is_worth_it(usage)).map(since).collect();
         let free_bytes = shared.folder.space().map_or(u64::MAX, |space| space.free_bytes);
+        let lacks_room = |usage: &Usage| usage.removed_bytes > 0 && usage.needed_bytes >= free_bytes / 2;
+        let is_blocked = !self.undeleted.is_empty() || segments.iter().any(lacks_room);
+        shared.counters.is_compaction_blocked.store(is_blocked, Ordering::SeqCst);
         let waiting = segments.iter().enumerate().filter_map(|(index, usage)| {
             let since = *self.waiting_since.get(&usage.number())?;
             let is_short_of_space = free_bytes < 2 * RESERVE_BYTES + shared.limits.segment_bytes

@@ -10,7 +10,7 @@ use sorcha_peer_core::types::TxId;
 use sorcha_peer_core::types::bounds::CHUNK_BYTES;
 
 use crate::error::StoreError;
-use crate::log::record::{StoredBody, Transaction, digest_key};
+use crate::log::record::{Transaction, digest_key};
 use crate::shared::Shared;
 use crate::types::{StoredChunk, StoredTransaction};
 
@@ -59,8 +59,7 @@ fn read_at_hints(
     let found = view.read(&sorted.into_iter().filter(is_held).collect::<Vec<_>>())?;
     let select = |(id, hint): (&TxId, Option<u64>)| {
         let at = hint.and_then(|position| found.binary_search_by_key(&position, |found| found.position).ok());
-        let is_usable =
-            |found: &&Transaction| found.envelope.id() == *id && !matches!(found.body, StoredBody::Erased);
+        let is_usable = |found: &&Transaction| found.envelope.id() == *id;
         let Some(transaction) = at.map(|at| &found[at]).filter(is_usable) else { return Ok(None) };
         let length = transaction.envelope.header().body_bytes;
         let body = if length <= body_bytes_max { transaction.read_body(0, length)? } else { None };

@@ -2,6 +2,7 @@
 //! record is applied, and is written to a [`snapshot`] with each new segment.
 
 pub(crate) mod cursors;
+pub(crate) mod erasures;
 pub(crate) mod positions;
 pub(crate) mod registers;
 pub(crate) mod removed;
@@ -16,6 +17,7 @@ use sorcha_peer_core::envelope::SignedRecord;
 use sorcha_peer_core::types::{PeerId, WallTime};
 
 use self::cursors::Cursors;
+use self::erasures::Erasures;
 use self::positions::Positions;
 use self::registers::Registers;
 use self::removed::Removed;
@@ -34,12 +36,15 @@ pub(crate) struct State {
     pub(crate) floor: WallTime,
     /// The floor has risen since the last record that has it.
     pub(crate) is_floor_unrecorded: bool,
+    /// When the floor was last lowered on request.
+    pub(crate) accepts_expired_before: WallTime,
     /// The number of the last start.
     pub(crate) incarnation: u64,
     /// The lifetime of idempotency keys in the last run.
     pub(crate) key_age_ms: u64,
     pub(crate) cursors: Cursors,
     pub(crate) registers: Registers,
+    pub(crate) erasures: Erasures,
     pub(crate) removed: Removed,
     /// Encoded records of other peers. With them a peer finds its network after a restart without its bootstrap addresses.
     peers: BTreeMap<PeerId, Bytes>,
@@ -95,6 +100,12 @@ impl State {
                 self.positions.move_aside(&change.set_aside.decode_positions());
                 self.outbox |= change.returned.decode_positions() & &self.positions.set_aside;
             }
+            Change::SaveErasure(record) => self.erasures.save(record),
+            Change::SaveConfirmations(encoded) => self.erasures.save_confirmations(encoded),
+            Change::AcceptExpired(unix_ms) => {
+                (self.floor, self.is_floor_unrecorded) = (WallTime::default(), false);
+                self.accepts_expired_before = WallTime::from_unix_ms(*unix_ms);
+            }
             Change::Restore(summary) => self.restore(summary),
         }
     }
@@ -142,7 +153,10 @@ impl State {
             let (set_aside, returned) = (PositionSet::default(), PositionSet::default());
             Change::SaveRegister(Box::new(RegisterChange { register, set_aside, returned }))
         };
-        let mut changes = vec![Change::Restore(Box::new(summary))];
+        // The summary raises the floor again.
+        let accepted = Change::AcceptExpired(self.accepts_expired_before.as_unix_ms());
+        let mut changes = vec![accepted, Change::Restore(Box::new(summary))];
+        changes.extend(self.erasures.to_changes());
         changes.extend(self.cursors.to_changes());
         changes.extend(self.peers.iter().map(peer));
         changes.extend(self.registers.records().cloned().map(register));

@@ -155,7 +155,7 @@ impl Positions {
     }
 
     /// Whether a reader that continues at `position` got its place from another store: the position before it was never assigned here.
-    pub(super) fn is_foreign(&self, position: u64) -> bool {
+    pub(crate) fn is_foreign(&self, position: u64) -> bool {
         let first = self.unassigned((position, u64::MAX)).next();
         first.is_some_and(|(first, last)| (first + 1..=last).contains(&position))
     }

@@ -1,6 +1,7 @@
 //! The declarations of the private registers that this peer is or was a member of, in their stored form.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use sorcha_peer_core::register::{RegisterId, RegisterUpdate};
 
@@ -39,6 +40,13 @@ impl Registers {
 
     pub(crate) fn last_update(&self, id: RegisterId) -> Option<RegisterUpdate> {
         self.records.get(&id)?.to_update()
+    }
+
+    /// The registers whose full names sort after `name`, by name.
+    pub(crate) fn updates_after(&self, name: &str) -> impl Iterator<Item = RegisterUpdate> {
+        self.ids
+            .range::<str, _>((Bound::Excluded(name), Bound::Unbounded))
+            .filter_map(|(_, id)| self.last_update(*id))
     }
 
     /// All registers, by id.

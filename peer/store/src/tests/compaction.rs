@@ -115,23 +115,36 @@ fn an_erased_body_leaves_the_disk_and_its_header_stays() {
     for (open, number) in BOTH_SIZES.into_iter().flat_map(|open| [(open, 1), (open, 10)]) {
         let directory = tempfile::tempdir().expect("a directory");
         let (store, _) = open(directory.path());
-        let (kept, erased): (Vec<_>, _) = ((100..200).map(small).collect(), secret(number));
+        let (kept, register): (Vec<_>, _) = ((100..200).map(small).collect(), id_of("example.org/erased"));
+        let erased = with_header(secret(number), |header| {
+            (header.register, header.private) = ("example.org/erased".to_owned(), Some(register));
+        });
         let id = erased.0.id();
         persist_in_groups(&store, &kept[..50]);
         assert_eq!(persist(&store, erased.clone()), Ok(51));
         persist_in_groups(&store, &kept[50..]);
-        let erase = |id| wait(|reply| store.erase_body(id, reply));
-        assert_eq!([erase(id), erase(id), erase(small(9).0.id())], [true, false, false]);
+        let erase = |register, id| wait(|reply| erase(&store, register, id, reply));
+        assert!(
+            !erase(id_of("example.org/other"), id) && !erase(register, kept[0].0.id()),
+            "only its own register counts"
+        );
+        assert_eq!(
+            [erase(register, id), erase(register, id), erase(register, small(9).0.id())],
+            [true, false, false]
+        );
         assert_eq!(persist(&store, erased.clone()), Ok(51), "another peer does not bring the body back");
-        store.compact().expect("compacted");
+        store.purge().expect("purged");
         assert!(!is_on_disk(directory.path(), SECRET));
         close_and_check(&store, directory.path());
 
-        let (store, _) = open(directory.path());
+        let (store, recovered) = open(directory.path());
+        assert_eq!(recovered.erasures.erasures.len(), 4);
+        assert!(store.erasure_of(register, &id).is_some());
         let stored = store.transaction(&id).expect("readable").expect("held");
         assert_eq!((stored.position, stored.envelope, stored.body), (51, erased.0, None));
         assert_eq!((store.body(&id), store.chunk(&id, 0)), (Ok(None), Ok(None)));
-        assert!(store.transactions(&[id], u64::MAX).expect("readable")[0].is_none());
+        let for_peer = store.transactions(&[id], u64::MAX).expect("readable").remove(0).expect("its header");
+        assert!(for_peer.is_erased && for_peer.body.is_none());
         assert_readable(&store, &kept);
         store.close();
     }

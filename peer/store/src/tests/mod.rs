@@ -249,6 +249,23 @@ fn id_of(name: &str) -> RegisterId {
     founded(name).id()
 }
 
+/// Erases a transaction by an erasure of this register. The reply is whether the store had its body.
+fn erase(store: &Store, register: RegisterId, id: TxId, reply: Reply<bool>) {
+    let erasure = sorcha_registers::Erasure {
+        network: "test".to_owned(),
+        register,
+        name: "example.org/erased".to_owned(),
+        signer: OWN.to_owned(),
+        issued_unix_ms: 1,
+        reason: "a test".to_owned(),
+        ids: vec![*id.as_bytes()],
+    };
+    let (signature, certificate) = (Bytes::from_static(b"signature"), Bytes::from_static(b"certificate"));
+    let signed =
+        sorcha_registers::SignedErasure { signed: erasure.encode(), erasure, signature, certificate };
+    store.erase(Arc::new(signed), at(1), reply);
+}
+
 /// An update with a declaration and the last valid sequence of each origin.
 fn update(name: &str, last_valid: &[(&str, u64)]) -> RegisterUpdate {
     let members = [(OWN.to_owned(), Roles { is_writer: true, is_owner: true })].into();

@@ -11,7 +11,9 @@ use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::types::bounds::{CHUNK_BYTES, PUSH_BODY_BYTES_MAX};
 
 use super::faulty_disk::{FaultyDisk, Image, seeds, settings};
-use super::{ALL, OTHER, TIMEOUT, Transaction, private, submit, transaction, update, wait};
+use super::{
+    ALL, OTHER, TIMEOUT, Transaction, erase, id_of, private, submit, transaction, update, wait, with_header,
+};
 use crate::folder::Call;
 use crate::log::register_record::RegisterRecord;
 use crate::operation::WriteOperation;
@@ -19,6 +21,7 @@ use crate::{CursorState, Store, check};
 
 const SEGMENT_ENTRIES: usize = 8;
 const REGISTER: &str = "test/orders";
+const ERASED_REGISTER: &str = "example.org/erased";
 /// The recovery from one in so many images is interrupted too.
 const RECOVERY_INTERVAL: usize = 60;
 
@@ -51,7 +54,9 @@ fn plan_steps(seed: u64) -> Vec<Step> {
         Step::Submit((0..count).map(next).collect())
     };
     let members = [1, 2, 4].map(|number| (private(REGISTER, OTHER, number, 100 + number), String::new()));
-    let erased = transaction(100, 100, vec![100; 5000]);
+    let erased = with_header(transaction(100, 100, vec![100; 5000]), |header| {
+        (header.register, header.private) = (ERASED_REGISTER.to_owned(), Some(id_of(ERASED_REGISTER)));
+    });
     vec![
         group(1),
         group(3),
@@ -106,7 +111,9 @@ fn run_step(store: &Store, step: &Step) {
                 RetentionLimits { before, bytes_max: u64::MAX, keep_from, ..RetentionLimits::default() };
             assert!(wait(|reply| store.apply_retention(limits, Vec::new(), reply)).removed > 0);
         }
-        Step::Erase((envelope, _)) => assert!(wait(|reply| store.erase_body(envelope.id(), reply))),
+        Step::Erase((envelope, _)) => {
+            assert!(wait(|reply| erase(store, id_of(ERASED_REGISTER), envelope.id(), reply)));
+        }
         Step::Seal => drop(store.shared.write(WriteOperation::Seal).expect("sealed")),
         Step::Compact => store.compact().expect("compacted"),
     }

@@ -56,9 +56,9 @@ impl Group {
             self.ids.contains(id) || private.is_some_and(|register| self.saved_registers.contains(&register))
         };
         let conflicts = match operation {
-            WriteOperation::Persist { envelope, .. } | WriteOperation::Replace(envelope) => {
-                is_taken(&envelope.id(), envelope.header().private)
-            }
+            WriteOperation::Persist { envelope, .. }
+            | WriteOperation::PersistHeader { envelope, .. }
+            | WriteOperation::Replace(envelope) => is_taken(&envelope.id(), envelope.header().private),
             WriteOperation::RemoveFromOutbox(keys) => {
                 !self.saved_registers.is_empty() || keys.iter().any(|key| self.ids.contains(&key.id))
             }
@@ -66,7 +66,7 @@ impl Group {
             WriteOperation::SaveRecord(record) => self.peers.contains(&record.peer),
             WriteOperation::DeleteRecord(peer) => self.peers.contains(peer),
             WriteOperation::Acknowledge { .. } | WriteOperation::ChangeCursor(..) => false,
-            WriteOperation::EraseBody(_)
+            WriteOperation::Erase { .. }
             | WriteOperation::ListOutbox(_)
             | WriteOperation::ApplyRetention { .. }
             | WriteOperation::DeleteCursor(_)
@@ -106,7 +106,10 @@ impl Group {
         }
         shared.counters.disk_bytes.fetch_add(written.bytes, Ordering::Relaxed);
         shared.counters.removed.fetch_add(self.expired, Ordering::Relaxed);
-        shared.head.send_if_modified(|known| std::mem::replace(known, head) != head);
+        // Subscriptions also wait for erasures.
+        let has_erasure = self.is_closed
+            && self.records.iter().any(|record| matches!(record, Record::Change(Change::SaveErasure(_))));
+        shared.head.send_if_modified(|known| std::mem::replace(known, head) != head || has_erasure);
         if !self.unindexed.is_empty() {
             self.narrow_oldest_open(shared);
             shared.tasks.request(|_| ());

@@ -3,11 +3,13 @@
 //! The outbox lists the transactions submitted at this peer that no other peer is known to hold. A private transaction is set aside while
 //! the declarations of its register do not allow it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use roaring::RoaringTreemap;
 use sorcha_peer_core::envelope::{Envelope, SignedRecord, SyncKey};
+use sorcha_peer_core::erasure::{SignedErasure, erased_ids};
 use sorcha_peer_core::event::{OutboxItem, OutboxList, StoreFault};
 use sorcha_peer_core::register::RegisterUpdate;
 use sorcha_peer_core::tree::Body;
@@ -27,6 +29,7 @@ use crate::log::record::{
 use crate::log::register_record::RegisterRecord;
 use crate::operation::{Outcome, WriteOperation};
 use crate::shared::Shared;
+use crate::state::erasures;
 use crate::types::Source;
 
 /// The outcome of an operation, or its refusal. The outer error is one of the disk.
@@ -48,7 +51,10 @@ impl Planner<'_> {
         let mut outcome = Outcome::default();
         match operation {
             WriteOperation::Persist { envelope, body, source, received } => {
-                return self.persist(envelope, body, source, *received);
+                return self.persist(envelope, Some(body), source, *received);
+            }
+            WriteOperation::PersistHeader { envelope, received } => {
+                return self.persist(envelope, None, &Source::Peer, *received);
             }
             WriteOperation::Replace(envelope) => return self.replace(envelope),
             WriteOperation::Acknowledge { name, state, filter } => {
@@ -57,7 +63,9 @@ impl Planner<'_> {
             WriteOperation::ChangeCursor(name, change) => {
                 return Ok(self.cursors().change(name, change).map(|existed| Outcome { existed, ..outcome }));
             }
-            WriteOperation::EraseBody(id) => outcome.existed = self.erase_body(id)?,
+            WriteOperation::Erase { erasure, received } => {
+                outcome.existed = self.erase(erasure, *received)?;
+            }
             WriteOperation::ListOutbox(limit) => outcome.outbox = self.list_outbox(*limit)?,
             WriteOperation::RemoveFromOutbox(keys) => self.remove_from_outbox(keys)?,
             WriteOperation::ApplyRetention { limits, private } => {
@@ -79,7 +87,7 @@ impl Planner<'_> {
     fn persist(
         &mut self,
         envelope: &Arc<Envelope>,
-        body: &Arc<Body>,
+        body: Option<&Arc<Body>>,
         source: &Source,
         received: WallTime,
     ) -> Planned {
@@ -102,13 +110,13 @@ impl Planner<'_> {
                 position
             }
             None => {
-                if let Err(detail) = check_readable(envelope, body) {
+                if let Err(detail) = check_readable(envelope, body.map(Arc::as_ref)) {
                     return Ok(Err(StoreFault::Failed(detail)));
                 }
                 let position = self.shared.damage.position_of(&id).unwrap_or(self.group.head + 1);
                 let placement = Placement { enters_outbox: source.is_client(), ..Placement::default() };
-                let (envelope, body, key) =
-                    (Arc::clone(envelope), Arc::clone(body).into(), self.new_key(source, &id, accepted)?);
+                let body = body.cloned().map_or(StoredBody::Erased, StoredBody::from);
+                let (envelope, key) = (Arc::clone(envelope), self.new_key(source, &id, accepted)?);
                 self.group.add_transaction(
                     Transaction { position, envelope, received, body, placement, key },
                     None,
@@ -169,18 +177,31 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Returns whether the store had the body.
-    fn erase_body(&mut self, id: &TxId) -> Result<bool, StoreError> {
-        let Some((view, entry, is_set_aside)) = self.shared.find(id, true)? else { return Ok(false) };
-        let stored = view.read(&[entry.row.position])?.pop();
-        let Some(stored) = stored.filter(|stored| !matches!(stored.body, StoredBody::Erased)) else {
-            return Ok(false);
-        };
-        let placement = Placement { is_set_aside, ..Placement::default() };
-        self.group
-            .add_transaction(Transaction { body: StoredBody::Erased, placement, ..stored }, Some(entry));
-        self.group.is_closed = true;
-        Ok(true)
+    /// Returns whether the store had any of the bodies.
+    fn erase(&mut self, signed: &SignedErasure, received: WallTime) -> Result<bool, StoreError> {
+        let mut replaced = Vec::new();
+        for id in erased_ids(signed).collect::<BTreeSet<TxId>>() {
+            if let Some((view, entry, is_set_aside)) = self.shared.find(&id, true)?
+                && entry.private_register() == Some(signed.erasure.register)
+                && let Some(stored) = view.read(&[entry.row.position])?.pop()
+                && !matches!(stored.body, StoredBody::Erased)
+            {
+                let placement = Placement { is_set_aside, ..Placement::default() };
+                replaced.push((Transaction { body: StoredBody::Erased, placement, ..stored }, entry));
+            }
+        }
+        if !self.shared.contents.lock().state.erasures.has(signed) {
+            // First, so that a start finds an erasure that a crash has interrupted. Twice, so that one changed bit does not lose it.
+            self.group.add_change(erasures::to_change(signed, received));
+            self.group.add_change(erasures::to_change(signed, received));
+        }
+        let had_body = !replaced.is_empty();
+        replaced.sort_unstable_by_key(|(transaction, _)| transaction.position);
+        for (transaction, entry) in replaced {
+            self.group.add_transaction(transaction, Some(entry));
+        }
+        self.group.is_closed = !self.group.records.is_empty();
+        Ok(had_body)
     }
 
     fn list_outbox(&self, limit: usize) -> Result<OutboxList, StoreError> {
@@ -313,15 +334,16 @@ impl Planner<'_> {
 }
 
 /// Refuses a transaction that could not be read back once it is written.
-fn check_readable(envelope: &Envelope, body: &Body) -> Result<(), String> {
+fn check_readable(envelope: &Envelope, body: Option<&Body>) -> Result<(), String> {
     let (id, length) = (envelope.id(), envelope.header().body_bytes);
+    let given = body.map_or(length, |body| body.bytes().len() as u64);
     match sorcha_peer_wire::decode_header(envelope.signed().clone()) {
         Err(error) => Err(format!("the header of {id} could not be read back: {error}")),
         Ok(header) if header != *envelope.header() => {
             Err(format!("the header of {id} differs from its signed bytes"))
         }
-        Ok(_) if body.bytes().len() as u64 != length => {
-            Err(format!("the body of {id} has {} bytes, its header says {length}", body.bytes().len()))
+        Ok(_) if given != length => {
+            Err(format!("the body of {id} has {given} bytes, its header says {length}"))
         }
         Ok(_) => Ok(()),
     }

@@ -10,20 +10,24 @@ use sorcha_text::{bare_number_warning, parse_duration};
 use crate::auth::access::Permission;
 use crate::context::RequestContext;
 use crate::error::{ApiError, JsonResult};
-use crate::registers;
+use crate::registers::{self, erasures};
 use crate::rest::extractors::{JsonBody, RegisterName};
 use crate::rest::parameters::{Parameter, TEXT, number};
 use crate::rest::query::Query;
 use crate::rest::route::Route;
 
 /// The two parts of a private register's full name.
-const REGISTER_NAME: &[Parameter] = &[
-    Parameter::path("domain", TEXT).description("Trust domain of the register"),
-    Parameter::path("name", TEXT).description("Name of the register within its trust domain"),
-];
+const DOMAIN: Parameter = Parameter::path("domain", TEXT).description("Trust domain of the register");
+const NAME: Parameter =
+    Parameter::path("name", TEXT).description("Name of the register within its trust domain");
+const REGISTER_NAME: &[Parameter] = &[DOMAIN, NAME];
 const LIMIT: Parameter =
     Parameter::query("limit", number(1, REGISTERS_MAX as u64, Some(REGISTERS_MAX as u64)))
         .description("Maximum number of registers");
+
+const ERASURES_LIMIT: Parameter =
+    Parameter::query("limit", number(1, u32::MAX as u64, Some(erasures::LISTED_DEFAULT as u64)))
+        .description("So many of the latest erasures");
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -79,6 +83,20 @@ pub(super) fn routes() -> Vec<Route> {
             .parameters(REGISTER_NAME)
             .errors(&[404, 408, 409])
             .example(r#"curl --json '{"owner": "berlin-0"}' http://HOST/v1/registers/example.org/orders/recover"#),
+        Route::post("/v1/registers/{domain}/{name}/erase", "erase", Permission::Admin, erase)
+            .summary("Erase the bodies of transactions of a private register at all its members")
+            .description("The body is JSON: {ids, reason, force}. Headers stay. This peer must be an owner. Transactions that were erased before are left out; if all were, the response has no id.")
+            .json_body::<EraseBody>()
+            .schema::<v1::ErasureInfo>()
+            .parameters(REGISTER_NAME)
+            .errors(&[404, 408, 409])
+            .example(r#"curl --json '{"ids": ["ID"], "reason": "request 2027-014"}' http://HOST/v1/registers/example.org/orders/erase"#),
+        Route::get("/v1/registers/{domain}/{name}/erasures", "listErasures", Permission::Application, list_erasures)
+            .summary("List the erasures of a private register, and which members have confirmed them")
+            .schema::<v1::Erasures>()
+            .parameters(&[DOMAIN, NAME, ERASURES_LIMIT])
+            .errors(&[404])
+            .example("curl http://HOST/v1/registers/example.org/orders/erasures"),
     ]
 }
 
@@ -217,6 +235,50 @@ async fn recover_register(
     }
     let request = v1::RecoverRegisterRequest { name, owner: owner.unwrap_or_default(), force };
     Ok(Json(registers::recover(&context, request).await?))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct EraseBody {
+    /// 1 to 1,000 complete ids.
+    ids: Vec<String>,
+    /// One line for audits, which is never erased.
+    reason: String,
+    /// Also erase ids that this peer does not hold.
+    #[serde(default)]
+    force: bool,
+}
+
+async fn erase(
+    context: RequestContext,
+    RegisterName(name): RegisterName,
+    JsonBody(EraseBody { ids, reason, force }): JsonBody<EraseBody>,
+) -> JsonResult<v1::ErasureInfo> {
+    let parse = |id: &String| {
+        let bytes = hex::decode(id.trim()).ok().filter(|bytes| bytes.len() == 32);
+        bytes.map(Into::into).ok_or_else(|| {
+            ApiError::invalid(
+                "ids",
+                format!("'{}' is not an id: write its 64 hexadecimal digits", sorcha_text::excerpt(id)),
+            )
+        })
+    };
+    let ids = ids.iter().map(parse).collect::<Result<_, _>>()?;
+    Ok(Json(
+        erasures::erase(
+            &context,
+            v1::EraseRequest { name, ids, reason, force, ..v1::EraseRequest::default() },
+        )
+        .await?,
+    ))
+}
+
+async fn list_erasures(
+    context: RequestContext,
+    RegisterName(name): RegisterName,
+    query: Query,
+) -> JsonResult<v1::Erasures> {
+    Ok(Json(erasures::list(&context, &name, query.number(&ERASURES_LIMIT) as u32).await?))
 }
 
 /// Milliseconds; 0 for `none`.

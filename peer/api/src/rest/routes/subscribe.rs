@@ -46,6 +46,8 @@ pub(super) const BODIES: Parameter =
     Parameter::query("bodies", ValueType::OneOf(&["base64", "none"])).description("`none`: without bodies");
 pub(super) const TAKE_OVER: Parameter = Parameter::query("takeOver", ValueType::Boolean { default: false })
     .description("On the port for applications: serve the cursor here, because the peer that status 421 has named cannot be reached");
+pub(super) const ERASURES: Parameter = Parameter::query("erasures", ValueType::Boolean { default: false })
+    .description("Also send an event `erasure` for each erasure in the registers. It may be repeated");
 const CURSOR: Parameter = Parameter::query("cursor", text(CURSOR_CHARS_MAX, Some("")))
     .description("Name of a durable cursor: 1 to 63 characters of `a-z 0-9 . _ -`; empty: no cursor");
 const LAST_EVENT_ID: Parameter = Parameter::header("Last-Event-ID", TEXT)
@@ -56,10 +58,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::get("/v1/subscribe", "subscribe", Permission::Application, subscribe)
             .head(Permission::Public, describe_stream)
             .summary("Subscribe to transactions as server-sent events")
-            .description("Events: `open` {cursor, generation, position, and `warning` if an origin can match nothing}, `transaction` (a Transaction with body in base64, more, late, and idempotencyHash if a retry at another peer may duplicate it), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
+            .description("Events: `open` {cursor, generation, position, and `warning` if an origin can match nothing}, `transaction` (a Transaction with body in base64, more, late, and idempotencyHash if a retry at another peer may duplicate it), `body` {position, body, more} for further parts of a large body, `caught-up` {position}, `gap` {from, to} for positions whose transactions retention removed, `origin-gap` {origin, incarnation, fromSequence, toSequence, removed, register} for sequence numbers of an origin that have not arrived in time, `erasure` (an Erasure) with erasures=true, `end` (a Problem) before the peer closes the stream. A client without a cursor continues after the event whose id it sends in Last-Event-ID, a client with a cursor after its last acknowledgement.")
             .responds(200, "text/event-stream")
             .schema::<v1::Transaction>()
-            .parameters(&[CURSOR, FROM, REGISTER, ORIGIN, BODIES, TAKE_OVER, LAST_EVENT_ID])
+            .parameters(&[CURSOR, FROM, REGISTER, ORIGIN, BODIES, ERASURES, TAKE_OVER, LAST_EVENT_ID])
             .errors(&[409, 421, 429])
             .example("curl --no-buffer 'http://HOST/v1/subscribe?cursor=app&register=R'"),
     ]
@@ -114,6 +116,7 @@ pub(super) fn parse_open(cursor: &str, query: &Query) -> Result<SubscribeOpen, A
         origins: query.values(&ORIGIN).map(str::to_owned).collect(),
         headers_only: query.text(&BODIES) == "none",
         take_over: query.flag(&TAKE_OVER),
+        erasures: query.flag(&ERASURES),
         ..SubscribeOpen::default()
     };
     parse_start(query.text(&FROM), &mut open)?;

@@ -17,7 +17,7 @@ use crate::publish::ack_level::WAIT_MS_MAX;
 use crate::rest::parameters::{Parameter, TEXT, ValueType, millis, number, text};
 use crate::rest::query::Query;
 use crate::rest::route::{ApiState, Route};
-use crate::store_reads::{BodyReader, read_store};
+use crate::store_reads::{BodyReader, check_not_erased, read_store};
 use crate::subscribe::subscription::FILTER_MAX;
 use crate::transactions::lookup::{self, IdPrefix};
 use crate::transactions::pages::{self, Page, Search};
@@ -122,6 +122,7 @@ async fn get_transaction(context: RequestContext, id: IdPrefix) -> JsonResult<v1
 
 async fn get_body(context: RequestContext, id: IdPrefix) -> Result<Response, ApiError> {
     let (stored, returned) = lookup::find_stored_or_returned(&context, &id).await?;
+    check_not_erased(context.node.store(), &stored)?;
     let bytes = stored.envelope.header().body_bytes;
     let chunks = BodyReader::new(context.node.store().clone(), &stored).into_stream();
     let mut response = Response::new(returned.map_or_else(|| Body::from_stream(chunks), Body::from));

@@ -2,15 +2,15 @@
 //!
 //! A declaration is the signed list of a private register's members and writers.
 
-use crate::context::{Context, Signal};
-use crate::envelope::{Carried, Header};
+use crate::context::Signal;
+use crate::envelope::Carried;
 use crate::event::EvidenceKind;
 use crate::links::session::AckTiming;
 use crate::membership::Network;
 use crate::message::Push;
 use crate::tree::Body;
 use crate::types::bounds::{BODY_BYTES_MAX, PUSH_BODY_BYTES_MAX};
-use crate::types::{LinkId, PeerId, TxId, WallTime};
+use crate::types::{LinkId, PeerId, TxId};
 
 /// Refuses an invalid transaction and reports its sender. It is not acknowledged, or the sender would count this peer as a holder.
 pub(crate) fn refuse(link: LinkId, id: TxId, kind: EvidenceKind, detail: String, net: &mut Network<'_>) {
@@ -67,14 +67,6 @@ pub(super) fn check_register(
         }
     }
     is_accepted
-}
-
-/// The retention floor of the transaction's register: transactions published before this time are not accepted.
-pub(super) fn floor_of(header: &Header, ctx: &Context) -> WallTime {
-    header
-        .private
-        .and_then(|id| ctx.registers.get(&id))
-        .map_or(ctx.store.floor, |register| register.floor(ctx.now.wall))
 }
 
 /// Checks the size and the body of a push against its header. A push without a body passes if the size is allowed.

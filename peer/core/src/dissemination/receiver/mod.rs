@@ -16,7 +16,7 @@ pub(super) mod verification;
 use std::time::Duration;
 
 pub(crate) use self::checks::refuse;
-use self::checks::{check_body, check_header, check_register, floor_of};
+use self::checks::{check_body, check_header, check_register};
 use self::fetcher::Fetcher;
 pub(crate) use self::fetcher::fetch_lost;
 use self::origins::OriginSequences;
@@ -70,7 +70,7 @@ impl Receiver {
         // A frame with a body is acknowledged once the transaction is durable. A header alone promises nothing.
         let ack = push.body.is_some().then_some((link, sequence));
         let (SyncKey { published, id }, now) = (push.envelope.key(), net.ctx.now.time);
-        if published < floor_of(push.envelope.header(), net.ctx) {
+        if published < net.ctx.floor_of(push.envelope.header()) {
             // Older than the retention floor, so it is dropped. The sender is not at fault.
             if ack.is_none() {
                 net.links.acknowledge(link, sequence, AckTiming::Soon, net.ctx);

@@ -65,6 +65,9 @@ pub(crate) fn finish(
             let op = tables.operations.begin(DisseminationOperation::Persist(id), net.ctx);
             net.ctx.output(Output::Replace { op, envelope });
         }
+        Verdict::Valid if net.ctx.erasures.covers(&incoming.push.envelope) => {
+            persist_header(id, tables, net.ctx);
+        }
         Verdict::Valid => match incoming.push.body.clone() {
             Some(body) => {
                 // The body is a single chunk, so its hash is the root. `check_body` compared it with the header on arrival.
@@ -100,6 +103,16 @@ pub(crate) fn finish(
             tables.seen.refused(id, published, until);
         }
     }
+}
+
+/// Stores a verified transaction without its body, which is erased.
+pub(crate) fn persist_header(id: TxId, tables: &mut Tables<'_>, ctx: &mut Context) {
+    tables.bodies.cancel(&id, ctx.now.time);
+    let Some(incoming) = tables.intake.get_mut(&id) else { return };
+    (incoming.verified, incoming.push.body) = (VerifiedPart::Erased, None);
+    let envelope = incoming.push.envelope.clone();
+    let op = tables.operations.begin(DisseminationOperation::Persist(id), ctx);
+    ctx.output(Output::PersistHeader { op, envelope });
 }
 
 /// Handles the verified header of a chunked body: relays the header at once, and the chunks as they arrive.

@@ -85,7 +85,7 @@ impl Sender {
         let body = match &incoming.verified {
             VerifiedPart::Whole(body, _) => Some(body.clone()),
             VerifiedPart::Header if is_large => None,
-            VerifiedPart::Header | VerifiedPart::Nothing => return,
+            VerifiedPart::Header | VerifiedPart::Nothing | VerifiedPart::Erased => return,
         };
         if tables.seen.relay(id) {
             let (holders, hops) = (incoming.holders.clone(), incoming.push.hops.saturating_add(1));
@@ -268,6 +268,12 @@ fn send_push(link: LinkId, mut push: Push, reference: Option<&Referring>, sends:
         || !net.links.get(link).is_some_and(|session| session.takes(header, net.ctx))
     {
         return;
+    }
+    if net.ctx.erasures.covers(&push.envelope) {
+        if !net.links.get(link).is_some_and(|session| session.capabilities.reads_erasures) {
+            return;
+        }
+        (push.body, push.chunks_follow) = (None, false);
     }
     if push.chunk_delivery() == ChunkDelivery::Offered {
         push.chunks_follow = net.links.get(link).is_some_and(|session| session.capabilities.reads_offers)

@@ -202,6 +202,14 @@ fn send_item(
         Loaded::Chunk { private, .. } => session.may_know(*private, net.ctx),
         Loaded::Untrusted { .. } => false,
     });
+    // Of an erased transaction only the header is sent, and only to a peer that can store it so.
+    let found = found.and_then(|found| match found {
+        Loaded::Envelope { envelope, .. } if net.ctx.erasures.covers(&envelope) => {
+            session.capabilities.reads_erasures.then_some(Loaded::Envelope { envelope, body: None })
+        }
+        Loaded::Chunk { private, .. } if net.ctx.erasures.is_erased(private, &id) => None,
+        found => Some(found),
+    });
     let (class, message, bytes) = match (item, found) {
         (
             Item::Envelope(_) | Item::Fetched(_) | Item::Announced(_) | Item::Whole(_),

@@ -155,6 +155,13 @@ impl Bodies {
         }
     }
 
+    /// Ends the transfer of a body that is no longer wanted.
+    pub(crate) fn cancel(&mut self, id: &TxId, now: Time) {
+        if self.transfers.contains_key(id) {
+            self.remove(id, now);
+        }
+    }
+
     fn remove(&mut self, id: &TxId, now: Time) -> Option<Transfer> {
         let transfer = self.transfers.remove(id)?;
         if transfer.active {

@@ -91,6 +91,8 @@ pub(crate) enum VerifiedPart {
     Header,
     /// Header and body. The chunks of a large body serve requests until it is on the disk.
     Whole(Payload, Vec<VerifiedChunk>),
+    /// The header. The body is erased.
+    Erased,
 }
 
 /// All arriving transactions.

@@ -81,7 +81,7 @@ impl Tables<'_> {
         let body = match &incoming.verified {
             VerifiedPart::Whole(body, _) => (body.len() <= PUSH_BODY_BYTES_MAX).then(|| body.clone()),
             VerifiedPart::Header if self.bodies.has_swarm(id) => None,
-            VerifiedPart::Header | VerifiedPart::Nothing => return None,
+            VerifiedPart::Header | VerifiedPart::Nothing | VerifiedPart::Erased => return None,
         };
         Some(Loaded::Envelope { envelope: incoming.push.envelope.clone(), body })
     }

@@ -14,6 +14,8 @@ pub(crate) struct Capabilities {
     pub(crate) knows_registers: bool,
     /// The remote peer reads witnessed declarations, and follows the recovery of a register.
     pub(crate) reads_witnessed: bool,
+    /// The remote peer reads erasures, and stores the headers of erased transactions.
+    pub(crate) reads_erasures: bool,
     /// Both peers read offers of chunks.
     pub(crate) reads_offers: bool,
     /// The open registers that the remote peer holds.
@@ -28,6 +30,7 @@ impl Default for Capabilities {
             keeps: true,
             knows_registers: false,
             reads_witnessed: false,
+            reads_erasures: false,
             reads_offers: false,
             holds: OpenRegisters::default(),
             codings: Codings::default(),
@@ -42,6 +45,7 @@ impl Capabilities {
             keeps: !theirs.keeps_nothing,
             knows_registers,
             reads_witnessed: knows_registers && theirs.witnesses,
+            reads_erasures: knows_registers && theirs.erasures,
             reads_offers: theirs.offers && ours.offers,
             holds: theirs.holds.clone().unwrap_or_default(),
             codings: theirs.codings.and(ours.codings),

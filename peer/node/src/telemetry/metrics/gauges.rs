@@ -8,7 +8,7 @@ use sorcha_peer_core::address::Reachability;
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_core::view::{RegisterCounts, State, StatusView};
 use sorcha_peer_store::{CursorLag, DiskSpace, StoreStats};
-use sorcha_proto::v1::MembersResponse;
+use sorcha_proto::v1::{BackupReport, MembersResponse};
 
 use crate::handle::Identity;
 use crate::telemetry::readiness::Certificate;
@@ -41,6 +41,8 @@ pub struct Snapshot<'a> {
     pub members: &'a MembersResponse,
     /// Transactions that retention removed from all peers while this one was away.
     pub missed: u64,
+    /// What the writer of a backup has last reported.
+    pub backup: Option<&'a BackupReport>,
     /// `None` where none is loaded.
     pub certificate: Option<Certificate>,
 }
@@ -95,6 +97,15 @@ const GAUGES: &[(&str, &str, ReadValue)] = &[
         |snapshot| Some(snapshot.cursors.len() as f64)),
     ("missed_transactions", "Transactions that retention removed from all peers while this one was away, before this start.",
         |snapshot| Some(snapshot.missed as f64)),
+    ("backup_completed_timestamp_seconds", "The backup has all that this peer held at this Unix time. 0: no run has ended since the \
+        peer's start.",
+        |snapshot| Some(snapshot.backup.map_or(0.0, |backup| backup.completed_unix_ms as f64 / 1e3))),
+    ("backup_interval_seconds", "Time between two runs of the backup. 0: no writer follows this peer.",
+        |snapshot| Some(snapshot.backup.map_or(0.0, |backup| backup.every_ms as f64 / 1e3))),
+    ("backup_failing", "1 if the last run of the backup has failed.",
+        |snapshot| Some(f64::from(snapshot.backup.is_some_and(|backup| !backup.fault.is_empty())))),
+    ("backup_locked_objects", "Objects of the backup with erased bodies that the bucket refuses to delete; at most 100 are counted.",
+        |snapshot| Some(snapshot.backup.map_or(0.0, |backup| backup.locked_objects.len() as f64))),
     ("member_issuers", "Members that issue certificates, in a network without an operator; 0 in other networks.",
         |snapshot| Some(snapshot.members.members.iter().filter(|member| member.issuer).count() as f64)),
     ("store_writable", "1 while the store accepts transactions.",

@@ -289,9 +289,11 @@ impl History {
 
     fn erase_body(&mut self) {
         let Some((envelope, _)) = Self::pick(&mut self.rng, &self.sent) else { return };
-        let had_body = self.model.erase_body(envelope.id());
+        // An open transaction stays, whatever an erasure names.
+        let register = envelope.header().private;
+        let had_body = register.is_some() && self.model.erase_body(envelope.id());
         let reply = self.expect_reply(Some(had_body));
-        self.store.erase_body(envelope.id(), reply);
+        erase(&self.store, register.unwrap_or(envelope.header().register_id()), envelope.id(), reply);
     }
 
     fn change_cursor(&mut self) {

@@ -1,0 +1,217 @@
+//! The commands `register erase` and `register show --erasures`.
+
+use std::time::Duration;
+
+use clap::Args;
+use jiff::{SignedDuration, Timestamp};
+use sorcha_cli::{Cell, Console, Failure, Format, Tone, escape, text};
+use sorcha_pki::{Authority, IssueRequest, SigningKey, SpiffeId, certificates_from_pem};
+use sorcha_proto::v1::{self, EraseRequest, ErasureInfo, ErasureMember, ListErasuresRequest};
+use sorcha_registers::{Declaration, ERASURE_DOMAIN, Erasure};
+use sorcha_text::environment::split_list;
+use tokio::time::Instant;
+
+use crate::client::{Ask, Client};
+use crate::ids::TypedId;
+use crate::name_of;
+
+/// Longest list of erasures: 100 with 1,000 ids and 250 members each.
+const LIST_BYTES_MAX: usize = 32 << 20;
+/// Validity of the certificate with which one erasure is signed for the operator. Its key is never stored.
+const SIGNING_VALIDITY: SignedDuration = SignedDuration::from_mins(10);
+/// How often `--wait` asks the peer.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// `register erase`.
+#[derive(Debug, Clone, Args)]
+pub struct EraseArgs {
+    /// The register: its full name, or its name in the peer's trust domain
+    #[arg(value_name = "NAME")]
+    pub register: String,
+    /// The transactions, at most 1,000: their ids, or the beginnings of them
+    #[arg(required = true, value_name = "ID")]
+    pub ids: Vec<String>,
+    /// Why, such as the number of the request. Every member keeps this for ever, so write no personal data
+    #[arg(long, value_name = "TEXT")]
+    pub reason: String,
+    /// Also erase complete ids that this peer does not hold, such as those that only a backup still has
+    #[arg(long)]
+    pub force: bool,
+    /// Wait so long, such as 2m, until every member has confirmed
+    #[arg(long, value_name = "TIME", value_parser = text::duration)]
+    pub wait: Option<Duration>,
+}
+
+/// `register erase`. `operator` loads the network's authority, and is called only for a register of the operator.
+pub async fn erase(
+    ask: &impl Ask,
+    args: &EraseArgs,
+    operator: impl AsyncFnOnce() -> Result<Option<Authority>, Failure>,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let typed: Vec<TypedId> =
+        args.ids.iter().flat_map(|ids| split_list(ids)).map(TypedId::parse).collect::<Result<_, _>>()?;
+    let client = ask.connect().await?;
+    let mut request = EraseRequest {
+        name: args.register.clone(),
+        reason: args.reason.clone(),
+        force: args.force,
+        ..EraseRequest::default()
+    };
+    for id in &typed {
+        request.ids.push(id.whole(&client).await?);
+    }
+    let checked =
+        client.answer(client.node().erase(EraseRequest { check_only: true, ..request.clone() })).await?;
+    if name_of(&checked.signer) == "operator"
+        && !checked.transactions.is_empty()
+        && let Some(authority) = operator().await?
+    {
+        request.signed = Some(
+            sign_as_operator(&authority, &checked)
+                .map_err(|why| Failure::Failed(format!("the erasure cannot be signed: {why}")))?,
+        );
+    }
+    let erasure = client.answer(client.node().erase(request)).await?;
+    let register = escape::text(&erasure.register);
+    if ask.output() != Format::Table {
+        console.value(ask.output(), &erasure)?;
+    } else if erasure.transactions.is_empty() {
+        writeln!(console.out, "These transactions of register {register} are erased already.")?;
+    } else {
+        writeln!(
+            console.out,
+            "Erasure {} of {} in register {register} is signed.",
+            escape::text(&erasure.id),
+            count_transactions(&erasure)
+        )?;
+    }
+    match args.wait {
+        Some(wait) => wait_for_members(&client, &erasure.register, wait, ask.output(), console).await,
+        None if ask.output() == Format::Table => {
+            let show = console.verb(&ask.options(), &format!("register show {register} --erasures"));
+            Ok(writeln!(console.out, "See which members have confirmed: {show}")?)
+        }
+        None => Ok(()),
+    }
+}
+
+fn count_transactions(erasure: &ErasureInfo) -> String {
+    match erasure.transactions.len() {
+        1 => "1 transaction".to_owned(),
+        count => format!("{count} transactions"),
+    }
+}
+
+fn sign_as_operator(
+    authority: &Authority,
+    checked: &ErasureInfo,
+) -> Result<v1::SignedErasure, Box<dyn std::error::Error>> {
+    let (uri, now): (SpiffeId, _) =
+        (checked.signer.parse()?, Timestamp::from_millisecond(checked.issued_unix_ms.try_into()?)?);
+    let erasure = Erasure {
+        network: uri.network().to_owned(),
+        register: Declaration::founded(uri.network(), &checked.register, &checked.signer, [0; 16]).id(),
+        name: checked.register.clone(),
+        signer: checked.signer.clone(),
+        issued_unix_ms: checked.issued_unix_ms,
+        reason: checked.reason.clone(),
+        ids: checked.transactions.iter().map(hex::FromHex::from_hex).collect::<Result<_, _>>()?,
+    };
+    // The time is the peer's. It must not be able to obtain a certificate for another day.
+    if now.duration_since(Timestamp::now()).abs() > SIGNING_VALIDITY {
+        return Err("the clocks of the peer and of this machine differ by more than ten minutes".into());
+    }
+    let issued = authority
+        .issue(&IssueRequest { not_after: now + SIGNING_VALIDITY, ..IssueRequest::new(uri, now) })?;
+    let encoded = erasure.encode();
+    let signature =
+        SigningKey::from_pem(issued.key_pem.as_bytes())?.sign(&[ERASURE_DOMAIN, &encoded].concat())?;
+    let certificate =
+        certificates_from_pem(issued.cert_pem.as_bytes())?.into_iter().next().unwrap_or_default();
+    Ok(v1::SignedErasure { erasure: encoded, signature: signature.into(), certificate: certificate.into() })
+}
+
+async fn list(client: &Client, name: &str, limit: u32) -> Result<v1::Erasures, Failure> {
+    let mut node = client.node().max_decoding_message_size(LIST_BYTES_MAX);
+    client.answer(node.list_erasures(ListErasuresRequest { name: name.to_owned(), limit })).await
+}
+
+async fn wait_for_members(
+    client: &Client,
+    name: &str,
+    wait: Duration,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let end = Instant::now() + wait;
+    loop {
+        let members = list(client, name, 1).await?.members;
+        let open = members.iter().filter(|member| member.state != "confirmed");
+        let open: Vec<String> =
+            open.map(|member| format!("{} ({})", name_of(&member.uri), member.state)).collect();
+        if open.is_empty() {
+            if format == Format::Table {
+                writeln!(console.out, "All {} members have confirmed.", members.len())?;
+            }
+            return Ok(());
+        }
+        if Instant::now() >= end {
+            return Err(Failure::TimedOut(format!(
+                "the erasure holds, and these members have not confirmed it yet: {}",
+                open.join(", ")
+            )));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// `register show --erasures`.
+pub(crate) async fn show(
+    client: &Client,
+    name: &str,
+    format: Format,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let found = list(client, name, 0).await?;
+    if format != Format::Table {
+        return console.value(format, &found);
+    }
+    if found.count == 0 {
+        return Ok(writeln!(console.out, "nothing is erased in register {}", escape::text(&found.register))?);
+    }
+    let member = |member: &ErasureMember| {
+        let state = match member.state.as_str() {
+            "confirmed" => Cell::toned("confirmed", Tone::Good),
+            "pending" => Cell::toned("pending", Tone::Dim),
+            "away" => Cell::toned("away: it erases when it is back", Tone::Warning),
+            _ => Cell::toned("its version cannot erase: upgrade it", Tone::Bad),
+        };
+        vec![Cell::new(&member.uri), Cell::new(member.unconfirmed.to_string()), state]
+    };
+    console.table(&["MEMBER", "UNCONFIRMED", "STATE"], found.members.iter().map(member))?;
+    writeln!(console.out)?;
+    let erasure = |erasure: &ErasureInfo| {
+        let confirmed = found.members.len().saturating_sub(erasure.unconfirmed.len());
+        vec![
+            Cell::new(&erasure.id),
+            Cell::new(text::second(erasure.issued_unix_ms)),
+            Cell::new(name_of(&erasure.signer)),
+            Cell::new(erasure.transactions.len().to_string()),
+            Cell::new(format!("{confirmed} of {}", found.members.len())),
+            Cell::new(&erasure.reason),
+        ]
+    };
+    console.table(
+        &["ERASURE", "SIGNED", "BY", "TRANSACTIONS", "CONFIRMED", "REASON"],
+        found.erasures.iter().map(erasure),
+    )?;
+    match found.count.saturating_sub(found.erasures.len() as u64) {
+        0 => Ok(()),
+        earlier => Ok(writeln!(
+            console.out,
+            "and {earlier} earlier ones: GET /v1/registers/{}/erasures?limit=N lists them",
+            escape::text(&found.register)
+        )?),
+    }
+}

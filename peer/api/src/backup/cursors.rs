@@ -1,0 +1,112 @@
+//! Backs up and restores the progress of cursors. Positions belong to one store, so a backup has the acknowledged sequence numbers, as
+//! the peers that keep a cursor for failover do.
+
+use std::collections::BTreeMap;
+
+use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::failover::{AcknowledgedNumbers, CursorReplica};
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_store::{CursorChange, CursorState, Run, Store};
+use sorcha_peer_wire::{decode_replica, encode_replica};
+
+use crate::error::ApiError;
+use crate::store_reads::read_store;
+
+/// Transactions whose numbers are read at a time.
+const STEP: usize = 16_384;
+
+/// The numbers of all transactions up to some positions, so that a backup reads only what cursors have acknowledged since the last one.
+/// It has one entry for each cursor at most.
+#[derive(Debug, Default)]
+pub(crate) struct NumbersCache(BTreeMap<u64, AcknowledgedNumbers>);
+
+fn add_numbers(
+    node: &NodeHandle,
+    (mut from, to): Run,
+    numbers: &mut AcknowledgedNumbers,
+) -> Result<(), StoreFault> {
+    while from <= to {
+        let step = node.store().numbers_in(&[(from, to)], STEP, node.is_partial())?;
+        from = step.get(STEP - 1).map_or(to, |last| last.position) + 1;
+        numbers.merge(&step.into_iter().collect());
+    }
+    Ok(())
+}
+
+impl NumbersCache {
+    /// All cursors, each as an encoded replica. Blocks.
+    pub(crate) fn export(&mut self, node: &NodeHandle) -> Result<Vec<(String, Vec<u8>)>, StoreFault> {
+        let mut cursors = node.store().cursor_states()?;
+        cursors.sort_by_key(|(_, state)| state.position);
+        let mut exported = Vec::with_capacity(cursors.len());
+        for (name, state) in &cursors {
+            let known = self.0.range(..=state.position).next_back();
+            let (after, mut numbers) =
+                known.map(|(position, numbers)| (*position, numbers.clone())).unwrap_or_default();
+            add_numbers(node, (after + 1, state.position), &mut numbers)?;
+            self.0.insert(state.position, numbers.clone());
+            for run in &state.ahead {
+                add_numbers(node, *run, &mut numbers)?;
+            }
+            // Without the claim, which says where the cursor is served now.
+            let mut replica = CursorReplica {
+                claim: None,
+                filter: None,
+                ..CursorReplica::clone(&node.store().replica(name).unwrap_or_default())
+            };
+            replica.acknowledged.merge(&numbers);
+            // A cursor that was deleted and created again meanwhile must not get the progress of the earlier one.
+            if node.store().cursor(name)?.is_some_and(|position| position >= state.position) {
+                exported.push((name.clone(), encode_replica(name, &replica)));
+            }
+        }
+        self.0.retain(|position, _| {
+            cursors.binary_search_by_key(position, |(_, state)| state.position).is_ok()
+        });
+        exported.sort_unstable();
+        Ok(exported)
+    }
+}
+
+/// Merges the progress in an encoded replica into its cursor. A subscription then skips what it has acknowledged. The inner error is a
+/// sentence.
+pub(super) async fn restore(store: &Store, encoded: &[u8]) -> Result<Result<(), String>, ApiError> {
+    let (name, replica) = match decode_replica(encoded) {
+        Ok(decoded) => decoded,
+        Err(error) => return Ok(Err(format!("a cursor cannot be decoded: {error}"))),
+    };
+    let start = read_store(store, Store::position_before_first).await?;
+    let update = CursorReplica { claim: None, filter: None, ..replica };
+    match store.change_cursor(&name, CursorChange { start, ..update.into() }).await {
+        Ok(_) => Ok(Ok(())),
+        Err(StoreFault::Refused(reason)) => Ok(Err(reason)),
+        Err(fault) => Err(fault.into()),
+    }
+}
+
+/// Acknowledges the positions whose numbers the replicas of the cursors have, so that they no longer count as behind.
+pub(crate) async fn skip_acknowledged(node: &NodeHandle) -> Result<(), ApiError> {
+    let (store, is_partial) = (node.store(), node.is_partial());
+    let head = *store.head().borrow();
+    for (name, state) in store.cursor_states()? {
+        let mut after = state.position;
+        while let Some(replica) =
+            store.replica(&name).filter(|replica| !replica.acknowledged.is_empty() && after < head)
+        {
+            let runs = state.lacks((after + 1, head));
+            let numbers = read_store(store, move |store| store.numbers_in(&runs, STEP, is_partial)).await?;
+            let ahead = replica.acknowledged.find_positions(after, &numbers);
+            // Beyond a whole step without a match, the subscription skips the few that may follow.
+            let Some(last) = numbers.last().filter(|_| !ahead.is_empty()) else { break };
+            after = last.position;
+            let positions = CursorState { position: 0, ahead };
+            store
+                .change_cursor(
+                    &name,
+                    CursorChange { positions, ..CursorReplica::empty(replica.identity).into() },
+                )
+                .await?;
+        }
+    }
+    Ok(())
+}

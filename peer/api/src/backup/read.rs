@@ -1,0 +1,145 @@
+//! Reads what a backup holds: transactions by position, declarations, erasures and roots.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message as _;
+use sorcha_peer_core::event::StoreFault;
+use sorcha_peer_core::register::{Basis, RegisterUpdate, Role};
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_node::handle::NodeHandle;
+use sorcha_peer_store::{LogItem, Store, StoredTransaction};
+use sorcha_peer_wire::{BATCH_TRANSACTIONS_MAX, add_to_batch};
+use sorcha_pki::Denied;
+use sorcha_proto::{declaration, erasure, v1};
+use sorcha_registers::Declarations;
+
+use crate::error::ApiError;
+use crate::store_reads::{check_not_erased, is_erased, read_store, transaction_not_found};
+
+/// A batch or a page ends once it has so many bytes.
+const PAGE_BYTES: usize = 4 * 1024 * 1024;
+/// Transactions, registers or erasures that are read from the store at a time.
+const READ_MAX: usize = 256;
+
+pub(crate) async fn describe(
+    node: &NodeHandle,
+    request: v1::DescribeSourceRequest,
+) -> Result<v1::BackupSource, ApiError> {
+    let store = node.store();
+    // The head first: a position up to it that `held` lacks has been removed.
+    let head = *store.head().borrow();
+    let held = if request.with_held { read_store(store, Store::held_positions).await? } else { Vec::new() };
+    let credentials = node.register_settings().tls.as_ref().map(|tls| tls.current());
+    let roots =
+        credentials.iter().flat_map(|it| it.all_roots.roots()).map(|root| Bytes::copy_from_slice(root.der()));
+    let revoked = credentials.as_ref().map_or_else(BTreeMap::new, |it| it.deny_list.denied.revoked.clone());
+    Ok(v1::BackupSource {
+        uri: node.identity().uri.clone(),
+        head,
+        knows_position: store.has_assigned(request.position),
+        roots: roots.collect(),
+        revocations: Denied { revoked, ..Denied::default() }.to_text(),
+        held: held.into(),
+    })
+}
+
+/// Adds a transaction with its whole body. Returns the bytes that it takes; `None` if it has just left the store.
+fn add_transaction(
+    store: &Store,
+    stored: &StoredTransaction,
+    batch: &mut v1::TransactionBatch,
+) -> Result<Option<usize>, StoreFault> {
+    let envelope = &stored.envelope;
+    let body = match &stored.body {
+        _ if is_erased(store, stored) => None,
+        Some(body) => Some(body.clone()),
+        None => match store.body(&envelope.id())? {
+            None if !is_erased(store, stored) => return Ok(None),
+            body => body,
+        },
+    };
+    let (bytes, certificates) = (
+        envelope.signed().len() + envelope.signature().len() + body.as_ref().map_or(0, Bytes::len),
+        batch.certificates.len(),
+    );
+    add_to_batch(batch, stored.position, envelope, body);
+    Ok(Some(bytes + (batch.certificates.len() - certificates) * envelope.certificate().len()))
+}
+
+/// The next batch after a position. It ends before `until` if it is full.
+pub(crate) fn read_transactions(
+    store: &Store,
+    after: u64,
+    until: u64,
+) -> Result<v1::TransactionBatch, StoreFault> {
+    let mut batch = v1::TransactionBatch { after, until: after, ..v1::TransactionBatch::default() };
+    let mut bytes = 0;
+    while batch.until < until {
+        let items = store.log_after(batch.until, READ_MAX)?;
+        if items.is_empty() {
+            batch.until = until;
+        }
+        for item in items {
+            let (first, last) = match &item {
+                LogItem::Transaction(stored) => (stored.position, stored.position),
+                LogItem::Removed { from, to } | LogItem::Unassigned { from, to } => (*from, until.min(*to)),
+            };
+            if first > until {
+                return Ok(v1::TransactionBatch { until, ..batch });
+            }
+            let added = match &item {
+                LogItem::Transaction(stored) => add_transaction(store, stored, &mut batch)?,
+                LogItem::Removed { .. } => None,
+                LogItem::Unassigned { .. } => Some(0),
+            };
+            batch.removed.extend(added.is_none().then_some(v1::PositionRun { first, last }));
+            (batch.until, bytes) = (last, bytes + added.unwrap_or(16));
+            if bytes >= PAGE_BYTES || batch.transactions.len() == BATCH_TRANSACTIONS_MAX {
+                return Ok(batch);
+            }
+        }
+    }
+    Ok(batch)
+}
+
+pub(crate) async fn export_transaction(store: &Store, id: TxId) -> Result<v1::TransactionBatch, ApiError> {
+    let stored = read_store(store, move |store| store.transaction(&id))
+        .await?
+        .ok_or_else(|| transaction_not_found(&id))?;
+    check_not_erased(store, &stored)?;
+    let exported = read_store(store, move |store| {
+        let mut batch = v1::TransactionBatch::default();
+        Ok(add_transaction(store, &stored, &mut batch)?.map(|_| batch))
+    });
+    exported.await?.ok_or_else(|| transaction_not_found(&id))
+}
+
+/// The registers whose names sort after `page`. `own` is this peer's URI.
+pub(crate) fn read_registers(store: &Store, own: &str, page: &str) -> Result<v1::BackupRecords, StoreFault> {
+    let (mut records, mut bytes) = (v1::BackupRecords::default(), 0);
+    for RegisterUpdate { declarations, bases, .. } in store.registers_after(page, READ_MAX)? {
+        let Some(all) = Declarations::load(declarations, &bases, own) else { continue };
+        let register = v1::BackedUpRegister {
+            name: all.merged().name.clone(),
+            declarations: all.kept().iter().map(|kept| declaration::to_proto(&kept.signed)).collect(),
+            witnessed: all.kept().iter().map(|kept| kept.basis == Basis::Witnessed).collect(),
+            member: all.merged().has(own, Role::Member),
+        };
+        bytes += register.encoded_len();
+        records.next.clone_from(&register.name);
+        records.registers.push(register);
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    Ok(records)
+}
+
+/// The erasures after the first `skip`.
+pub(crate) fn read_erasures(store: &Store, skip: usize) -> v1::BackupRecords {
+    let erasures: Vec<_> =
+        store.erasures_after(skip, READ_MAX).iter().map(|stored| erasure::to_proto(&stored.signed)).collect();
+    let next = if erasures.is_empty() { String::new() } else { (skip + erasures.len()).to_string() };
+    v1::BackupRecords { erasures, next, ..v1::BackupRecords::default() }
+}

@@ -1,0 +1,147 @@
+//! The gRPC service `sorcha.peer.v1.Backup`. The local API serves it to the administrator, and the peer port to the backup that an operator
+//! runs. Both check the caller before a message is read.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::middleware::{Next, from_fn};
+use parking_lot::Mutex;
+use sorcha_peer_net::transport::PeerInfo;
+use sorcha_peer_node::handle::{Admission, NodeHandle};
+use sorcha_proto::v1::backup_server::{Backup, BackupServer, SERVICE_NAME};
+use sorcha_proto::v1::read_records_request::Kind;
+use sorcha_proto::{BACKUP_MESSAGE_BYTES_MAX, v1};
+use sorcha_registers::{backup_uri, trust_domain_of};
+use tonic::{Request, Response, Status};
+
+use crate::backup::cursors::{self, NumbersCache};
+use crate::backup::{read, restore};
+use crate::error::{ApiError, ErrorKind, GrpcResult};
+use crate::manage::outbox::parse_id;
+use crate::store_reads::read_store;
+
+/// Bytes of a report, which every status repeats: room for the names of all registers.
+const REPORT_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+/// The service and its access to the peer.
+#[derive(Debug, Clone)]
+pub struct BackupService {
+    node: NodeHandle,
+    numbers: Arc<Mutex<NumbersCache>>,
+}
+
+impl BackupService {
+    /// The service of this peer.
+    pub fn new(node: NodeHandle) -> Self {
+        Self { node, numbers: Arc::default() }
+    }
+
+    /// The routes for the local API, which checks the permission.
+    pub(crate) fn router(self) -> Router {
+        let service = BackupServer::new(self).max_decoding_message_size(BACKUP_MESSAGE_BYTES_MAX);
+        Router::new().route_service(&format!("/{SERVICE_NAME}/{{*method}}"), service)
+    }
+
+    /// The routes for the peer port.
+    pub fn peer_port_router(self) -> Router {
+        let identity = self.node.identity();
+        let allowed: Arc<str> = backup_uri(trust_domain_of(&identity.uri), &identity.network).into();
+        self.router().route_layer(from_fn(move |request: axum::extract::Request, next: Next| {
+            let allowed = Arc::clone(&allowed);
+            async move {
+                if request.extensions().get::<PeerInfo>().is_some_and(|caller| caller.peer.uri == *allowed) {
+                    next.run(request).await
+                } else {
+                    Status::permission_denied(format!("this is for {allowed} alone")).into_http()
+                }
+            }
+        }))
+    }
+
+    async fn describe_briefly(&self) -> GrpcResult<v1::BackupSource> {
+        Ok(Response::new(read::describe(&self.node, v1::DescribeSourceRequest::default()).await?))
+    }
+}
+
+#[tonic::async_trait]
+impl Backup for BackupService {
+    async fn describe(&self, request: Request<v1::DescribeSourceRequest>) -> GrpcResult<v1::BackupSource> {
+        Ok(Response::new(read::describe(&self.node, request.into_inner()).await?))
+    }
+
+    async fn read_transactions(
+        &self,
+        request: Request<v1::ReadTransactionsRequest>,
+    ) -> GrpcResult<v1::TransactionBatch> {
+        let v1::ReadTransactionsRequest { after, until } = request.into_inner();
+        Ok(Response::new(
+            read_store(self.node.store(), move |store| read::read_transactions(store, after, until)).await?,
+        ))
+    }
+
+    async fn export_transaction(
+        &self,
+        request: Request<v1::ExportTransactionRequest>,
+    ) -> GrpcResult<v1::TransactionBatch> {
+        let id = parse_id("id", &request.into_inner().id)?;
+        Ok(Response::new(read::export_transaction(self.node.store(), id).await?))
+    }
+
+    async fn read_records(&self, request: Request<v1::ReadRecordsRequest>) -> GrpcResult<v1::BackupRecords> {
+        let (request, Self { node, numbers }) = (request.into_inner(), self.clone());
+        let reading = read_store(self.node.store(), move |store| match request.kind() {
+            Kind::Registers => read::read_registers(store, &node.identity().uri, &request.page),
+            Kind::Erasures => Ok(read::read_erasures(store, request.page.parse().unwrap_or(0))),
+            Kind::Cursors => {
+                let cursors =
+                    numbers.lock().export(&node)?.into_iter().map(|(_, encoded)| encoded.into()).collect();
+                Ok(v1::BackupRecords { cursors, ..v1::BackupRecords::default() })
+            }
+        });
+        Ok(Response::new(reading.await?))
+    }
+
+    async fn report(&self, request: Request<v1::BackupReport>) -> GrpcResult<v1::BackupReport> {
+        let mut report = request.into_inner();
+        if prost::Message::encoded_len(&report) > REPORT_BYTES_MAX {
+            return Err(ApiError::new(
+                ErrorKind::TooLarge,
+                format!("a report has at most {REPORT_BYTES_MAX} bytes"),
+            )
+            .into());
+        }
+        // A writer that has just started and fails does not know its last success.
+        if let Some(last) = self
+            .node
+            .backup()
+            .filter(|last| report.completed_unix_ms == 0 && last.location == report.location)
+        {
+            report.completed_unix_ms = last.completed_unix_ms;
+        }
+        self.node.set_backup(report.clone());
+        Ok(Response::new(report))
+    }
+
+    async fn restore_records(&self, request: Request<v1::BackupRecords>) -> GrpcResult<v1::RestoreResult> {
+        Ok(Response::new(restore::restore_records(&self.node, request.into_inner()).await?))
+    }
+
+    async fn restore_transactions(
+        &self,
+        request: Request<v1::TransactionBatch>,
+    ) -> GrpcResult<v1::RestoreResult> {
+        Ok(Response::new(restore::restore_transactions(&self.node, request.into_inner()).await?))
+    }
+
+    async fn finish_restore(&self, _: Request<v1::FinishRestoreRequest>) -> GrpcResult<v1::BackupSource> {
+        cursors::skip_acknowledged(&self.node).await?;
+        self.describe_briefly().await
+    }
+
+    async fn accept_expired(&self, _: Request<v1::AcceptExpiredRequest>) -> GrpcResult<v1::BackupSource> {
+        let accepted = self.node.admit(Admission::ExpiredTransactions).await.map_err(ApiError::from)?;
+        accepted.map_err(|reason| ApiError::new(ErrorKind::Unavailable, reason))?;
+        tracing::info!("accepting transactions again that have expired under an earlier retention");
+        self.describe_briefly().await
+    }
+}

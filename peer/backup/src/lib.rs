@@ -1,0 +1,33 @@
+//! The command `sorcha-peer backup` (docs/internals/backup.md). It reads and restores a running peer through the gRPC service `Backup`.
+//!
+//! A backup is a set of objects that never change. Those of one peer's store form a *series*: *packs* hold its transactions, the *journal*
+//! its roots, declarations and erasures, and a *checkpoint* acknowledges what was written before it. A restore is the union of all series.
+//!
+//! | module | job |
+//! |---|---|
+//! | `command`, `follow` | the command line, and the loop of `write --follow` |
+//! | `write/` | one run of the writer; drops erased bodies and expired transactions |
+//! | `verify`, `restore`, `inspect` | read a backup |
+//! | `catalog`, `journal`, `pack` | the series in a location, and what their objects hold |
+//! | `objects`, `names` | write and read one object, whose name has its length and hash |
+//! | `location/` | a bucket or a directory |
+//! | `peer_port` | how the operator's backup reaches a peer |
+
+mod calls;
+mod catalog;
+mod command;
+mod follow;
+mod inspect;
+mod journal;
+mod location;
+mod names;
+mod objects;
+mod options;
+mod pack;
+mod peer_port;
+mod progress;
+mod restore;
+mod verify;
+mod write;
+
+pub use self::command::{BackupCommand, run};

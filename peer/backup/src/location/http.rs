@@ -1,0 +1,97 @@
+//! The HTTP client through which `object_store` reaches a server: hyper, with the roots of the machine.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::BodyExt as _;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse,
+    HttpService,
+};
+use rustls::{ClientConfig, RootCertStore};
+use sorcha_cli::Failure;
+use tokio::time::timeout;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a server may be silent. Guess.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// An upload gets a further second for each so many bytes. Guess: a line of 1 Mbit/s that four uploads share.
+const UPLOAD_BYTES_PER_SECOND_MIN: usize = 32 * 1024;
+/// Bytes of a response: above the largest pack.
+const RESPONSE_BYTES_MAX: usize = 2 * sorcha_proto::BACKUP_MESSAGE_BYTES_MAX;
+
+#[derive(Debug, Clone)]
+pub(super) struct Http(Client<HttpsConnector<TcpConnector>, HttpRequestBody>);
+
+impl Http {
+    /// `roots_file`: further roots, PEM.
+    pub(super) fn new(roots_file: Option<&Path>) -> Result<Self, Failure> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if let Some(file) = roots_file {
+            let pem = sorcha_text::file::read_bytes(file).map_err(Failure::usage)?;
+            let further = sorcha_pki::certificates_from_pem(&pem)
+                .map_err(|error| Failure::Usage(format!("{}: {error}", file.display())))?;
+            roots.add_parsable_certificates(further.into_iter().map(Into::into));
+        }
+        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = tls
+            .with_safe_default_protocol_versions()
+            .map_err(Failure::failed)?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let mut tcp = TcpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls)
+            .https_or_http()
+            .enable_http1()
+            .wrap_connector(tcp);
+        Ok(Self(
+            Client::builder(TokioExecutor::new())
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(SILENCE_MAX)
+                .build(connector),
+        ))
+    }
+}
+
+impl HttpConnector for Http {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[tonic::async_trait]
+impl HttpService for Http {
+    /// Reads the whole response, so that `object_store` retries one that breaks off.
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let silent = |_| HttpError::new_boxed(HttpErrorKind::Timeout, "the server is silent".into());
+        let upload =
+            Duration::from_secs((request.body().content_length() / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
+        let response = timeout(SILENCE_MAX + upload, self.0.request(request)).await.map_err(silent)?;
+        let response = response.map_err(|error| {
+            HttpError::new(
+                if error.is_connect() { HttpErrorKind::Connect } else { HttpErrorKind::Request },
+                error,
+            )
+        })?;
+        let ((head, mut body), mut content) = (response.into_parts(), Vec::new());
+        while let Some(frame) = timeout(SILENCE_MAX, body.frame()).await.map_err(silent)? {
+            let frame = frame.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
+            content.extend_from_slice(frame.data_ref().map_or(&[][..], |data| &data[..]));
+            if content.len() > RESPONSE_BYTES_MAX {
+                return Err(HttpError::new_boxed(HttpErrorKind::Decode, "the response is too long".into()));
+            }
+        }
+        Ok(HttpResponse::from_parts(head, content.into()))
+    }
+}

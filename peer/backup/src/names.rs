@@ -1,0 +1,232 @@
+//! The names of a backup's objects. A name says all that a listing has to know, and has the object's length and hash.
+//!
+//! ```text
+//! series/<start>-<position>-<hash of the URI>-<peer>/
+//!     packs/<after>-<until>-<transactions>-<private bodies>-<bytes>-<hash>
+//!     journal/<time>-<bytes>-<hash>, and the same in checkpoints/ and expiries/
+//! ```
+
+use std::fmt;
+
+use sorcha_peer_core::sha256::sha256;
+
+/// The folder of all series of this format.
+pub(crate) const SERIES_FOLDER: &str = "series";
+
+/// Length and hash of an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Checksum {
+    pub(crate) bytes: u64,
+    /// The first half of the SHA-256.
+    hash: [u8; 16],
+}
+
+impl Checksum {
+    pub(crate) fn of(content: &[u8]) -> Self {
+        Self {
+            bytes: content.len() as u64,
+            hash: *sha256(&[content]).first_chunk().expect("SHA-256 has 32 bytes"),
+        }
+    }
+}
+
+/// The objects of one peer's store. Series sort by their start.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SeriesName {
+    pub(crate) started_unix_ms: u64,
+    /// The peer's last position at the start. What retention had removed up to there is no gap.
+    pub(crate) start_position: u64,
+    uri_hash: [u8; 8],
+    /// The last part of the peer's URI, shortened.
+    pub(crate) peer: String,
+}
+
+/// Characters of a peer's name in a series' name, which must fit into a file name.
+const PEER_CHARS_MAX: usize = 63;
+
+fn hash_uri(uri: &str) -> [u8; 8] {
+    *sha256(&[uri.as_bytes()]).first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+impl SeriesName {
+    pub(crate) fn new(uri: &str, started_unix_ms: u64, start_position: u64) -> Self {
+        let name = uri.rsplit('/').next().unwrap_or_default();
+        let peer = name
+            .chars()
+            .filter(|letter| letter.is_ascii_alphanumeric() || "-.".contains(*letter))
+            .take(PEER_CHARS_MAX);
+        Self { started_unix_ms, start_position, uri_hash: hash_uri(uri), peer: peer.collect() }
+    }
+
+    pub(crate) fn is_of(&self, uri: &str) -> bool {
+        self.uri_hash == hash_uri(uri)
+    }
+
+    pub(crate) fn has_peer_of(&self, other: &Self) -> bool {
+        self.uri_hash == other.uri_hash
+    }
+
+    /// The path of one of its objects in the location.
+    pub(crate) fn path_of(&self, object: &ObjectName) -> String {
+        format!("{SERIES_FOLDER}/{self}/{object}")
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let [started, position, hash, peer] = text.splitn(4, '-').collect::<Vec<_>>()[..] else {
+            return None;
+        };
+        let uri_hash = hex::FromHex::from_hex(hash).ok()?;
+        Some(Self {
+            started_unix_ms: started.parse().ok()?,
+            start_position: position.parse().ok()?,
+            uri_hash,
+            peer: peer.to_owned(),
+        })
+    }
+}
+
+impl fmt::Display for SeriesName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            out,
+            "{:013}-{}-{}-{}",
+            self.started_unix_ms,
+            self.start_position,
+            hex::encode(self.uri_hash),
+            self.peer
+        )
+    }
+}
+
+/// A pack: the transactions at the positions after `after` and up to `until`. Packs may overlap.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PackName {
+    pub(crate) after: u64,
+    pub(crate) until: u64,
+    pub(crate) transactions: u32,
+    /// Private transactions with a body, which an erasure may name.
+    pub(crate) private_bodies: u32,
+    pub(crate) checksum: Checksum,
+}
+
+/// The objects that are ordered by time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RecordKind {
+    Journal,
+    Checkpoint,
+    Expiry,
+}
+
+impl RecordKind {
+    const ALL: [Self; 3] = [Self::Journal, Self::Checkpoint, Self::Expiry];
+
+    fn folder(self) -> &'static str {
+        match self {
+            Self::Journal => "journal",
+            Self::Checkpoint => "checkpoints",
+            Self::Expiry => "expiries",
+        }
+    }
+}
+
+/// An object other than a pack.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RecordName {
+    pub(crate) kind: RecordKind,
+    /// When it was written, and above the number of any earlier one.
+    pub(crate) number: u64,
+    pub(crate) checksum: Checksum,
+}
+
+/// An object within its series.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ObjectName {
+    Pack(PackName),
+    Record(RecordName),
+}
+
+impl ObjectName {
+    pub(crate) fn checksum(&self) -> Checksum {
+        match self {
+            Self::Pack(pack) => pack.checksum,
+            Self::Record(record) => record.checksum,
+        }
+    }
+
+    fn parse(folder: &str, file: &str) -> Option<Self> {
+        let (numbers, hash) = file.rsplit_once('-')?;
+        let numbers: Vec<u64> =
+            numbers.split('-').map(|number| number.parse().ok()).collect::<Option<_>>()?;
+        let checksum = Checksum { bytes: *numbers.last()?, hash: hex::FromHex::from_hex(hash).ok()? };
+        match numbers[..] {
+            [after, until, transactions, private, _]
+                if folder == "packs" && after < until && until < u64::MAX =>
+            {
+                let (transactions, private_bodies) =
+                    (transactions.try_into().ok()?, private.try_into().ok()?);
+                Some(Self::Pack(PackName { after, until, transactions, private_bodies, checksum }))
+            }
+            [number, _] => {
+                let kind = RecordKind::ALL.into_iter().find(|kind| kind.folder() == folder)?;
+                Some(Self::Record(RecordName { kind, number, checksum }))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for ObjectName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pack(PackName { after, until, transactions, private_bodies, .. }) => {
+                write!(out, "packs/{after:020}-{until:020}-{transactions}-{private_bodies}")?;
+            }
+            Self::Record(RecordName { kind, number, .. }) => write!(out, "{}/{number:013}", kind.folder())?,
+        }
+        let Checksum { bytes, hash } = self.checksum();
+        write!(out, "-{bytes}-{}", hex::encode(hash))
+    }
+}
+
+/// The series and the object at a path; `None` for anything that a writer has not named.
+pub(crate) fn parse_path(path: &str) -> Option<(SeriesName, ObjectName)> {
+    let [SERIES_FOLDER, series, folder, file] = path.split('/').collect::<Vec<_>>()[..] else { return None };
+    let (series, object) = (SeriesName::parse(series)?, ObjectName::parse(folder, file)?);
+    (series.path_of(&object) == path).then_some((series, object))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SERIES: &str = "series/1798000000000-77-9482d1ed7e0a1d33-ledger-peers-0";
+
+    #[test]
+    fn a_name_is_parsed_to_what_it_was_made_of() {
+        let series = SeriesName::new("spiffe://example.org/ledger/ledger-peers-0", 1_798_000_000_000, 77);
+        let checksum = Checksum::of(b"content");
+        let pack =
+            ObjectName::Pack(PackName { after: 0, until: 9, transactions: 4, private_bodies: 1, checksum });
+        let records =
+            RecordKind::ALL.map(|kind| ObjectName::Record(RecordName { kind, number: 5, checksum }));
+        for object in records.into_iter().chain([pack]) {
+            assert_eq!(parse_path(&series.path_of(&object)), Some((series.clone(), object)));
+        }
+        assert!(series.is_of("spiffe://example.org/ledger/ledger-peers-0"));
+        assert!(!series.is_of("spiffe://example.com/ledger/ledger-peers-0"));
+    }
+
+    #[test]
+    fn files_that_other_programs_leave_are_no_objects() {
+        let journal = format!("{SERIES}/journal/0000000000005-7-ed7002b439e9ac845f22357d822bac14");
+        assert!(parse_path(&journal).is_some());
+        for path in [
+            format!("{journal}.part"),
+            journal.replace("-7-", "-07-"),
+            format!("{SERIES}/.DS_Store"),
+            format!("{SERIES}/packs/"),
+        ] {
+            assert_eq!(parse_path(&path), None, "{path}");
+        }
+    }
+}

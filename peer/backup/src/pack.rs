@@ -1,0 +1,107 @@
+//! Encodes and reads packs, the objects with transactions. The same transactions always give the same pack, and so the same name.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use sorcha_cli::Failure;
+use sorcha_peer_core::envelope::Envelope;
+use sorcha_peer_wire::batch_envelopes;
+use sorcha_proto::v1::{BackupPack, BatchedTransaction, TransactionBatch};
+
+use crate::location::Location;
+use crate::names::{Checksum, ObjectName, PackName, SeriesName};
+use crate::objects::{ObjectFault, compute, read_object};
+
+/// The beginning of a transaction's id, by which a pack lists its private bodies.
+pub(crate) type IdPrefix = [u8; 8];
+/// Bytes of a protobuf field's key and length, at most.
+const FIELD_HEAD_BYTES: u64 = 11;
+
+pub(crate) fn prefix_of(id: &[u8; 32]) -> IdPrefix {
+    *id.first_chunk().expect("an id has 32 bytes")
+}
+
+/// The transactions of a pack.
+#[derive(Debug)]
+pub(crate) struct Pack {
+    pub(crate) batch: TransactionBatch,
+    /// One for each transaction of the batch.
+    envelopes: Vec<Arc<Envelope>>,
+}
+
+impl Pack {
+    /// The error is the rest of a sentence about the batch.
+    pub(crate) fn of(batch: TransactionBatch) -> Result<Self, String> {
+        let envelopes = batch_envelopes(&batch)
+            .map_err(|error| format!("has a transaction that cannot be decoded: {error}"))?;
+        Ok(Self { batch, envelopes })
+    }
+
+    /// The outer error is one of the location.
+    pub(crate) async fn read(
+        location: &Location,
+        series: &SeriesName,
+        name: PackName,
+    ) -> Result<Result<Self, ObjectFault>, Failure> {
+        let batch = match read_object::<BackupPack>(location, series, ObjectName::Pack(name)).await? {
+            Ok(pack) => pack.batch.unwrap_or_default(),
+            Err(fault) => return Ok(Err(fault)),
+        };
+        if (batch.after, batch.until, batch.transactions.len())
+            != (name.after, name.until, name.transactions as usize)
+        {
+            return Ok(Err(ObjectFault::Damaged("holds other positions than its name says".to_owned())));
+        }
+        Ok(compute(|| Self::of(batch)).await?.map_err(ObjectFault::Damaged))
+    }
+
+    pub(crate) fn transactions(&self) -> impl Iterator<Item = (&Envelope, &BatchedTransaction)> {
+        self.envelopes.iter().map(Arc::as_ref).zip(&self.batch.transactions)
+    }
+
+    /// Keeps the transactions for which `keep` is true. It may remove their bodies.
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Envelope, &mut BatchedTransaction) -> bool) {
+        let all =
+            std::mem::take(&mut self.envelopes).into_iter().zip(std::mem::take(&mut self.batch.transactions));
+        (self.envelopes, self.batch.transactions) = all
+            .filter_map(|(envelope, mut one)| keep(&envelope, &mut one).then_some((envelope, one)))
+            .unzip();
+    }
+
+    /// The object and its name.
+    pub(crate) fn encode(self) -> (PackName, Bytes) {
+        let private = self
+            .transactions()
+            .filter(|(envelope, one)| envelope.header().private.is_some() && one.body.is_some());
+        let prefixes: Vec<IdPrefix> =
+            private.map(|(envelope, _)| prefix_of(envelope.id().as_bytes())).collect();
+        let (after, until, transactions) =
+            (self.batch.after, self.batch.until, self.batch.transactions.len() as u32);
+        let content =
+            BackupPack { private_ids: prefixes.concat().into(), batch: Some(self.batch) }.encode_to_vec();
+        let name = PackName {
+            after,
+            until,
+            transactions,
+            private_bodies: prefixes.len() as u32,
+            checksum: Checksum::of(&content),
+        };
+        (name, content.into())
+    }
+}
+
+/// The beginnings of the ids of a pack's private bodies, without reading the rest. Fewer if the pack is cut short or gone.
+pub(crate) async fn read_private_ids(
+    location: &Location,
+    series: &SeriesName,
+    name: PackName,
+) -> Result<Vec<IdPrefix>, Failure> {
+    let bytes = u64::from(name.private_bodies) * size_of::<IdPrefix>() as u64;
+    let start = location
+        .read(series.path_of(&ObjectName::Pack(name)), FIELD_HEAD_BYTES + bytes)
+        .await?
+        .unwrap_or_default();
+    let ids = start.get(1 + prost::length_delimiter_len(bytes as usize)..).unwrap_or_default();
+    Ok(ids.as_chunks().0.iter().take(name.private_bodies as usize).copied().collect())
+}

@@ -1,0 +1,42 @@
+//! Shows how far a long command is: on a terminal in one line, elsewhere with a line now and then.
+
+use std::io::{IsTerminal as _, Write as _};
+use std::time::{Duration, Instant};
+
+use indicatif::ProgressBar;
+use sorcha_cli::progress::{AFTER, spinner};
+
+/// Between two lines in a log.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The line ends when this is dropped.
+pub(crate) struct Progress {
+    bar: Option<ProgressBar>,
+    /// The start, and then the time of the last line.
+    since: Instant,
+}
+
+impl Progress {
+    pub(crate) fn start() -> Self {
+        Self { bar: None, since: Instant::now() }
+    }
+
+    pub(crate) fn show(&mut self, message: &str) {
+        if !std::io::stderr().is_terminal() {
+            if self.since.elapsed() >= LINE_INTERVAL {
+                self.since = Instant::now();
+                let _lost = writeln!(std::io::stderr(), "{message}");
+            }
+        } else if self.since.elapsed() >= AFTER {
+            self.bar.get_or_insert_with(|| spinner(message)).set_message(message.to_owned());
+        }
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        if let Some(bar) = &self.bar {
+            bar.finish_and_clear();
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Types about erasures that the core, the store and the wire format share (docs/internals/registers.md).
+//!
+//! An *erasure* is an owner's signed order to remove the bodies of transactions of a private register. Its *mark* is a short hash of it.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+pub use sorcha_registers::{Erasure, SignedErasure};
+
+use crate::register::RegisterId;
+use crate::sha256::sha256;
+use crate::types::{PeerId, TxId};
+
+/// Sums in a [`ErasureSummary`].
+pub const ERASURE_SUMS_MAX: usize = 256;
+/// Marks in one frame: 32 KiB.
+pub const MARKS_PER_FRAME_MAX: usize = 4096;
+
+/// The transactions that an erasure names.
+pub fn erased_ids(signed: &SignedErasure) -> impl Iterator<Item = TxId> {
+    signed.erasure.ids.iter().copied().map(TxId::from_bytes)
+}
+
+/// A member's statement that its disk has no body of `count` erasures, whose marks add up to `sum`. The greater one replaces the other.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Confirmation {
+    /// Counts the member's statements.
+    pub version: u64,
+    /// The number of erasures.
+    pub count: u64,
+    /// Modulo 2^64.
+    pub sum: u64,
+}
+
+impl Confirmation {
+    /// Its term in [`ErasureSummary::confirmations`].
+    pub(crate) fn digest(self, peer: &PeerId) -> u64 {
+        let numbers = [self.version, self.count, self.sum].map(u64::to_be_bytes);
+        let digest = sha256(&[peer.as_bytes(), numbers.as_flattened()]);
+        u64::from_be_bytes(*digest.first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+}
+
+/// The confirmations of some members of one register.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Confirmations {
+    /// The register.
+    pub register: RegisterId,
+    /// By member.
+    pub entries: Vec<(PeerId, Confirmation)>,
+}
+
+/// What a store keeps of erasures.
+#[derive(Debug, Clone, Default)]
+pub struct StoredErasures {
+    /// Verified when they arrived.
+    pub erasures: Vec<Arc<SignedErasure>>,
+    /// The last that were saved for each register.
+    pub confirmations: Vec<Confirmations>,
+}
+
+/// What a member has of one register.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ErasureSummary {
+    /// The register.
+    pub register: RegisterId,
+    /// The sum of the marks in each of some equal parts of all marks: a power of two up to [`ERASURE_SUMS_MAX`].
+    pub sums: Vec<u64>,
+    /// A digest of the members' confirmations.
+    pub confirmations: u64,
+}
+
+/// One step by which two members come to the same erasures and confirmations.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ErasureMessage {
+    /// Asks the receiver to compare.
+    Summaries(Vec<ErasureSummary>),
+    /// The answer to sums that differ.
+    List {
+        /// The register.
+        register: RegisterId,
+        /// The marks that the list covers.
+        range: RangeInclusive<u64>,
+        /// The sender's marks among them.
+        marks: Vec<u64>,
+    },
+    /// Asks for erasures.
+    Request {
+        /// The register.
+        register: RegisterId,
+        /// Their marks.
+        marks: Vec<u64>,
+    },
+    /// Erasures that the sender has admitted.
+    Records(Vec<Arc<SignedErasure>>),
+    /// Confirmations that are new, or all of them if the digests differ.
+    Confirmations(Confirmations),
+}
+
+/// Why a member may not have confirmed an erasure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberPresence {
+    /// It is online, and can erase.
+    Online,
+    /// It is not known to be online.
+    Away,
+    /// Its version cannot erase.
+    Unsupported,
+}
+
+/// How far one member is with the erasures of a register.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberErasures {
+    /// SPIFFE URI.
+    pub uri: String,
+    /// It has confirmed so many of the first erasures.
+    pub confirmed: usize,
+    /// Whether it can confirm more.
+    pub presence: MemberPresence,
+}
+
+/// The erasures of one register.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ErasuresView {
+    /// By their time of issue.
+    pub erasures: Vec<Arc<SignedErasure>>,
+    /// All members, this peer included.
+    pub members: Vec<MemberErasures>,
+}

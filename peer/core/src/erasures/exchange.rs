@@ -1,0 +1,196 @@
+//! Brings two linked members to the same erasures and confirmations. One sends sums, the other lists its marks where they differ, and the
+//! first then sends and requests erasures. No step keeps state, and each is bounded: a peer that has admitted an erasure sends sums again.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use rand::Rng;
+use rand::seq::SliceRandom;
+
+use crate::context::Context;
+use crate::erasure::{
+    Confirmation, Confirmations, ERASURE_SUMS_MAX, ErasureMessage, ErasureSummary, MARKS_PER_FRAME_MAX,
+    SignedErasure,
+};
+use crate::erasure_table::RegisterErasures;
+use crate::event::SendPriority;
+use crate::links::Links;
+use crate::message::Message;
+use crate::register::RegisterId;
+use crate::types::bounds::FRAME_BYTES_MAX;
+use crate::types::{LinkId, PeerId};
+
+/// Erasures in one part of a summary, as long as `ERASURE_SUMS_MAX` allows: their list takes 1 KB.
+const ERASURES_PER_SUM: usize = 128;
+/// Erasures that are sent or asked for in answer to one frame.
+const ANSWER_ERASURES_MAX: usize = 256;
+/// Frames of erasures in answer to one frame, well within a link's queue.
+const ANSWER_FRAMES_MAX: usize = 4;
+/// Registers that are listed in answer to one frame.
+const ANSWER_LISTS_MAX: usize = 16;
+/// Bytes of a frame or an entry besides its content.
+const OVERHEAD_BYTES: usize = 64;
+
+/// Whether the remote peer of a link reads erasures, and may learn of this register's.
+pub(super) fn shares(link: LinkId, register: RegisterId, links: &Links, ctx: &Context) -> bool {
+    links
+        .get(link)
+        .is_some_and(|session| session.capabilities.reads_erasures && session.may_know(Some(register), ctx))
+}
+
+/// The links to the members of a register that read erasures.
+pub(super) fn member_links(register: RegisterId, links: &Links, ctx: &Context) -> Vec<LinkId> {
+    let members = ctx.registers.get(&register).into_iter().flat_map(|register| register.members.iter());
+    let linked = members.filter_map(|peer| links.active_link_to(peer)).map(|session| session.link);
+    linked.filter(|link| shares(*link, register, links, ctx)).collect()
+}
+
+pub(super) fn send(link: LinkId, message: ErasureMessage, links: &mut Links, ctx: &mut Context) {
+    // In the queue of declarations, so that an erasure arrives after the declaration that makes its signer an owner.
+    links.send(link, SendPriority::Push, Message::Erasures(message), ctx);
+}
+
+/// Splits entries into the contents of frames.
+fn split_into_frames<T>(entries: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let (mut frames, mut room): (Vec<Vec<T>>, usize) = (Vec::new(), 0);
+    for entry in entries {
+        let bytes = bytes_of(&entry) + OVERHEAD_BYTES;
+        if bytes > room {
+            frames.push(Vec::new());
+            room = FRAME_BYTES_MAX - OVERHEAD_BYTES;
+        }
+        room = room.saturating_sub(bytes);
+        frames.last_mut().expect("one was added").push(entry);
+    }
+    frames
+}
+
+/// `parts` is a power of two up to 256.
+fn sum_marks(known: Option<&RegisterErasures>, parts: usize) -> Vec<u64> {
+    let mut sums = vec![0_u64; parts];
+    for mark in known.into_iter().flat_map(|known| known.by_mark.keys()) {
+        let sum = &mut sums[(mark >> 56) as usize * parts / 256];
+        *sum = sum.wrapping_add(*mark);
+    }
+    sums
+}
+
+/// The confirmations of the present members of a register.
+pub(super) fn confirmations_of(register: RegisterId, ctx: &Context) -> Vec<(PeerId, Confirmation)> {
+    let (Some(declared), Some(known)) = (ctx.registers.get(&register), ctx.erasures.get(&register)) else {
+        return Vec::new();
+    };
+    declared.members.iter().filter_map(|peer| Some((*peer, *known.confirmations.get(peer)?))).collect()
+}
+
+fn digest_confirmations(entries: &[(PeerId, Confirmation)]) -> u64 {
+    entries.iter().fold(0, |sum, (peer, confirmation)| confirmation.digest(peer).wrapping_add(sum))
+}
+
+/// Asks the remote peer of a link to compare the erasures of the shared registers that have any.
+pub(crate) fn send_summaries(link: LinkId, links: &mut Links, ctx: &mut Context) {
+    let summarize = |(register, known): (&RegisterId, &RegisterErasures)| {
+        let parts = known.by_mark.len().div_ceil(ERASURES_PER_SUM).next_power_of_two().min(ERASURE_SUMS_MAX);
+        let confirmations = digest_confirmations(&confirmations_of(*register, ctx));
+        ErasureSummary { register: *register, sums: sum_marks(Some(known), parts), confirmations }
+    };
+    let shared = ctx.erasures.iter().filter(|(register, _)| shares(link, **register, links, ctx));
+    for summaries in split_into_frames(shared.map(summarize).collect(), |summary| 8 * summary.sums.len()) {
+        send(link, ErasureMessage::Summaries(summaries), links, ctx);
+    }
+}
+
+/// Lists the marks, and sends the confirmations, of the registers whose summaries differ.
+pub(super) fn answer_summaries(
+    link: LinkId,
+    mut summaries: Vec<ErasureSummary>,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    summaries.retain(|summary| shares(link, summary.register, links, ctx));
+    // At random, so that differences that remain do not hide others.
+    summaries.shuffle(&mut ctx.rng);
+    let mut answered = 0;
+    for theirs in summaries {
+        let (list, entries) = (list_differing(&theirs, ctx), confirmations_of(theirs.register, ctx));
+        let differs = !entries.is_empty() && digest_confirmations(&entries) != theirs.confirmations;
+        let confirmations = differs
+            .then_some(ErasureMessage::Confirmations(Confirmations { register: theirs.register, entries }));
+        answered += usize::from(list.is_some() || differs);
+        for message in list.into_iter().chain(confirmations) {
+            send(link, message, links, ctx);
+        }
+        if answered == ANSWER_LISTS_MAX {
+            break;
+        }
+    }
+}
+
+/// This peer's marks from the first to the last part that differs, or a random stretch of them that fits into a frame.
+fn list_differing(theirs: &ErasureSummary, ctx: &mut Context) -> Option<ErasureMessage> {
+    let (known, parts) = (ctx.erasures.get(&theirs.register), theirs.sums.len());
+    let ours = sum_marks(known, parts);
+    let differs = |part: &usize| ours[*part] != theirs.sums[*part];
+    let (first, last) = ((0..parts).find(differs)?, (0..parts).rfind(differs)?);
+    let mut lowest = ((first * 256 / parts) as u64) << 56;
+    let mut highest = (((last + 1) * 256 / parts - 1) as u64) << 56 | u64::MAX >> 8;
+    let all: Vec<u64> =
+        known.into_iter().flat_map(|it| it.by_mark.range(lowest..=highest)).map(|(mark, _)| *mark).collect();
+    let start = ctx.rng.random_range(0..all.len().div_ceil(MARKS_PER_FRAME_MAX).max(1)) * MARKS_PER_FRAME_MAX;
+    let end = all.len().min(start + MARKS_PER_FRAME_MAX);
+    if start > 0 {
+        lowest = all[start];
+    }
+    if let Some(next) = all.get(end) {
+        highest = next - 1;
+    }
+    Some(ErasureMessage::List {
+        register: theirs.register,
+        range: lowest..=highest,
+        marks: all[start..end].to_vec(),
+    })
+}
+
+/// Sends the erasures that the remote peer lacks by its list, and asks for those that this peer lacks.
+pub(super) fn answer_list(
+    link: LinkId,
+    register: RegisterId,
+    range: RangeInclusive<u64>,
+    mut theirs: Vec<u64>,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    if !shares(link, register, links, ctx) || range.is_empty() {
+        return;
+    }
+    theirs.sort_unstable();
+    let ours = ctx.erasures.get(&register).into_iter().flat_map(|known| known.by_mark.range(range.clone()));
+    let lacked: Vec<u64> =
+        ours.map(|(mark, _)| *mark).filter(|mark| theirs.binary_search(mark).is_err()).collect();
+    send_erasures(link, register, lacked, links, ctx);
+    theirs.retain(|mark| !ctx.erasures.has(&register, *mark));
+    if !theirs.is_empty() {
+        theirs.shuffle(&mut ctx.rng);
+        theirs.truncate(ANSWER_ERASURES_MAX);
+        send(link, ErasureMessage::Request { register, marks: theirs }, links, ctx);
+    }
+}
+
+/// Sends the erasures with these marks, or a random part that fits into one answer.
+pub(super) fn send_erasures(
+    link: LinkId,
+    register: RegisterId,
+    mut marks: Vec<u64>,
+    links: &mut Links,
+    ctx: &mut Context,
+) {
+    marks.shuffle(&mut ctx.rng);
+    let Some(known) = ctx.erasures.get(&register).filter(|_| shares(link, register, links, ctx)) else {
+        return;
+    };
+    let found = marks.iter().filter_map(|mark| known.by_mark.get(mark)).take(ANSWER_ERASURES_MAX);
+    let bytes_of = |one: &Arc<SignedErasure>| one.signed.len() + one.signature.len() + one.certificate.len();
+    for records in split_into_frames(found.cloned().collect(), bytes_of).into_iter().take(ANSWER_FRAMES_MAX) {
+        send(link, ErasureMessage::Records(records), links, ctx);
+    }
+}

@@ -1,0 +1,283 @@
+//! Verifies, admits and saves erasures: the signed orders of a private register's owner to remove the bodies of transactions. Owns
+//! `Timer::Erasures`.
+//!
+//! The `ErasureTable` itself is in `Context`, because every subsystem asks it. `exchange` repairs what a member has missed, and `purge`
+//! removes the bytes from the disk and confirms that.
+
+mod exchange;
+mod purge;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) use self::exchange::send_summaries;
+use self::purge::Purges;
+use crate::context::{Context, Operations, Signal};
+use crate::erasure::{ErasureMessage, SignedErasure};
+use crate::event::{Event, EvidenceKind, Output, StoreFault, Verdict, Verifiable};
+use crate::links::Links;
+use crate::register::{RegisterId, SignerCheck};
+use crate::timers::Timer;
+use crate::types::{LinkId, OpId, PeerId};
+use crate::view::Size;
+
+/// Erasures being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
+const PENDING_MAX: usize = 1024;
+/// Erasures that are saved again at a time, after a start or a failed write.
+const SAVES_AGAIN_MAX: usize = 64;
+/// From an admission until the summaries go to the members, so that a burst costs one exchange. Guess: a WAN round trip.
+const SUMMARY_DELAY: Duration = Duration::from_millis(200);
+/// From a failed write until the next attempt. Guess.
+const SAVE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Refused erasures that are remembered, so that each is logged once. When the set is full it starts again empty.
+const REPORTED_MAX: usize = 1024;
+
+/// Where an erasure came from.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ErasureSource {
+    /// The local API, which waits for the reply with this token.
+    Caller(u64),
+    /// The same, for an erasure that a peer had admitted before it was backed up.
+    Backup(u64),
+    /// Another peer.
+    Peer(PeerId),
+}
+
+impl ErasureSource {
+    fn token(self) -> Option<u64> {
+        match self {
+            Self::Caller(token) | Self::Backup(token) => Some(token),
+            Self::Peer(_) => None,
+        }
+    }
+}
+
+/// The purpose of a pending effect.
+#[derive(Debug)]
+pub(crate) enum ErasureOperation {
+    Verify(Arc<SignedErasure>, ErasureSource),
+    /// `token`: of the caller that waits.
+    Save {
+        register: RegisterId,
+        mark: u64,
+        token: Option<u64>,
+    },
+}
+
+/// State of the erasures subsystem.
+#[derive(Debug, Default)]
+pub(crate) struct Erasures {
+    /// Admitted erasures that the store may not have applied.
+    unsaved: BTreeSet<(RegisterId, u64)>,
+    /// Those of them without a write under way.
+    to_save_again: BTreeSet<(RegisterId, u64)>,
+    /// Registers whose members are sent summaries when the timer fires.
+    summaries_due: BTreeSet<RegisterId>,
+    /// Marks of refused erasures that were logged.
+    reported: BTreeSet<u64>,
+    pub(crate) purges: Purges,
+    pub(crate) operations: Operations<ErasureOperation>,
+}
+
+impl Erasures {
+    pub(crate) fn size(&self) -> Size {
+        Size { name: "erasures under way", len: self.operations.len(), max: PENDING_MAX + SAVES_AGAIN_MAX }
+    }
+
+    /// Applies the erasures again that this peer has not confirmed: a crash may have interrupted them.
+    pub(crate) fn start(&mut self, ctx: &mut Context) {
+        for (register, known) in ctx.erasures.iter() {
+            let marks = known.marks_in_order();
+            let unconfirmed = &marks[known.count_confirmed(&ctx.me, &marks)..];
+            self.to_save_again.extend(unconfirmed.iter().map(|mark| (*register, *mark)));
+        }
+        self.unsaved.clone_from(&self.to_save_again);
+        ctx.wake_at(Timer::Erasures, (!self.unsaved.is_empty()).then_some(ctx.now.time));
+    }
+
+    /// Handles a frame about erasures.
+    pub(crate) fn receive(
+        &mut self,
+        link: LinkId,
+        from: PeerId,
+        message: ErasureMessage,
+        links: &mut Links,
+        ctx: &mut Context,
+    ) {
+        match message {
+            ErasureMessage::Summaries(summaries) => exchange::answer_summaries(link, summaries, links, ctx),
+            ErasureMessage::List { register, range, marks } => {
+                exchange::answer_list(link, register, range, marks, links, ctx);
+            }
+            ErasureMessage::Request { register, marks } => {
+                exchange::send_erasures(link, register, marks, links, ctx);
+            }
+            ErasureMessage::Confirmations(confirmations) => {
+                self.purges.receive(link, confirmations, links, ctx);
+            }
+            ErasureMessage::Records(records) => {
+                for signed in records {
+                    let register = signed.erasure.register;
+                    if exchange::shares(link, register, links, ctx)
+                        && !ctx.erasures.has(&register, signed.mark())
+                    {
+                        self.verify(signed, ErasureSource::Peer(from), ctx);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Requests the verification of an erasure, unless it is refused at once.
+    pub(crate) fn verify(&mut self, signed: Arc<SignedErasure>, source: ErasureSource, ctx: &mut Context) {
+        if self.operations.len() >= PENDING_MAX {
+            let result = Err(format!("{PENDING_MAX} erasures are under way: try again in a moment"));
+            return ctx.outputs.extend(source.token().map(|token| Output::DeclareReply { token, result }));
+        }
+        if let Err(reason) = check_authority(&signed, source, ctx) {
+            return self.refuse(&signed, source, reason, ctx);
+        }
+        // An erasure that another member has admitted outlives the certificate of its signer.
+        let check = if matches!(source, ErasureSource::Caller(_)) {
+            SignerCheck::Current
+        } else {
+            SignerCheck::Revoked
+        };
+        let op = self.operations.begin(ErasureOperation::Verify(signed.clone(), source), ctx);
+        ctx.output(Output::Verify { op, item: Verifiable::Erasure(signed, check) });
+    }
+
+    /// Admits an erasure whose signature is right. It applies at once, before it is durable.
+    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) {
+        let Some(ErasureOperation::Verify(signed, source)) = self.operations.end(op) else { return };
+        if let (Verdict::Forged(detail), ErasureSource::Peer(from)) = (&verdict, source) {
+            ctx.report(from, EvidenceKind::BadSignature, detail.clone());
+        }
+        let is_known = ctx.erasures.has(&signed.erasure.register, signed.mark());
+        let checked = match verdict {
+            Verdict::Valid if is_known => Ok(()),
+            // Its signer may have been removed during the verification.
+            Verdict::Valid => {
+                check_authority(&signed, source, ctx).and_then(|()| ctx.erasures.check_room(&signed))
+            }
+            Verdict::Forged(reason) | Verdict::Untrusted(reason) => Err(reason),
+        };
+        if let Err(reason) = checked {
+            return self.refuse(&signed, source, reason, ctx);
+        }
+        if !is_known {
+            ctx.erasures.insert(signed.clone());
+            ctx.signal(Signal::Erased(signed.clone()));
+            let erasure = &signed.erasure;
+            ctx.event(Event::Erased {
+                register: erasure.name.clone(),
+                signer: erasure.signer.clone(),
+                count: erasure.ids.len(),
+            });
+            self.unsaved.insert((erasure.register, signed.mark()));
+        }
+        // A caller is answered only once the erasure is durable, also if it was known.
+        if !is_known || source.token().is_some() {
+            self.save(signed, source.token(), ctx);
+        }
+    }
+
+    fn save(&mut self, erasure: Arc<SignedErasure>, token: Option<u64>, ctx: &mut Context) {
+        let (register, mark) = (erasure.erasure.register, erasure.mark());
+        let op = self.operations.begin(ErasureOperation::Save { register, mark, token }, ctx);
+        ctx.output(Output::SaveErasure { op, erasure });
+    }
+
+    /// Handles the store's answer to [`Output::SaveErasure`].
+    pub(crate) fn saved(&mut self, op: OpId, result: Result<(), StoreFault>, ctx: &mut Context) {
+        let Some(ErasureOperation::Save { register, mark, token }) = self.operations.end(op) else { return };
+        if result.is_ok() && self.unsaved.remove(&(register, mark)) {
+            self.to_save_again.remove(&(register, mark));
+            self.purges.request(register, ctx);
+        } else if self.unsaved.contains(&(register, mark)) {
+            self.to_save_again.insert((register, mark));
+        }
+        // Also if the write has failed: the other members must not wait for this disk.
+        self.summaries_due.insert(register);
+        ctx.wake_in(Timer::Erasures, if result.is_ok() { SUMMARY_DELAY } else { SAVE_RETRY_DELAY });
+        if let Some(token) = token {
+            let result =
+                result.map_err(|fault| format!("the erasure applies, but is not stored yet: {fault}"));
+            ctx.output(Output::DeclareReply { token, result });
+        }
+    }
+
+    /// Repeats writes, and tells the linked members what has changed.
+    pub(crate) fn follow_up(&mut self, links: &mut Links, ctx: &mut Context) {
+        while self.operations.len() < SAVES_AGAIN_MAX
+            && let Some((register, mark)) = self.to_save_again.pop_first()
+        {
+            let erasure = ctx.erasures.entry(register).by_mark[&mark].clone();
+            self.save(erasure, None, ctx);
+        }
+        if !self.to_save_again.is_empty() {
+            ctx.wake_in(Timer::Erasures, SAVE_RETRY_DELAY);
+        }
+        let due = std::mem::take(&mut self.summaries_due).into_iter();
+        let members: BTreeSet<LinkId> =
+            due.flat_map(|register| exchange::member_links(register, links, ctx)).collect();
+        for link in members {
+            send_summaries(link, links, ctx);
+        }
+        self.purges.forward(links, ctx);
+    }
+
+    /// Has the bytes of erased bodies removed from the disk.
+    pub(crate) fn purge(&mut self, ctx: &mut Context) {
+        let is_saved = |register: &RegisterId| {
+            self.unsaved.range((*register, 0)..=(*register, u64::MAX)).next().is_none()
+        };
+        self.purges.start(is_saved, ctx);
+    }
+
+    fn refuse(&mut self, signed: &SignedErasure, source: ErasureSource, reason: String, ctx: &mut Context) {
+        let register = signed.erasure.name.clone();
+        match source {
+            ErasureSource::Caller(token) | ErasureSource::Backup(token) => {
+                let result = Err(format!("an erasure in register {register} is refused: {reason}"));
+                ctx.output(Output::DeclareReply { token, result });
+            }
+            ErasureSource::Peer(from) => {
+                if self.reported.len() >= REPORTED_MAX {
+                    self.reported.clear();
+                }
+                if self.reported.insert(signed.mark()) {
+                    ctx.event(Event::ErasureRefused { register, from, reason });
+                }
+            }
+        }
+    }
+}
+
+/// Fails with a sentence unless the signer is an owner. An erasure of a former owner counts if a member other than the signer has admitted
+/// it, so that a new member gets all erasures and a removed owner adds none.
+fn check_authority(signed: &SignedErasure, source: ErasureSource, ctx: &Context) -> Result<(), String> {
+    let erasure = &signed.erasure;
+    let is_named = erasure.network == ctx.config.network;
+    let register = ctx
+        .registers
+        .get(&erasure.register)
+        .filter(|it| is_named && it.is_member && *it.name == erasure.name);
+    let register = register.ok_or("this peer is no member of that register")?;
+    let was_admitted = match source {
+        ErasureSource::Caller(_) => false,
+        ErasureSource::Backup(_) => true,
+        ErasureSource::Peer(from) => {
+            from != PeerId::of_uri(&erasure.signer) && register.is_shared_with(&from)
+        }
+    };
+    let declaration = register.declaration();
+    if erasure.is_of_owner(&declaration)
+        || was_admitted && erasure.is_of_present_or_former_owner(&declaration)
+    {
+        Ok(())
+    } else {
+        Err(format!("its signer {} is no owner of the register", erasure.signer))
+    }
+}

@@ -1,0 +1,130 @@
+//! Has the store remove erased bodies from its disk, and keeps the members' confirmations of that. Owns `Timer::Purge`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::exchange;
+use crate::context::{Context, Operations};
+use crate::erasure::{Confirmation, Confirmations, ErasureMessage};
+use crate::event::Output;
+use crate::links::Links;
+use crate::register::RegisterId;
+use crate::timers::Timer;
+use crate::types::{LinkId, OpId, PeerId, Time};
+
+/// From an erasure until the purge, so that a series of commands costs one. Guess.
+const PURGE_DELAY: Duration = Duration::from_secs(2);
+/// From the end of a purge until the next: each rewrites at least the open segment of the store. Guess.
+const PURGE_PAUSE: Duration = Duration::from_secs(20);
+/// From a new confirmation until it is saved and passed on, so that those of all members travel together. Guess: a WAN round trip.
+const FORWARD_DELAY: Duration = Duration::from_millis(200);
+
+/// State of purges and confirmations.
+#[derive(Debug, Default)]
+pub(crate) struct Purges {
+    /// Registers with erasures that no purge has covered yet.
+    due: BTreeSet<RegisterId>,
+    not_before: Time,
+    /// Members whose confirmations are neither saved nor passed on yet, by register.
+    changed: BTreeMap<RegisterId, BTreeSet<PeerId>>,
+    /// The purge under way, with what this peer confirms after it.
+    pub(crate) operations: Operations<Vec<(RegisterId, Confirmation)>>,
+}
+
+impl Purges {
+    /// Notes that the store has a new erasure of this register.
+    pub(super) fn request(&mut self, register: RegisterId, ctx: &mut Context) {
+        self.due.insert(register);
+        ctx.wake_at(Timer::Purge, self.not_before.max(ctx.now.time + PURGE_DELAY));
+    }
+
+    /// Starts a purge for the registers that are due, and of which the store has every erasure.
+    pub(super) fn start(&mut self, is_saved: impl Fn(&RegisterId) -> bool, ctx: &mut Context) {
+        if self.operations.len() > 0 || self.due.is_empty() {
+            return;
+        }
+        if ctx.now.time < self.not_before {
+            return ctx.wake_at(Timer::Purge, self.not_before);
+        }
+        // The others are requested again when their last erasure is saved.
+        let saved = std::mem::take(&mut self.due).into_iter().filter(is_saved);
+        let covered: Vec<_> =
+            saved.filter_map(|id| Some((id, ctx.erasures.get(&id)?.full_confirmation(0)))).collect();
+        if !covered.is_empty() {
+            let op = self.operations.begin(covered, ctx);
+            ctx.output(Output::Purge { op });
+        }
+    }
+
+    /// Handles the store's answer to [`Output::Purge`].
+    pub(crate) fn finish(&mut self, op: OpId, is_done: bool, ctx: &mut Context) {
+        for (register, covered) in self.operations.end(op).unwrap_or_default() {
+            if is_done {
+                let version = own_confirmation(register, ctx).version.saturating_add(1);
+                self.replace(register, ctx.me, Confirmation { version, ..covered }, ctx);
+            } else {
+                self.due.insert(register);
+            }
+        }
+        self.not_before = ctx.now.time + PURGE_PAUSE;
+        ctx.wake_at(Timer::Purge, (!self.due.is_empty()).then_some(self.not_before));
+    }
+
+    /// Handles confirmations from another member.
+    pub(super) fn receive(
+        &mut self,
+        link: LinkId,
+        received: Confirmations,
+        links: &Links,
+        ctx: &mut Context,
+    ) {
+        let Confirmations { register, entries } = received;
+        let members = ctx.registers.get(&register).map(|declared| declared.members.clone());
+        let Some(members) = members.filter(|_| exchange::shares(link, register, links, ctx)) else { return };
+        for (peer, stated) in entries.into_iter().filter(|(peer, _)| members.binary_search(peer).is_ok()) {
+            if ctx.erasures.get(&register).and_then(|known| known.confirmations.get(&peer)) >= Some(&stated) {
+                continue;
+            }
+            if peer != ctx.me {
+                self.replace(register, peer, stated, ctx);
+            } else if let Some(version) = stated.version.checked_add(1) {
+                // This peer runs on an older copy of its disk, which may have the bodies again.
+                self.replace(
+                    register,
+                    peer,
+                    Confirmation { version, ..own_confirmation(register, ctx) },
+                    ctx,
+                );
+            }
+        }
+    }
+
+    fn replace(&mut self, register: RegisterId, peer: PeerId, confirmation: Confirmation, ctx: &mut Context) {
+        ctx.erasures.entry(register).confirmations.insert(peer, confirmation);
+        self.changed.entry(register).or_default().insert(peer);
+        ctx.wake_in(Timer::Erasures, FORWARD_DELAY);
+    }
+
+    /// Saves the confirmations that have changed, and sends them to the linked members.
+    pub(super) fn forward(&mut self, links: &mut Links, ctx: &mut Context) {
+        for (register, changed) in std::mem::take(&mut self.changed) {
+            let all =
+                ctx.erasures.entry(register).confirmations.iter().map(|(peer, it)| (*peer, *it)).collect();
+            ctx.output(Output::SaveConfirmations(Confirmations { register, entries: all }));
+            let mut entries = exchange::confirmations_of(register, ctx);
+            entries.retain(|(peer, _)| changed.contains(peer));
+            let news = ErasureMessage::Confirmations(Confirmations { register, entries });
+            for link in exchange::member_links(register, links, ctx) {
+                exchange::send(link, news.clone(), links, ctx);
+            }
+        }
+    }
+}
+
+fn own_confirmation(register: RegisterId, ctx: &Context) -> Confirmation {
+    ctx.erasures
+        .get(&register)
+        .and_then(|known| known.confirmations.get(&ctx.me))
+        .copied()
+        .unwrap_or_default()
+}

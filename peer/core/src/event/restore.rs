@@ -1,0 +1,77 @@
+//! What goes into the core and comes out of it when transactions are restored from a backup.
+
+use std::sync::Arc;
+
+use crate::envelope::Envelope;
+use crate::tree::Body;
+
+/// A transaction from a backup. Nothing of it is verified.
+#[derive(Debug, Clone)]
+pub struct RestoredTransaction {
+    /// Header and proof.
+    pub envelope: Arc<Envelope>,
+    /// `None`: it was erased.
+    pub body: Option<Arc<Body>>,
+}
+
+/// What became of one restored transaction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestoreOutcome {
+    /// It is durable now.
+    Stored,
+    /// The store had it.
+    Present,
+    /// It is not stored. Another attempt is refused too, until the cause is removed.
+    Refused(RestoreRefusal),
+    /// The store could not write it, for this reason.
+    Failed(String),
+}
+
+/// Why a restored transaction is refused.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum RestoreRefusal {
+    /// It was published before the floor of this register.
+    #[error("older than the retention of register '{0}': lengthen that, then restore with --include-expired")]
+    Expired(String),
+    /// Its signer is unknown or revoked.
+    #[error("{0}")]
+    Untrusted(String),
+    /// This peer is no member of this private register.
+    #[error("this peer is no member of the private register {0}: restore it at a member")]
+    NoMember(String),
+    /// Its origin may not write to this private register.
+    #[error("published by a peer after its removal as a writer of register {0}")]
+    RemovedWriter(String),
+    /// It is of this other network.
+    #[error("of the network '{0}': restore into a network with that id")]
+    OtherNetwork(String),
+    /// This peer is partial, and does not hold this open register.
+    #[error("this peer does not hold register '{0}': restore at another peer, or add it to registers.hold")]
+    NotHeld(String),
+    /// It was published after this peer's present time.
+    #[error("published in the future: check this peer's clock")]
+    Future,
+    /// It has no body, and this peer no erasure for it.
+    #[error("erased in register {0} by an erasure that this peer has not admitted")]
+    UnknownErasure(String),
+    /// Its signature or its body is wrong.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl RestoreRefusal {
+    /// The word for it in reports.
+    pub const fn cause(&self) -> &'static str {
+        match self {
+            Self::Expired(_) => "retention",
+            Self::Untrusted(_) => "untrusted",
+            Self::NoMember(_) => "register",
+            Self::RemovedWriter(_) => "writer",
+            Self::OtherNetwork(_) => "network",
+            Self::NotHeld(_) => "not-held",
+            Self::Future => "clock",
+            Self::UnknownErasure(_) => "erased",
+            Self::Invalid(_) => "invalid",
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Stores transactions from a backup, after the same checks as those from another peer.
+//!
+//! A batch is looked up, verified and written, each step for all its transactions before the next, so they are stored in their order.
+//! Other peers get them by reconciliation.
+
+use std::collections::BTreeMap;
+
+use crate::context::{Context, Operations, Signal};
+use crate::dissemination::Dissemination;
+use crate::event::{
+    Output, RestoreOutcome, RestoreRefusal, RestoredTransaction, StoreFault, Verdict, Verifiable,
+};
+use crate::register::StoredAs;
+use crate::types::OpId;
+use crate::types::bounds::{BODY_BYTES_MAX, PUBLISHED_AHEAD_MS_MAX};
+
+/// Batches under way; a further one fails. The caller bounds their size.
+const BATCHES_MAX: usize = 2;
+
+#[derive(Debug)]
+struct Batch {
+    transactions: Vec<RestoredTransaction>,
+    /// `None` while the transaction is under way.
+    outcomes: Vec<Option<RestoreOutcome>>,
+    /// Unanswered effects of the present step.
+    waiting: usize,
+}
+
+/// State of the restores.
+#[derive(Debug, Default)]
+pub(crate) struct Restores {
+    /// By the caller's token.
+    batches: BTreeMap<u64, Batch>,
+    /// Each with the token of its batch and the index of its transaction.
+    pub(crate) operations: Operations<(u64, usize)>,
+}
+
+impl Restores {
+    /// Asks the store which of the transactions it has.
+    pub(crate) fn begin(&mut self, token: u64, transactions: Vec<RestoredTransaction>, ctx: &mut Context) {
+        if ctx.lifecycle.is_draining || self.batches.len() >= BATCHES_MAX {
+            let reason = if ctx.lifecycle.is_draining {
+                "the peer is being drained"
+            } else {
+                "other restores are running at this peer"
+            };
+            let outcomes = vec![RestoreOutcome::Failed(reason.to_owned()); transactions.len()];
+            return ctx.output(Output::RestoreReply { token, outcomes });
+        }
+        let ids = transactions.iter().map(|it| it.envelope.id()).collect();
+        self.batches
+            .insert(token, Batch { outcomes: vec![None; transactions.len()], transactions, waiting: 0 });
+        let op = self.operations.begin((token, 0), ctx);
+        ctx.output(Output::Lookup { op, ids });
+    }
+
+    /// Has the transactions verified that the store lacks.
+    pub(crate) fn looked_up(&mut self, op: OpId, held: &[StoredAs], ctx: &mut Context) {
+        let Some((token, _)) = self.operations.end(op) else { return };
+        let Some(batch) = self.batches.get_mut(&token) else { return };
+        for (index, (transaction, outcome)) in batch.transactions.iter().zip(&mut batch.outcomes).enumerate()
+        {
+            if held.get(index).is_some_and(|held| *held != StoredAs::Absent) {
+                *outcome = Some(RestoreOutcome::Present);
+                continue;
+            }
+            batch.waiting += 1;
+            let op = self.operations.begin((token, index), ctx);
+            ctx.output(Output::Verify { op, item: Verifiable::Envelope(transaction.envelope.clone()) });
+        }
+        self.reply_if_done(token, ctx);
+    }
+
+    /// Notes a verdict. After the last one, writes the transactions that pass the other checks too.
+    pub(crate) fn verified(&mut self, op: OpId, verdict: Verdict, ctx: &mut Context) {
+        let Some((token, index)) = self.operations.end(op) else { return };
+        let Some(batch) = self.batches.get_mut(&token) else { return };
+        let network = &batch.transactions[index].envelope.header().network;
+        let refusal = match verdict {
+            _ if *network != ctx.config.network => Some(RestoreRefusal::OtherNetwork(network.clone())),
+            Verdict::Valid => None,
+            Verdict::Untrusted(reason) => Some(RestoreRefusal::Untrusted(reason)),
+            Verdict::Forged(reason) => Some(RestoreRefusal::Invalid(reason)),
+        };
+        batch.outcomes[index] = refusal.map(RestoreOutcome::Refused);
+        batch.waiting -= 1;
+        if batch.waiting > 0 {
+            return;
+        }
+        let all = batch.transactions.iter().zip(&mut batch.outcomes).enumerate();
+        for (index, (transaction, outcome)) in all.filter(|(_, (_, outcome))| outcome.is_none()) {
+            if let Err(refusal) = check(transaction, ctx) {
+                *outcome = Some(RestoreOutcome::Refused(refusal));
+                continue;
+            }
+            batch.waiting += 1;
+            let (op, envelope) = (self.operations.begin((token, index), ctx), transaction.envelope.clone());
+            ctx.output(match transaction.body.clone().filter(|_| !ctx.erasures.covers(&envelope)) {
+                Some(body) => Output::Persist { op, envelope, body, submitted: None },
+                None => Output::PersistHeader { op, envelope },
+            });
+        }
+        self.reply_if_done(token, ctx);
+    }
+
+    /// Handles the result of writing a transaction.
+    pub(crate) fn persisted(
+        &mut self,
+        op: OpId,
+        result: Result<(), StoreFault>,
+        dissemination: &mut Dissemination,
+        ctx: &mut Context,
+    ) {
+        let Some((token, index)) = self.operations.end(op) else { return };
+        let Some(batch) = self.batches.get_mut(&token) else { return };
+        if result.is_ok() {
+            dissemination.note_stored(&batch.transactions[index].envelope, ctx);
+        }
+        let failed = |fault: StoreFault| RestoreOutcome::Failed(fault.to_string());
+        batch.outcomes[index] = Some(result.map_or_else(failed, |()| RestoreOutcome::Stored));
+        batch.waiting -= 1;
+        self.reply_if_done(token, ctx);
+    }
+
+    fn reply_if_done(&mut self, token: u64, ctx: &mut Context) {
+        if self.batches.get(&token).is_some_and(|batch| batch.waiting == 0)
+            && let Some(batch) = self.batches.remove(&token)
+        {
+            let outcomes: Vec<RestoreOutcome> = batch.outcomes.into_iter().flatten().collect();
+            if outcomes.contains(&RestoreOutcome::Stored) {
+                ctx.signal(Signal::Compare);
+            }
+            ctx.output(Output::RestoreReply { token, outcomes });
+        }
+    }
+}
+
+/// The checks of a transaction that need no signature.
+fn check(
+    RestoredTransaction { envelope, body }: &RestoredTransaction,
+    ctx: &Context,
+) -> Result<(), RestoreRefusal> {
+    let (header, published) = (envelope.header(), envelope.key().published);
+    let register = || header.register.clone();
+    let is_whole = |bytes: usize, root| bytes as u64 == header.body_bytes && root == header.body_root;
+    if header.body_bytes > BODY_BYTES_MAX
+        || body.as_ref().is_some_and(|body| !is_whole(body.bytes().len(), body.root()))
+    {
+        return Err(RestoreRefusal::Invalid("the body does not match its header".to_owned()));
+    }
+    match header.private {
+        None if !ctx.config.holds.contains(&header.register) => {
+            return Err(RestoreRefusal::NotHeld(register()));
+        }
+        Some(id) if !ctx.registers.get(&id).is_some_and(|it| it.is_member) => {
+            return Err(RestoreRefusal::NoMember(register()));
+        }
+        _ if !ctx.registers.is_valid(header) => return Err(RestoreRefusal::RemovedWriter(register())),
+        _ => {}
+    }
+    if published < ctx.floor_of(header) {
+        return Err(RestoreRefusal::Expired(register()));
+    }
+    if published.as_unix_ms() > ctx.now.wall.as_unix_ms().saturating_add(PUBLISHED_AHEAD_MS_MAX) {
+        return Err(RestoreRefusal::Future);
+    }
+    if body.is_none() && !ctx.erasures.covers(envelope) {
+        return Err(RestoreRefusal::UnknownErasure(register()));
+    }
+    Ok(())
+}
