@@ -36,6 +36,7 @@ mod maintenance;
 mod open;
 mod operation;
 mod private_names;
+mod purge;
 mod queue;
 mod read;
 mod recent_log;
@@ -51,7 +52,6 @@ mod write;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 pub use sorcha_peer_core::delivery::{CursorState, Run};
@@ -181,13 +181,9 @@ impl Store {
         self.shared.push(WriteOperation::Append(vec![record]), reply, |outcome| outcome.position);
     }
 
-    /// As [`Self::compact`], but fails if removed bytes are left on the disk.
+    /// As [`Self::compact`], and deletes the copies of damaged segments. Fails if erased bodies may be left in the state directory.
     pub fn purge(&self) -> Result<(), StoreFault> {
-        self.compact()?;
-        if self.shared.counters.is_compaction_blocked.load(Ordering::SeqCst) {
-            return Err(StoreFault::Full("there is no room to rewrite a file of the store".to_owned()));
-        }
-        Ok(())
+        purge::purge(&self.shared)
     }
 
     /// Rewrites every segment that has removed transactions or erased bodies now, instead of within the hour. Blocks until that is done.

@@ -16,7 +16,7 @@ use crate::report::{Fault, FaultKind, LISTED_MAX, LostTransaction, describe_lost
 use crate::state::positions::to_runs;
 
 /// In the state directory: segments that have lost transactions, as they were.
-const DAMAGED_DIRECTORY: &str = "damaged";
+pub(crate) const DAMAGED_DIRECTORY: &str = "damaged";
 /// Segments that are kept there: the first, from before anything was lost, and the last ones, which show what still fails.
 const DAMAGED_SEGMENTS_MAX: usize = 3;
 /// Faults, runs of positions and single transactions that are logged.

@@ -133,6 +133,17 @@ fn an_erased_body_leaves_the_disk_and_its_header_stays() {
             [true, false, false]
         );
         assert_eq!(persist(&store, erased.clone()), Ok(51), "another peer does not bring the body back");
+        let (segment, old_store) =
+            (directory.path().join("damaged/1.log"), directory.path().join("store.redb.damaged-1"));
+        std::fs::create_dir(directory.path().join("damaged")).expect("a folder");
+        for copy in [&segment, &old_store] {
+            std::fs::write(copy, SECRET).expect("written");
+        }
+        assert!(
+            store.purge().expect_err("an old store is left").to_string().contains("store.redb.damaged-1")
+        );
+        assert!(!segment.exists());
+        std::fs::remove_file(old_store).expect("deleted");
         store.purge().expect("purged");
         assert!(!is_on_disk(directory.path(), SECRET));
         close_and_check(&store, directory.path());
