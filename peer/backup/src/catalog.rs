@@ -109,9 +109,22 @@ impl Series {
         self.packs.iter().copied().chain(self.damaged_packs()).map(|pack| pack.until).max().unwrap_or(0)
     }
 
+    /// The position up to which nothing may be missing: that of its latest checkpoint, or without one that of its last pack.
+    pub(crate) fn expected_position(&self, checkpoint: &BackupCheckpoint) -> u64 {
+        if checkpoint.uri.is_empty() { self.last_position() } else { checkpoint.position }
+    }
+
     /// The parts of a stretch that no whole pack covers.
     pub(crate) fn gaps(&self, stretch: Stretch) -> Vec<Stretch> {
         find_gaps(stretch, self.packs.iter().map(|pack| (pack.after, pack.until)))
+    }
+
+    /// Whether whole packs have the positions of a damaged one, and as many transactions.
+    pub(crate) fn has_replaced(&self, damaged: &PackName) -> bool {
+        let overlapping =
+            self.packs.iter().filter(|pack| pack.after < damaged.until && damaged.after < pack.until);
+        let transactions: u64 = overlapping.map(|pack| u64::from(pack.transactions)).sum();
+        transactions >= damaged.transactions.into() && self.gaps((damaged.after, damaged.until)).is_empty()
     }
 
     /// The positions up to `until` for which there is no pack, not even a damaged one.

@@ -1,6 +1,7 @@
 //! What the journal of a series adds up to: roots, the latest declarations of each register, and erasures.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -27,6 +28,8 @@ pub(crate) struct JournalErasure {
     pub(crate) seen_unix_ms: u64,
     /// Its bodies have left the backup.
     pub(crate) is_dropped: bool,
+    /// Only the journal of another series has it.
+    pub(crate) is_adopted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -38,6 +41,8 @@ pub(crate) struct Journal {
     /// By mark.
     pub(crate) erasures: BTreeMap<u64, JournalErasure>,
     pub(crate) restore: Option<FinishedRestore>,
+    /// Marks of the erasures that the writer of this series has dropped, adopted ones too.
+    dropped: BTreeSet<u64>,
 }
 
 impl Journal {
@@ -71,19 +76,40 @@ impl Journal {
         Ok(())
     }
 
+    /// Adds an erasure of another series in memory, so that this writer drops its bodies too.
+    pub(crate) fn adopt(&mut self, mark: u64, other: JournalErasure) {
+        if let Some(own) = self.erasures.get_mut(&mark) {
+            own.seen_unix_ms = own.seen_unix_ms.min(other.seen_unix_ms);
+        } else if !other.is_dropped && !self.dropped.contains(&mark) {
+            self.erasures.insert(mark, JournalErasure { is_adopted: true, ..other });
+        }
+    }
+
+    /// The erasures whose delay has passed, and whose bodies are not dropped yet.
+    pub(crate) fn due_erasures(&self, delay: Duration) -> impl Iterator<Item = (&u64, &JournalErasure)> {
+        let seen_before = now_unix_ms().saturating_sub(delay.as_millis() as u64);
+        self.erasures
+            .iter()
+            .filter(move |(_, erasure)| !erasure.is_dropped && erasure.seen_unix_ms <= seen_before)
+    }
+
     fn apply(&mut self, entry: BackupJournalEntry) {
         let BackupJournalEntry { written_unix_ms, roots, registers, erasures, dropped, restore } = entry;
         self.roots.extend(roots);
         self.registers.extend(registers.into_iter().map(|register| (register.name.clone(), register)));
         for signed in erasures.iter().filter_map(|signed| erasure::from_proto(signed).ok()) {
-            self.erasures.entry(signed.mark()).or_insert(JournalErasure {
+            let mark = signed.mark();
+            let new = JournalErasure {
                 signed,
                 seen_unix_ms: written_unix_ms,
                 is_dropped: false,
-            });
+                is_adopted: false,
+            };
+            self.erasures.entry(mark).or_insert(new).is_adopted = false;
         }
         for mark in dropped {
             self.erasures.entry(mark).and_modify(|erasure| erasure.is_dropped = true);
+            self.dropped.insert(mark);
         }
         self.restore = restore.or(self.restore.take());
     }

@@ -60,6 +60,15 @@ impl Pack {
         self.envelopes.iter().map(Arc::as_ref).zip(&self.batch.transactions)
     }
 
+    /// Positions whose transactions had left the peer before they were copied.
+    pub(crate) fn count_missed(&self) -> u64 {
+        self.batch
+            .removed
+            .iter()
+            .map(|run| run.last.saturating_add(1).saturating_sub(run.first))
+            .fold(0, u64::saturating_add)
+    }
+
     /// Keeps the transactions for which `keep` is true. It may remove their bodies.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Envelope, &mut BatchedTransaction) -> bool) {
         let all =

@@ -12,6 +12,7 @@ use serde::Serialize;
 use sorcha_cli::Failure;
 use sorcha_client::Client;
 use sorcha_peer_core::envelope::Envelope;
+use sorcha_peer_wire::decode_replica;
 use sorcha_pki::{Denied, SpiffeId, TrustBundle};
 use sorcha_proto::erasure;
 use sorcha_proto::v1::{
@@ -35,6 +36,8 @@ const READS_MAX: usize = 3;
 const PAGE_BYTES: usize = 2 * 1024 * 1024;
 /// Different reasons that are counted; further ones count as one for each cause.
 const REASONS_MAX: usize = 200;
+/// In the stored name of a cursor that fails over, after that of its application.
+const FAILOVER_SEPARATOR: char = '/';
 
 /// What a restore has done so far.
 #[derive(Debug, Default, Serialize)]
@@ -46,6 +49,8 @@ pub(crate) struct Restored {
     pub(crate) present: u64,
     /// Transactions that `--register` or `--until` have left out.
     pub(crate) left_out: u64,
+    /// At most so many transactions had left their peer before they were copied.
+    pub(crate) missed: u64,
     pub(crate) registers: u64,
     pub(crate) erasures: u64,
     pub(crate) cursors: u64,
@@ -86,11 +91,16 @@ impl Restored {
 
     /// What was restored, as a sentence.
     pub(crate) fn summary(&self) -> String {
+        let missed = if self.missed > 0 {
+            format!(" The backup had missed up to {} transactions.", self.missed)
+        } else {
+            String::new()
+        };
         let Self { stored, present, left_out, registers, erasures, cursors, .. } = self;
         let left_out =
             if *left_out > 0 { format!(", {left_out} were left out as asked") } else { String::new() };
         format!(
-            "Restored {stored} transactions; {present} were there already{left_out}. Private registers: {registers}, erasures: {erasures}, cursors: {cursors}."
+            "Restored {stored} transactions; {present} were there already{left_out}. Private registers: {registers}, erasures: {erasures}, cursors: {cursors}.{missed}"
         )
     }
 
@@ -192,33 +202,29 @@ impl<'a> Backup<'a> {
             restored.erasures +=
                 restored.add(send(BackupRecords { erasures, ..BackupRecords::default() }).await?);
         }
-        // Other peers' cursors may have the same names, and belong to other applications.
-        let has_own = self
-            .sources
-            .iter()
-            .any(|source| source.series.name.is_of(uri) && !source.checkpoint.cursors.is_empty());
-        let latest = self
-            .sources
-            .iter()
-            .rfind(|source| !source.checkpoint.cursors.is_empty())
-            .filter(|_| !selection.args.no_cursors);
-        let is_chosen = |source: &&Source| {
-            latest.is_some_and(|latest| {
-                if has_own {
-                    source.series.name.is_of(uri)
-                } else {
-                    source.series.name.has_peer_of(&latest.series.name)
-                }
-            })
-        };
-        for source in self.sources.iter().filter(is_chosen) {
-            let mut count = 0;
-            for cursors in split_into_pages(source.checkpoint.cursors.iter().cloned()) {
-                count += restored.add(send(BackupRecords { cursors, ..BackupRecords::default() }).await?);
+        if !selection.args.no_cursors {
+            for cursors in split_into_pages(self.select_cursors(uri).into_values()) {
+                restored.cursors +=
+                    restored.add(send(BackupRecords { cursors, ..BackupRecords::default() }).await?);
             }
-            restored.cursors = restored.cursors.max(count);
         }
         Ok(())
+    }
+
+    /// The latest state of each cursor, by name. Of other peers only those that fail over: the rest belong to other applications, also
+    /// where their names are equal.
+    fn select_cursors(&self, uri: &str) -> BTreeMap<String, Bytes> {
+        let mut cursors = BTreeMap::new();
+        for Source { series, checkpoint, .. } in &self.sources {
+            let named = checkpoint
+                .cursors
+                .iter()
+                .filter_map(|encoded| Some((decode_replica(encoded).ok()?.0, encoded.clone())));
+            cursors.extend(
+                named.filter(|(name, _)| series.name.is_of(uri) || name.contains(FAILOVER_SEPARATOR)),
+            );
+        }
+        cursors
     }
 }
 
@@ -241,13 +247,22 @@ struct Selection<'a> {
     /// The names in `--register`. A short name also stands for the private register of the peer's trust domain.
     registers: BTreeSet<String>,
     erased: ErasedIds,
+    /// Without roots, and with the revocations of all series.
+    revoked: TrustBundle,
 }
 
 impl<'a> Selection<'a> {
     fn new(args: &'a RestoreArgs, uri: &str, sources: &[Source]) -> Self {
         let private = args.registers.iter().filter_map(|name| full_name(name, trust_domain_of(uri)).ok());
         let erased = ErasedIds::of(sources.iter().flat_map(|source| source.journal.erasures.values()));
-        Self { args, registers: args.registers.iter().cloned().chain(private).collect(), erased }
+        let mut denied = Denied::default();
+        for Source { checkpoint, .. } in sources {
+            if let Ok(own) = checkpoint.uri.parse() {
+                denied.add_all(&Denied::parse_valid_lines(checkpoint.revocations.as_bytes(), &own).0);
+            }
+        }
+        let revoked = TrustBundle::default().with_revocations(denied.revoked);
+        Self { args, registers: args.registers.iter().cloned().chain(private).collect(), erased, revoked }
     }
 
     fn has_register(&self, name: &str) -> bool {
@@ -260,12 +275,13 @@ impl<'a> Selection<'a> {
             && self.args.until.is_none_or(|until| header.published.as_unix_ms() <= until)
     }
 
-    /// Takes out of a pack what is not to be restored. `revoked`: a bundle with the revocations of the pack's series.
-    fn apply(&self, pack: &mut Pack, revoked: &TrustBundle, restored: &mut Restored) {
+    /// Takes out of a pack what is not to be restored.
+    fn apply(&self, pack: &mut Pack, restored: &mut Restored) {
         let find_revoked = |certificate: &Bytes| {
             let described = sorcha_pki::describe(certificate).ok()?;
             let uri: SpiffeId = described.uris.first()?.parse().ok()?;
-            (!self.args.ignore_revocations && revoked.is_revoked(&uri, described.not_before)).then_some(uri)
+            (!self.args.ignore_revocations && self.revoked.is_revoked(&uri, described.not_before))
+                .then_some(uri)
         };
         let revoked: Vec<Option<SpiffeId>> = pack.batch.certificates.iter().map(find_revoked).collect();
         pack.retain(|envelope, transaction| {
@@ -294,12 +310,7 @@ impl Source {
         restored: &mut Restored,
         count: &mut impl FnMut(u32),
     ) -> Result<(), Failure> {
-        let own = self.checkpoint.uri.parse::<SpiffeId>().ok();
-        let denied = own
-            .map(|own| Denied::parse_valid_lines(self.checkpoint.revocations.as_bytes(), &own).0)
-            .unwrap_or_default();
-        let (revoked, name) =
-            (TrustBundle::default().with_revocations(denied.revoked), &self.series.name.clone());
+        let name = &self.series.name.clone();
         let mut waiting: Vec<PackName> = self.series.packs.iter().copied().collect();
         while !waiting.is_empty() {
             let read = async |pack| Ok::<_, Failure>((pack, Pack::read(location, name, pack).await?));
@@ -310,7 +321,8 @@ impl Source {
                 let sending = async {
                     match content {
                         Ok(mut content) => {
-                            selection.apply(&mut content, &revoked, restored);
+                            restored.missed += content.count_missed();
+                            selection.apply(&mut content, restored);
                             if !content.batch.transactions.is_empty() {
                                 restored.stored += restored.add(restore_batch(client, content.batch).await?);
                             }
@@ -344,13 +356,16 @@ impl Source {
     fn describe_damage(&self) -> Vec<String> {
         let Self { series, checkpoint, .. } = self;
         let is_loss = |object: &ObjectName| match object {
-            ObjectName::Pack(pack) => !series.gaps((pack.after, pack.until)).is_empty(),
+            ObjectName::Pack(pack) => !series.has_replaced(pack),
+            ObjectName::Record(record) if record.kind == RecordKind::Checkpoint => {
+                series.records(RecordKind::Checkpoint).last().is_none_or(|used| used.number < record.number)
+            }
             ObjectName::Record(record) => record.kind == RecordKind::Journal,
         };
         let damaged = series.damaged.iter().filter(|(object, _)| is_loss(object));
         let mut sentences: Vec<String> =
             damaged.map(|(object, how)| format!("{} {how}", series.name.path_of(object))).collect();
-        let gaps = series.missing(checkpoint.position).into_iter();
+        let gaps = series.missing(series.expected_position(checkpoint)).into_iter();
         sentences.extend(gaps.map(|(after, until)| {
             format!("{} has no pack for positions {} to {until}", series.name, after + 1)
         }));

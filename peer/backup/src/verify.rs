@@ -114,7 +114,7 @@ struct CheckedPack {
     invalid: Option<(String, u64)>,
     /// The publication times of its first and last transaction.
     times: Option<(u64, u64)>,
-    removed: Vec<v1::PositionRun>,
+    missed: u64,
 }
 
 fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
@@ -144,7 +144,7 @@ fn check_pack(pack: &Pack, roots: &Roots) -> CheckedPack {
             _ => Err("its body does not match its header".to_owned()),
         }
     };
-    let mut checked = CheckedPack { removed: pack.batch.removed.clone(), ..CheckedPack::default() };
+    let mut checked = CheckedPack { missed: pack.count_missed(), ..CheckedPack::default() };
     for (envelope, transaction) in pack.transactions() {
         if let Err(why) = check(envelope, transaction) {
             checked
@@ -176,7 +176,7 @@ impl Verification {
         self.check_journal(&series, &journal, &roots, checkpoint.journal_entries);
         let times = self.check_packs(location, &mut series, &roots, progress).await?;
         self.name_damage(&series);
-        self.name_gaps(&series, checkpoint.position, &times);
+        self.name_gaps(&series, series.expected_position(&checkpoint), &times);
         self.series.push(SeriesSummary {
             name: series.name.to_string(),
             peer: if checkpoint.uri.is_empty() { series.name.peer.clone() } else { checkpoint.uri },
@@ -254,13 +254,10 @@ impl Verification {
                 CheckedPack::default()
             });
             times.extend(checked.times.map(|both| (pack.until, both)));
-            let missed = checked
-                .removed
-                .iter()
-                .map(|run| run.last.saturating_sub(name.start_position.max(run.first.saturating_sub(1))));
-            if let missed @ 1.. = missed.fold(0, u64::saturating_add) {
-                let message =
-                    format!("lacks {missed} transactions that the peer had removed before the writer came");
+            if let missed @ 1.. = checked.missed {
+                let message = format!(
+                    "lacks up to {missed} transactions that the peer had removed before they were copied"
+                );
                 self.notes.push(Finding { kind: "missed", path: path.clone(), message });
             }
             if let Some((first, count)) = checked.invalid {
@@ -282,7 +279,7 @@ impl Verification {
                 message: format!("{how}{end}"),
             };
             match object {
-                ObjectName::Pack(pack) if series.gaps((pack.after, pack.until)).is_empty() => {
+                ObjectName::Pack(pack) if series.has_replaced(pack) => {
                     self.notes.push(finding("; other packs have its transactions"));
                 }
                 ObjectName::Pack(pack) => {

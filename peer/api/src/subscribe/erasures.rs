@@ -31,7 +31,10 @@ impl ErasureFeed {
     /// For a subscription that starts after this position.
     pub(super) async fn start(store: &Store, position: u64) -> Result<Self, ApiError> {
         let last = read_store(store, move |store| store.transactions_around(position, 1, 0)).await?.pop();
-        let since = last.map_or(0, |last| last.received.as_unix_ms().saturating_sub(REPEATED_MS));
+        let since = last.map_or(0, |last| {
+            // A restored transaction may have arrived long after the erasures that followed it.
+            last.received.min(last.envelope.header().published).as_unix_ms().saturating_sub(REPEATED_MS)
+        });
         Ok(Self { read: 0, since: WallTime::from_unix_ms(since) })
     }
 

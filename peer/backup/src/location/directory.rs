@@ -58,7 +58,7 @@ impl Directory {
         let root = self.root.display();
         Failure::Failed(match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-                format!("the volume of {root} is full: enlarge it, or give the backup a shorter retention")
+                format!("the volume of {root} is full: enlarge it")
             }
             ErrorKind::NotFound => {
                 format!("the directory {root} does not exist: check its name, and that its volume is mounted")

@@ -27,18 +27,31 @@ pub(crate) struct Copied {
     pub(crate) changed: bool,
 }
 
-/// Copies the positions up to `head` that no pack covers. `last` is the last position that the series has had.
+/// How far a series and its peer are.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Positions {
+    /// That of the last checkpoint.
+    pub(super) acknowledged: u64,
+    /// The last that the series has had.
+    pub(super) last: u64,
+    /// The peer's last.
+    pub(super) head: u64,
+}
+
+/// Copies the positions up to the head that no pack covers.
 pub(super) async fn copy_missing(
     location: &Location,
     series: &mut Series,
     client: &Client,
-    last: u64,
-    head: u64,
+    positions: Positions,
 ) -> Result<Copied, Failure> {
+    let Positions { acknowledged, last, head } = positions;
     let (mut copied, mut progress, name) = (Copied::default(), Progress::start(), series.name.clone());
     let gaps = series.gaps((0, last)).into_iter().map(|gap| (gap, false));
     for ((after, until), is_new) in gaps.chain((last < head).then_some(((last, head), true))) {
-        let batches = stream::try_unfold(after, |after| read_batch(client, (after, until), is_new));
+        // What the peer had removed before the series began was never missed. In a pack that is written again it may have been there.
+        let ignored = if after < acknowledged { 0 } else { name.start_position };
+        let batches = stream::try_unfold(after, |after| read_batch(client, (after, until), is_new, ignored));
         let mut uploads =
             std::pin::pin!(batches.map_ok(|batch| upload(location, &name, batch)).try_buffered(UPLOADS_MAX));
         while let Some(pack) = uploads.try_next().await? {
@@ -56,10 +69,12 @@ pub(super) async fn copy_missing(
 }
 
 /// The next batch of a stretch, and the position after which the following one begins. `is_new`: the stretch ends at the peer's head.
+/// Removed positions up to `ignored` are left out.
 async fn read_batch(
     client: &Client,
     (after, until): Stretch,
     is_new: bool,
+    ignored: u64,
 ) -> Result<Option<(TransactionBatch, u64)>, Failure> {
     if after >= until {
         return Ok(None);
@@ -70,6 +85,10 @@ async fn read_batch(
     if batch.after != after || !(after + 1..=until).contains(&next) {
         return Err(Failure::Failed("the peer has sent other positions than were asked for".to_owned()));
     }
+    batch.removed.retain_mut(|run| {
+        run.first = run.first.max(ignored + 1);
+        run.first <= run.last
+    });
     if is_new && next == until {
         // A restart of the peer raises its head without a transaction, which is no change.
         let used =

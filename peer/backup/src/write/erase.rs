@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use sorcha_cli::Failure;
-use sorcha_cli::text::now_unix_ms;
 use sorcha_proto::v1::BackupJournalEntry;
 
 use crate::catalog::{Series, list_series};
@@ -38,11 +37,7 @@ impl ErasureUpkeep {
         journal: &mut Journal,
         delay: Duration,
     ) -> Result<(), Failure> {
-        let seen_before = now_unix_ms().saturating_sub(delay.as_millis() as u64);
-        let is_due = |(_, erasure): &(&u64, &JournalErasure)| {
-            !erasure.is_dropped && erasure.seen_unix_ms <= seen_before
-        };
-        let due: Vec<(&u64, &JournalErasure)> = journal.erasures.iter().filter(is_due).collect();
+        let due: Vec<(&u64, &JournalErasure)> = journal.due_erasures(delay).collect();
         if due.iter().all(|(mark, _)| self.tried.contains(mark)) {
             return Ok(());
         }
@@ -121,7 +116,7 @@ async fn drop_bodies(
         }
         Err(fault) => {
             series.note_fault(object, fault);
-            if !series.gaps((name.after, name.until)).is_empty() {
+            if !series.has_replaced(&name) {
                 return Ok(Deletion::Refused);
             }
         }

@@ -12,6 +12,7 @@ use sorcha_proto::v1::{BackupExpiry, DescribeSourceRequest, TransactionBatch};
 
 use crate::calls::answer;
 use crate::catalog::{Series, list_series};
+use crate::journal::ErasedIds;
 use crate::location::{Deletion, Location};
 use crate::names::{ObjectName, PackName, RecordKind};
 use crate::objects::compute;
@@ -43,18 +44,20 @@ impl Held {
     }
 }
 
+/// `erased`: bodies that are left in locked packs, and must not be written again.
 pub(super) async fn apply_retention(
     location: &Location,
     series: &mut Series,
     client: &Client,
     retention: Duration,
+    erased: &ErasedIds,
 ) -> Result<(), Failure> {
     let due_before = now_unix_ms().saturating_sub(retention.as_millis() as u64);
     let mut due = series.records(RecordKind::Expiry);
     due.retain(|expiry| expiry.number <= due_before);
     if let Some(latest) = due.last()
         && let Some(expiry) = series.read_record(location, *latest).await?
-        && remove_expired(location, series, &Held::of(&expiry)?).await? == Deletion::Deleted
+        && remove_expired(location, series, &Held::of(&expiry)?, erased).await? == Deletion::Deleted
     {
         series.delete_all(location, due.into_iter().map(ObjectName::Record).collect()).await?;
     }
@@ -92,7 +95,12 @@ async fn record_removals(
 }
 
 /// Replaces the packs that have removed transactions. Neighbours of which nothing is left become one empty pack, which covers their positions.
-async fn remove_expired(location: &Location, series: &mut Series, held: &Held) -> Result<Deletion, Failure> {
+async fn remove_expired(
+    location: &Location,
+    series: &mut Series,
+    held: &Held,
+    erased: &ErasedIds,
+) -> Result<Deletion, Failure> {
     let is_emptied =
         |pack: &PackName| pack.until <= held.head && held.count_removed(pack) == u64::from(pack.transactions);
     let (emptied, others): (Vec<PackName>, Vec<PackName>) =
@@ -120,7 +128,10 @@ async fn remove_expired(location: &Location, series: &mut Series, held: &Held) -
     for name in others.into_iter().filter(|pack| held.count_removed(pack) > 0) {
         match Pack::read(location, &series.name, name).await? {
             Ok(mut pack) => {
-                pack.retain(|_, transaction| held.positions.contains(transaction.position));
+                pack.retain(|envelope, transaction| {
+                    transaction.body.take_if(|_| erased.covers(envelope));
+                    held.positions.contains(transaction.position)
+                });
                 if replace(location, series, vec![name], pack).await? == Deletion::Refused {
                     result = Deletion::Refused;
                 }
@@ -153,6 +164,10 @@ async fn delete_superseded_series(location: &Location, own: &Series, due_before:
             && series.name.started_unix_ms <= due_before
     });
     all.pop();
+    // A series that still changes is of a second network with the same names.
+    all.retain(|series| {
+        series.records(RecordKind::Checkpoint).last().is_none_or(|last| last.number <= due_before)
+    });
     for mut series in all {
         // In an order in which an interruption leaves no gap.
         let records = |kind| series.records(kind).into_iter().map(ObjectName::Record);

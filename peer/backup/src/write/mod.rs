@@ -16,10 +16,11 @@ use sorcha_proto::v1::read_records_request::Kind;
 use sorcha_proto::v1::{BackupCheckpoint, BackupJournalEntry, BackupReport, BackupSource, FinishedRestore};
 
 pub(crate) use self::copy::Copied;
+use self::copy::Positions;
 use self::erase::ErasureUpkeep;
 use crate::calls::{describe, read_records};
 use crate::catalog::{Series, list_series};
-use crate::journal::Journal;
+use crate::journal::{ErasedIds, Journal};
 use crate::location::Location;
 use crate::names::{ObjectName, RecordKind, SeriesName};
 use crate::options::DeletionArgs;
@@ -45,24 +46,32 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Continues the peer's latest series if that is of its present store, and begins a new one otherwise.
+    /// Continues the series of the peer's present store, or begins one.
     pub(crate) async fn open(location: Location, client: &Client) -> Result<Self, Failure> {
         let source = describe(client, 0).await?;
         location.prepare_for_writing().await?;
         let mut all = list_series(&location).await?;
         let started =
             all.last().map_or(0, |last| last.name.started_unix_ms.saturating_add(1)).max(now_unix_ms());
-        all.retain(|series| series.name.is_of(&source.uri));
-        let (mut series, mut checkpoint) =
-            (Series::new(SeriesName::new(&source.uri, started, source.head)), BackupCheckpoint::default());
-        if let Some(mut latest) = all.pop() {
-            let last = latest.read_checkpoint(&location).await?.unwrap_or_default();
-            if describe(client, latest.last_position().max(last.position)).await?.knows_position {
-                (series, checkpoint) = (latest, last);
+        let (mut own, mut elsewhere) = (None, Vec::new());
+        while let Some(mut series) = all.pop() {
+            if own.is_none() && series.name.is_of(&source.uri) {
+                let last = series.read_checkpoint(&location).await?.unwrap_or_default();
+                if describe(client, series.last_position().max(last.position)).await?.knows_position {
+                    own = Some((series, last));
+                    continue;
+                }
             }
+            elsewhere.push(Journal::read(&location, &mut series).await?.erasures);
         }
+        let new =
+            || (Series::new(SeriesName::new(&source.uri, started, source.head)), BackupCheckpoint::default());
+        let (mut series, checkpoint) = own.unwrap_or_else(new);
+        let mut journal = Journal::read(&location, &mut series).await?;
+        // The peer may never get an erasure again that an earlier store of it had.
+        elsewhere.into_iter().flatten().for_each(|(mark, erasure)| journal.adopt(mark, erasure));
         Ok(Self {
-            journal: Journal::read(&location, &mut series).await?,
+            journal,
             location,
             series,
             checkpoint,
@@ -94,8 +103,13 @@ impl Writer {
         let source = describe(client, last).await?;
         // Declarations and roots first, without which no transaction can be restored.
         self.write_journal(client, &source).await?;
-        let mut copied =
-            copy::copy_missing(&self.location, &mut self.series, client, last, source.head).await?;
+        let mut copied = copy::copy_missing(
+            &self.location,
+            &mut self.series,
+            client,
+            Positions { acknowledged: self.checkpoint.position, last, head: source.head },
+        )
+        .await?;
         if copied.new_transactions > 0 {
             // A transaction may have been erased before it was read.
             self.write_journal(client, &source).await?;
@@ -143,7 +157,7 @@ impl Writer {
             let mut read = read_records(client, Kind::Erasures, erasures_page.clone()).await?;
             read.erasures.retain(|signed| {
                 sorcha_proto::erasure::from_proto(signed)
-                    .is_ok_and(|it| !journal.erasures.contains_key(&it.mark()))
+                    .is_ok_and(|it| journal.erasures.get(&it.mark()).is_none_or(|known| known.is_adopted))
             });
             journal
                 .append(
@@ -163,7 +177,9 @@ impl Writer {
     pub(crate) async fn clean_up(&mut self, client: &Client, args: DeletionArgs) -> Result<(), Failure> {
         let Self { location, series, journal, .. } = self;
         if !std::mem::replace(&mut self.is_pruned, true) {
-            for damaged in series.damaged.keys().copied().collect::<Vec<_>>() {
+            let is_needless =
+                |object: &ObjectName| !matches!(object, ObjectName::Pack(pack) if !series.has_replaced(pack));
+            for damaged in series.damaged.keys().copied().filter(is_needless).collect::<Vec<_>>() {
                 series.delete(location, damaged).await?;
             }
             let superseded =
@@ -174,7 +190,8 @@ impl Writer {
         if let Some(retention) = args.retention
             && self.last_expiry.is_none_or(|last| last.elapsed() >= expire::interval(retention))
         {
-            expire::apply_retention(location, series, client, retention).await?;
+            let erased = ErasedIds::of(journal.due_erasures(args.erasure_delay).map(|(_, erasure)| erasure));
+            expire::apply_retention(location, series, client, retention, &erased).await?;
             self.last_expiry = Some(Instant::now());
         }
         Ok(())
