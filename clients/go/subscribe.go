@@ -3,11 +3,13 @@ package peer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"iter"
 	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -26,6 +28,8 @@ type SubscribeOptions struct {
 	Start string
 	// OnMissed gets each gap. Without it, transactions that were removed end the iteration with a MissedError.
 	OnMissed func(Gap)
+	// OnErasure gets each erasure. If it returns an error, the iteration ends with that, and the erasure comes again.
+	OnErasure func(Erasure) error
 	// Lease is after what time the batch of a program that has died goes to another consumer of the cursor. It is extended while
 	// the program works. 0: a minute.
 	Lease time.Duration
@@ -69,7 +73,7 @@ type taken struct {
 	Events                 []event
 }
 
-// event is a transaction, a gap, or an origin-gap.
+// event is a transaction, a gap, an origin-gap, or an erasure.
 type event struct {
 	Event string
 
@@ -89,6 +93,10 @@ type event struct {
 
 	FromSequence, ToSequence uint64
 	Removed                  bool
+
+	Signer, Reason string
+	IssuedUnixMs   int64
+	Transactions   []string
 }
 
 // consumer takes the batches of a cursor, and acknowledges each with the next take.
@@ -109,6 +117,9 @@ func newConsumer(client *Client, cursor string, options SubscribeOptions) *consu
 	if options.ParkAfter != 0 {
 		query.Set("parkAfter", strconv.Itoa(options.ParkAfter))
 		query.Set("backoff", milliseconds(options.Backoff))
+	}
+	if options.OnErasure != nil {
+		query.Set("erasures", "true")
 	}
 	return &consumer{
 		connection: newConnection(client), cursor: cursor, options: options, takePath: cursorPath(cursor) + "/take?" + query.Encode(),
@@ -161,6 +172,10 @@ func (consumer *consumer) take(ctx context.Context, size int, patience time.Dura
 		}
 		return err
 	})
+	var refused *RefusedError
+	if errors.As(err, &refused) && refused.Status == http.StatusBadRequest && strings.Contains(refused.Reason, "parameter 'erasures'") {
+		refused.Reason = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -186,13 +201,22 @@ func (consumer *consumer) process(ctx context.Context, answer *taken, runMax int
 		for len(batch) < min(runMax, len(events)) && events[len(batch)].Event == "transaction" {
 			batch = append(batch, events[len(batch)].transaction(run))
 		}
-		if len(batch) == 0 {
+		if events[0].Event == "erasure" {
+			if err := reportErasure(events[0].erasure(), consumer.options.OnErasure); err != nil {
+				return false, err
+			}
+		} else if len(batch) == 0 {
 			if err := report(events[0].gap(), consumer.options.OnMissed); err != nil {
 				return false, err
 			}
 		} else {
 			lease.failed, lease.reason = len(batch), "the consumer has left its loop"
 			goesOn := yield(batch)
+			if run.isErased.Load() && len(batch) == 1 {
+				// An erased transaction is processed whatever the caller reports: no attempt can succeed.
+				lease.advance(1)
+				return goesOn, nil
+			}
 			if reason := run.failure.Load(); reason != nil {
 				lease.reason = *reason
 				slog.Warn("transactions have failed, and come again", "cursor", consumer.cursor, "count", len(batch), "reason", *reason)
@@ -244,6 +268,21 @@ func (event *event) gap() Gap {
 	return Gap{
 		First: event.FromSequence, Last: event.ToSequence, Origin: event.Origin, Register: event.Register, Final: event.Removed,
 	}
+}
+
+func (event *event) erasure() Erasure {
+	return Erasure{
+		ID: event.ID, Register: event.Register, Signer: event.Signer, Issued: time.UnixMilli(event.IssuedUnixMs),
+		Reason: event.Reason, Transactions: event.Transactions,
+	}
+}
+
+func reportErasure(erasure Erasure, onErasure func(Erasure) error) error {
+	if onErasure == nil {
+		slog.Warn("an erasure is skipped: set OnErasure in all consumers of the cursor", "erasure", erasure.ID)
+		return nil
+	}
+	return onErasure(erasure)
 }
 
 func report(gap Gap, onMissed func(Gap)) error {

@@ -50,6 +50,8 @@ type delivery struct {
 	cursor            string
 	duplicateWindowMs int64
 	failure           atomic.Pointer[string]
+	// isErased says that the peer has answered that one of the bodies is erased.
+	isErased atomic.Bool
 }
 
 // Fail keeps the transaction from counting as processed, so that it comes again. In a Batch, all of the batch does.
@@ -60,6 +62,7 @@ func (transaction *Transaction) Fail(reason error) {
 }
 
 // Open returns the body as a stream, which fails with io.ErrUnexpectedEOF if it ends early. Close it after use.
+// A body that was erased after its delivery returns a RefusedError with the status 410.
 func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error) {
 	if transaction.body != nil {
 		return io.NopCloser(bytes.NewReader(transaction.body)), nil
@@ -87,6 +90,9 @@ func (transaction *Transaction) Open(ctx context.Context) (io.ReadCloser, error)
 	if err != nil {
 		connection.close()
 		if refused != nil {
+			if refused.Status == http.StatusGone {
+				transaction.delivery.isErased.Store(true)
+			}
 			return nil, refused
 		}
 		return nil, err
@@ -141,6 +147,20 @@ type Gap struct {
 	Register string
 	// Final says that they will not come any more.
 	Final bool
+}
+
+// Erasure is the order of a private register's owner to erase the bodies of transactions. It may come more than once.
+type Erasure struct {
+	// ID has 16 hexadecimal digits, and is the same at every peer.
+	ID       string
+	Register string
+	// Signer is the SPIFFE URI of the owner or the operator.
+	Signer string
+	// Issued is by the clock of its signer.
+	Issued time.Time
+	Reason string
+	// Transactions has their ids, also of those that this cursor has never delivered.
+	Transactions []string
 }
 
 // MissedError says that transactions were removed before this subscriber read them.

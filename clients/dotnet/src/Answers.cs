@@ -15,10 +15,11 @@ internal sealed record Submitted(
 internal sealed record Taken(
     string Batch, [property: JsonRequired] TakenEvent[] Events, bool Acknowledged, string? Cursor, string? Warning, long DuplicateWindowMs);
 
-/// <summary>A transaction, a gap, or an origin-gap. The body is null if the peer left it out because of its size.</summary>
+/// <summary>A transaction, a gap, an origin-gap, or an erasure. The body is null if the peer left it out because of its size.</summary>
 internal sealed record TakenEvent(
     string Event, string Id, string Register, bool Private, string Origin, long PublishedUnixMs, ulong Position, long BodyBytes, bool Late,
-    int Attempt, string? IdempotencyHash, byte[]? Body, ulong From, ulong To, ulong FromSequence, ulong ToSequence, bool Removed);
+    int Attempt, string? IdempotencyHash, byte[]? Body, ulong From, ulong To, ulong FromSequence, ulong ToSequence, bool Removed,
+    string Signer, long IssuedUnixMs, string Reason, string[] Transactions);
 
 [JsonSourceGenerationOptions(JsonSerializerDefaults.Web)]
 [JsonSerializable(typeof(Problem))]

@@ -6,6 +6,8 @@ namespace Sorcha.PeerNetwork;
 /// <summary>Takes the batches of a cursor, and acknowledges each with the next take.</summary>
 internal sealed class Consumer(Connection connection, string cursor, SubscribeOptions options)
 {
+    private const string TooOld = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
+
     /// <summary>How long a peer without failover waits for the first transaction of a batch.</summary>
     private static readonly TimeSpan TakeWait = TimeSpan.FromSeconds(20);
 
@@ -15,6 +17,7 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
     private readonly string takePath = $"{Lease.CursorPath(cursor)}/take?from={HttpUtility.UrlEncode(options.Start)}"
         + $"&lease={(long)options.Lease.TotalMilliseconds}"
         + string.Concat(options.Registers.Select(register => $"&register={HttpUtility.UrlEncode(register)}"))
+        + (options.OnErasure is null ? "" : "&erasures=true")
         + (options.ParkAfter == 0 ? "" : $"&parkAfter={options.ParkAfter}&backoff={(long)options.Backoff.TotalMilliseconds}");
 
     /// <summary>That of the last batch, unless it was empty.</summary>
@@ -62,6 +65,10 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
         {
             taken = await connection.RetryAsync(patience, Attempt, cancellation).ConfigureAwait(false);
         }
+        catch (RefusedException refused) when (refused.Status == 400 && refused.Message.Contains("parameter 'erasures'", StringComparison.Ordinal))
+        {
+            throw new RefusedException(refused.Status, TooOld);
+        }
         catch (OperationCanceledException) when (lease is not null)
         {
             // The peer has probably got the acknowledgement, and will refuse a second one.
@@ -89,12 +96,18 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
             var delivery = new Delivery(connection.Endpoint, address, taken.Cursor ?? cursor, taken.DuplicateWindowMs);
             var events = taken.Events.Skip(next).Take(runMax).TakeWhile(each => each.Event == "transaction");
             var batch = new Batch([.. events.Select(each => new Transaction(each, delivery))], delivery);
-            if (batch.Count == 0)
+            if (taken.Events[next].Event == "erasure")
+            {
+                await ReportErasureAsync(taken.Events[next], cancellation).ConfigureAwait(false);
+            }
+            else if (batch.Count == 0)
             {
                 await ReportGapAsync(taken.Events[next], cancellation).ConfigureAwait(false);
             }
             else
             {
+                // An erased transaction is processed whatever the caller reports: no attempt can succeed.
+                bool IsSkipped() => delivery.IsErased && batch.Count == 1;
                 try
                 {
                     yield return batch;
@@ -103,6 +116,14 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
                 {
                     held.Failed = cancellation.IsCancellationRequested && delivery.Failure is null ? 0 : batch.Count;
                     held.Reason = delivery.Failure ?? "the consumer has left its loop";
+                    if (IsSkipped())
+                    {
+                        held.Advance(1);
+                    }
+                }
+                if (IsSkipped())
+                {
+                    yield break;
                 }
                 if (delivery.Failure is { } reason)
                 {
@@ -114,6 +135,18 @@ internal sealed class Consumer(Connection connection, string cursor, SubscribeOp
             held.Advance(Math.Max(batch.Count, 1));
             next += Math.Max(batch.Count, 1);
         }
+    }
+
+    private async Task ReportErasureAsync(TakenEvent fields, CancellationToken cancellation)
+    {
+        if (options.OnErasure is not { } onErasure)
+        {
+            connection.Endpoint.Warn($"erasure {fields.Id} is skipped: set OnErasure in all consumers of the cursor");
+            return;
+        }
+        var issued = DateTimeOffset.FromUnixTimeMilliseconds(fields.IssuedUnixMs);
+        var erasure = new Erasure(fields.Id, fields.Register, fields.Signer, issued, fields.Reason, fields.Transactions);
+        await onErasure(erasure, cancellation).ConfigureAwait(false);
     }
 
     private async Task ReportGapAsync(TakenEvent missing, CancellationToken cancellation)

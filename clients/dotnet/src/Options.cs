@@ -59,6 +59,9 @@ public sealed record SubscribeOptions
     /// <summary>Gets each gap. Without it, transactions that were removed throw a <see cref="MissedException"/>.</summary>
     public Func<Gap, CancellationToken, ValueTask>? OnMissed { get; init; }
 
+    /// <summary>Gets each erasure. If it throws, the subscription ends with that exception, and the erasure comes again.</summary>
+    public Func<Erasure, CancellationToken, ValueTask>? OnErasure { get; init; }
+
     /// <summary>After what time the batch of a program that has died goes to another consumer. It is extended while the program works.</summary>
     public TimeSpan Lease { get; init; } = TimeSpan.FromMinutes(1);
 

@@ -5,6 +5,9 @@ internal sealed record Delivery(Endpoint Endpoint, string Address, string Cursor
 {
     /// <summary>The reason, once the caller has reported a failure.</summary>
     public string? Failure { get; set; }
+
+    /// <summary>The peer has answered that one of the bodies is erased.</summary>
+    public bool IsErased { get; set; }
 }
 
 /// <summary>One transaction.</summary>
@@ -68,6 +71,7 @@ public sealed class Transaction
     }
 
     /// <summary>The body as a stream, which throws an <see cref="IncompleteException"/> if it ends early. Dispose of it after use.</summary>
+    /// <exception cref="RefusedException">With the status 410: the body was erased after its delivery.</exception>
     public async Task<Stream> OpenAsync(CancellationToken cancellationToken = default)
     {
         if (fields.Body is { } body)
@@ -86,6 +90,7 @@ public sealed class Transaction
         catch (Exception error)
         {
             connection.Dispose();
+            delivery.IsErased |= error is RefusedException { Status: 410 };
             if (error.InnerException is RefusedException missing)
             {
                 throw missing;

@@ -3,10 +3,12 @@
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { Connection, FAILOVER_WAIT_MS } from "./connection.js";
 import type { Endpoint } from "./endpoint.js";
+import { Refused } from "./errors.js";
 import { cursorPath, Lease } from "./lease.js";
 import {
   Batch,
   type Delivery,
+  type Erasure,
   type Gap,
   Missed,
   Transaction,
@@ -17,6 +19,7 @@ import {
 const TAKE_WAIT_MS = 20_000;
 /** How long a consumer that ends tries to return its batch. */
 const LEAVE_PATIENCE_MS = 1_000;
+const TOO_OLD = "this peer is older than 0.2.0 and reports no erasures: upgrade it";
 
 export interface SubscribeOptions {
   /** Only transactions of these registers. */
@@ -25,6 +28,8 @@ export interface SubscribeOptions {
   start?: string;
   /** Gets each gap, which counts as processed when it has returned or resolved. Without it, transactions that were removed raise `Missed`. */
   onMissed?: (gap: Gap) => unknown;
+  /** Gets each erasure. If it throws or rejects, the subscription ends with that error, and the erasure comes again. */
+  onErasure?: (erasure: Erasure) => unknown;
   /**
    * Milliseconds after which the batch of a program that has died goes to another consumer of the cursor: a minute by
    * default. It is extended while the program works, unless that blocks the event loop.
@@ -51,6 +56,8 @@ type GapFields =
       register?: string;
     };
 
+type ErasureFields = { event: "erasure"; issuedUnixMs: number } & Omit<Erasure, "issued">;
+
 /** The answer to a take. Peers of version 0.1.0 leave out what is optional. */
 interface Taken {
   batch: string;
@@ -58,7 +65,7 @@ interface Taken {
   cursor?: string;
   warning?: string;
   duplicateWindowMs?: number;
-  events: (({ event: "transaction" } & TransactionFields) | GapFields)[];
+  events: (({ event: "transaction" } & TransactionFields) | GapFields | ErasureFields)[];
 }
 
 /** One of the consumers of a cursor. */
@@ -81,6 +88,9 @@ export class Consumer {
     for (const wanted of [register].flat()) {
       query.append("register", wanted);
     }
+    if (options.onErasure) {
+      query.set("erasures", "true");
+    }
     this.#connection = new Connection(endpoint);
     this.#takePath = `${cursorPath(cursor)}/take?${query}`;
     this.#leaseMs = leaseMs;
@@ -94,7 +104,7 @@ export class Consumer {
       while (!signal?.aborted) {
         const answer = await this.#take(size, Number.POSITIVE_INFINITY, signal).catch((error: unknown) => {
           if (!signal?.aborted) {
-            throw error;
+            throw refusesErasures(error) ? new Refused(400, TOO_OLD) : error;
           }
           if (this.#lease) {
             // The peer has probably got the acknowledgement, and will refuse a second one.
@@ -138,7 +148,7 @@ export class Consumer {
   }
 
   async *#process(answer: Taken, lease: Lease, runMax: number): AsyncGenerator<Batch, void, undefined> {
-    const { signal, parkAfter, onMissed } = this.options;
+    const { signal, parkAfter, onMissed, onErasure } = this.options;
     const { events, cursor = this.cursor, duplicateWindowMs = 0 } = answer;
     const { address } = this.#connection;
     for (let next = 0; next < events.length && !signal?.aborted; ) {
@@ -151,12 +161,20 @@ export class Consumer {
       // The caller may change the array.
       const count = batch.length || 1;
       if (batch.length > 0) {
+        // An erased transaction is processed whatever the caller reports: no attempt can succeed.
+        const isSkipped = () => delivery.isErased && count === 1;
         lease.failed = count;
         try {
           yield batch;
         } finally {
           lease.reason = delivery.failure ?? "the consumer has left its loop";
           lease.failed = signal?.aborted && delivery.failure === undefined ? 0 : count;
+          if (isSkipped()) {
+            lease.advance(1);
+          }
+        }
+        if (isSkipped()) {
+          return;
         }
         if (delivery.failure !== undefined) {
           const details = `cursor ${this.cursor}, count ${count}, reason: ${delivery.failure}`;
@@ -164,6 +182,8 @@ export class Consumer {
           await sleep(parkAfter ? 0 : this.#backoffMs, undefined, { signal }).catch(() => undefined);
           return;
         }
+      } else if (event?.event === "erasure") {
+        await reportErasure(event, onErasure);
       } else if (event && event.event !== "transaction") {
         await report(parseGap(event), onMissed);
       }
@@ -186,6 +206,19 @@ export class Consumer {
     this.#connection.close();
     // Warnings are printed with the next tick, which an uncaught error of the caller would prevent.
     await setImmediate();
+  }
+}
+
+function refusesErasures(error: unknown): boolean {
+  return error instanceof Refused && error.status === 400 && error.message.includes("parameter 'erasures'");
+}
+
+async function reportErasure(event: ErasureFields, onErasure: SubscribeOptions["onErasure"]): Promise<void> {
+  const { id, register, signer, issuedUnixMs, reason, transactions } = event;
+  if (onErasure) {
+    await onErasure({ id, register, signer, issued: new Date(issuedUnixMs), reason, transactions });
+  } else {
+    process.emitWarning(`erasure ${id} is skipped: pass onErasure in all consumers of the cursor`);
   }
 }
 

@@ -8,4 +8,4 @@ export { Peer } from "./peer.js";
 export type { AsyncSqlDatabase, SqlDatabase } from "./processed.js";
 export { Pending, type Receipt } from "./receipt.js";
 export type { SubmitOptions } from "./submission.js";
-export { type Batch, type Gap, Missed, Transaction } from "./transaction.js";
+export { type Batch, type Erasure, type Gap, Missed, Transaction } from "./transaction.js";

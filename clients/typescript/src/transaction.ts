@@ -2,6 +2,7 @@
 
 import { checkLength, openBody } from "./body.js";
 import type { Endpoint } from "./endpoint.js";
+import { Refused } from "./errors.js";
 import {
   type AsyncSqlDatabase,
   type Entry,
@@ -36,6 +37,8 @@ export interface Delivery {
   duplicateWindowMs: number;
   /** The reason, once the caller has reported a failure. */
   failure?: string;
+  /** The peer has answered that one of the bodies is erased. */
+  isErased?: boolean;
 }
 
 /** Lets `Batch` read what `Transaction` keeps private. */
@@ -123,10 +126,18 @@ export class Transaction {
     return new Uint8Array(await new Response(await this.stream()).arrayBuffer());
   }
 
-  /** The body in parts. The stream fails with `Incomplete` if it ends early. */
+  /**
+   * The body in parts. The stream fails with `Incomplete` if it ends early. A body that was erased after its delivery
+   * throws `Refused` with the status 410.
+   */
   async stream(): Promise<ReadableStream<Uint8Array>> {
     const { endpoint, address } = this.#delivery;
-    return checkLength(await openBody(endpoint, address, this.id), this.size);
+    try {
+      return checkLength(await openBody(endpoint, address, this.id), this.size);
+    } catch (error) {
+      this.#delivery.isErased ||= error instanceof Refused && error.status === 410;
+      throw error;
+    }
   }
 }
 
@@ -142,6 +153,20 @@ export interface Gap {
   register?: string;
   /** They will not come any more. */
   final: boolean;
+}
+
+/** The order of a private register's owner to erase the bodies of transactions. It may come more than once. */
+export interface Erasure {
+  /** 16 hexadecimal digits, the same at every peer. */
+  id: string;
+  register: string;
+  /** The SPIFFE URI of the owner or the operator. */
+  signer: string;
+  /** By the clock of its signer. */
+  issued: Date;
+  reason: string;
+  /** The ids of the transactions, also of those that this cursor has never delivered. */
+  transactions: string[];
 }
 
 /** Transactions were removed before this subscriber read them. */

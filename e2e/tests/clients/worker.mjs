@@ -68,6 +68,23 @@ async function gaps(cursor, handler) {
   }
 }
 
+async function erasures(cursor, handler) {
+  const handle = async ({ id, register, signer, issued, reason, transactions }) => {
+    await sleep(50);
+    if (handler === "fails") throw new Error("the archive is away");
+    console.log([id, register, signer, issued.getTime(), reason, ...transactions].join(" "));
+  };
+  for await (const event of peer.subscribe(cursor, { onErasure: handler === "absent" ? undefined : handle })) {
+    if (event.size === 0) return;
+    try {
+      console.log(Buffer.from(await event.body()).toString());
+    } catch (error) {
+      console.log(`${error.status}`);
+      event.fail(error);
+    }
+  }
+}
+
 async function work(cursor, { slow, seconds, bad, outage = "", leave, batches, cancel, parkAfter, ...times }) {
   const options = { register: "events", parkAfter, signal: cancel && AbortSignal.timeout(1000 * cancel) };
   for (const [name, value] of Object.entries(times)) options[`${name}Ms`] = Math.round(1000 * value);
@@ -143,6 +160,8 @@ if (job === "publish") {
   await copy(first, second);
 } else if (job === "gaps") {
   await gaps(first, second);
+} else if (job === "erasures") {
+  await erasures(first, second);
 } else if (job === "uncounted") {
   for await (const batch of peer.batches(first)) {
     console.log(batch.once({ prepare: () => ({ run: async () => ({ changes: 1 }) }) }).length);

@@ -10,6 +10,7 @@ The ADDRESS `env` stands for the library's variables.
     worker.py submit ADDRESS OPTIONS FILE      # prints the id, the receipt or the error as JSON
     worker.py copy ADDRESS HOW FILE            # copies bodies up to an empty one, by `stream` or `whole`, once FILE.go exists
     worker.py gaps ADDRESS CURSOR HANDLER      # prints gaps and bodies; the handler `prints`, `fails` or is `absent`
+    worker.py erasures ADDRESS CURSOR HANDLER  # the same with erasures; prints the status of a refused body, and fails it
     worker.py uncounted ADDRESS CURSOR -       # uses `once` with a driver that does not count changed rows
     worker.py report - - DATABASE              # how many were written, and how many different ones
     worker.py execute - STATEMENT DATABASE
@@ -29,7 +30,7 @@ import tempfile
 import time
 from typing import Any
 
-from sorcha import Gap, Peer, Pending, Refused, Transaction, Unavailable
+from sorcha import Erasure, Gap, Peer, Pending, Refused, Transaction, Unavailable
 
 
 def publish(peer: Peer, state: pathlib.Path, count: int) -> None:
@@ -151,6 +152,22 @@ def gaps(peer: Peer, cursor: str, handler: str) -> None:
         print(event.body.decode())
 
 
+def erasures(peer: Peer, cursor: str, handler: str) -> None:
+    def handle(erasure: Erasure) -> None:
+        if handler == "fails":
+            raise RuntimeError("the archive is away")
+        print(erasure.id, erasure.register, erasure.signer, round(erasure.issued * 1000), erasure.reason, *erasure.transactions)
+
+    for event in peer.subscribe(cursor, on_erasure=None if handler == "absent" else handle):
+        if event.size == 0:
+            return
+        try:
+            print(event.body.decode())
+        except Refused as refused:
+            print(refused.status)
+            event.fail(refused)
+
+
 class UncountedDriver:
     rowcount = -1
 
@@ -195,6 +212,8 @@ if __name__ == "__main__":
         copy(peer, first, second)
     elif job == "gaps":
         gaps(peer, first, second)
+    elif job == "erasures":
+        erasures(peer, first, second)
     elif job == "uncounted":
         print(len(list(next(peer.batches(first)).once(UncountedDriver()))))
     elif job == "execute":

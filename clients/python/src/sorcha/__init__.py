@@ -4,11 +4,12 @@ from sorcha.body import Incomplete
 from sorcha.connection import CertificateError, Refused, Unavailable
 from sorcha.peer import Peer
 from sorcha.receipt import Pending, Receipt
-from sorcha.transaction import Batch, Gap, Missed, Transaction
+from sorcha.transaction import Batch, Erasure, Gap, Missed, Transaction
 
 __all__ = [
     "Batch",
     "CertificateError",
+    "Erasure",
     "Gap",
     "Incomplete",
     "Missed",

@@ -16,7 +16,7 @@ from urllib.parse import urlencode
 from sorcha.connection import FAILOVER_PERIOD, FAILOVER_WAIT, Connection, Refused, Unavailable
 from sorcha.endpoint import Endpoint
 from sorcha.lease import Lease, cursor_path
-from sorcha.transaction import Batch, Delivery, Gap, Missed, Transaction
+from sorcha.transaction import Batch, Delivery, Erasure, Gap, Missed, Transaction
 
 _log = logging.getLogger("sorcha")
 
@@ -26,6 +26,7 @@ TAKE_WAIT = 20
 LEAVE_PATIENCE = 1
 # Seconds that the peer may take to read a part of a body from its disk. Guess.
 BODY_WAIT = 5
+_TOO_OLD = "this peer is older than 0.2.0 and reports no erasures: upgrade it"
 
 
 @dataclass(frozen=True)
@@ -41,6 +42,7 @@ class Options:
     work_max: float
     park_after: int
     backoff: float
+    on_erasure: Callable[[Erasure], object] | None
 
 
 class Consumer:
@@ -52,6 +54,8 @@ class Consumer:
         query: dict[str, Any] = {"register": registers, "from": options.start, "lease": round(options.lease * 1000)}
         if options.park_after:
             query |= {"parkAfter": options.park_after, "backoff": round(options.backoff * 1000)}
+        if options.on_erasure is not None:
+            query["erasures"] = "true"
         self._take_path = f"{cursor_path(options.cursor)}/take?{urlencode(query, doseq=True)}"
         #: That of the last batch; `None` if it was empty.
         self._lease: Lease | None = None
@@ -80,6 +84,10 @@ class Consumer:
 
         try:
             answer = connection.retry(patience, attempt)
+        except Refused as refused:
+            if refused.status == 400 and "parameter 'erasures'" in str(refused):
+                raise Refused(refused.status, _TOO_OLD) from None
+            raise
         except (KeyboardInterrupt, SystemExit):
             if lease:
                 # The peer has probably got the acknowledgement, and will refuse a second one.
@@ -106,11 +114,18 @@ class Consumer:
                     yield Batch([Transaction(event, delivery) for event in run])
                 finally:
                     lease.reason = "the consumer has left its loop" if delivery.failure is None else delivery.failure
+                    # An erased transaction is processed whatever the caller reports: no attempt can succeed.
+                    if is_skipped := delivery.is_erased and len(run) == 1:
+                        lease.advance(1)
+                if is_skipped:
+                    return
                 if delivery.failure is not None:
                     text = "transactions have failed, and come again: cursor %s, count %d, reason: %s"
                     _log.warning(text, options.cursor, len(run), delivery.failure)
                     time.sleep(0 if options.park_after else options.backoff)
                     return
+            elif events[begin]["event"] == "erasure":
+                _report_erasure(events[begin], options.on_erasure)
             else:
                 _report(_parse_gap(events[begin]), options.on_missed)
             lease.advance(len(run) or 1)
@@ -149,6 +164,14 @@ def _open_body(endpoint: Endpoint, host: str, transaction: str) -> http.client.H
         if isinstance(error.__cause__, Refused):
             raise error.__cause__ from None
         raise
+
+
+def _report_erasure(event: dict[str, Any], on_erasure: Callable[[Erasure], object] | None) -> None:
+    if on_erasure is None:
+        _log.warning("erasure %s is skipped: pass on_erasure in all consumers of the cursor", event["id"])
+        return
+    issued, transactions = event["issuedUnixMs"] / 1000, tuple(event["transactions"])
+    on_erasure(Erasure(event["id"], event["register"], event["signer"], issued, event["reason"], transactions))
 
 
 def _parse_gap(event: dict[str, Any]) -> Gap:

@@ -15,7 +15,7 @@ from sorcha.endpoint import Endpoint, Settings
 from sorcha.pool import Pool
 from sorcha.receipt import Receipt
 from sorcha.submission import Content, Submission
-from sorcha.transaction import Batch, Gap, Transaction
+from sorcha.transaction import Batch, Erasure, Gap, Transaction
 
 DEFAULT_ADDRESS = "127.0.0.1:7451"
 
@@ -126,13 +126,14 @@ class Peer:
         work_max: float = 3600,
         park_after: int = 0,
         backoff: float = 1,
+        on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Transaction]:
         """Every transaction, one at a time, for ever.
 
         The peer keeps the place under the name `cursor`. A transaction counts as processed when the next one is
         asked for, unless its `fail` was called. For the other parameters see `batches`.
         """
-        options = Options(cursor, register, start, on_missed, lease, 100, work_max, park_after, backoff)
+        options = Options(cursor, register, start, on_missed, lease, 100, work_max, park_after, backoff, on_erasure)
         with contextlib.closing(Consumer(self._endpoint, options).run(1)) as runs:
             for run in runs:
                 yield run[0]
@@ -149,6 +150,7 @@ class Peer:
         work_max: float = 3600,
         park_after: int = 0,
         backoff: float = 1,
+        on_erasure: Callable[[Erasure], object] | None = None,
     ) -> Iterator[Batch]:
         """Every transaction, in batches of at most `size`, for ever.
 
@@ -158,6 +160,8 @@ class Peer:
 
         What has failed comes again after `backoff` seconds. With `park_after`, the peer retries each such transaction
         alone, with a backoff that doubles, and parks it after so many attempts.
+
+        `on_erasure` gets each `Erasure`. If it raises, the iteration ends with that error, and the erasure comes again.
         """
-        options = Options(cursor, register, start, on_missed, lease, size, work_max, park_after, backoff)
+        options = Options(cursor, register, start, on_missed, lease, size, work_max, park_after, backoff, on_erasure)
         return Consumer(self._endpoint, options).run(size)

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, overload
 
 from sorcha.body import Body
+from sorcha.connection import Refused
 from sorcha.processed import Database, Identity, record_new
 
 
@@ -22,6 +23,8 @@ class Delivery:
     duplicate_window_ms: int = 0
     #: The reason, once the caller has reported a failure.
     failure: str | None = None
+    #: The peer has answered that one of the bodies is erased.
+    is_erased: bool = False
 
 
 class Transaction:
@@ -95,8 +98,16 @@ class Transaction:
             return stream.read()
 
     def open(self) -> Body:
-        """The body as a stream of bytes, which raises `Incomplete` if it ends early. Close it after use."""
-        return Body(self._delivery.open_body(self.id), self.size)
+        """The body as a stream of bytes, which raises `Incomplete` if it ends early. Close it after use.
+
+        A body that was erased after its delivery raises `Refused` with the status 410.
+        """
+        try:
+            return Body(self._delivery.open_body(self.id), self.size)
+        except Refused as refused:
+            if refused.status == 410:
+                self._delivery.is_erased = True
+            raise
 
     def fail(self, reason: object) -> None:
         """Keeps it from counting as processed, so that it comes again. In a `Batch`, all of the batch does."""
@@ -125,6 +136,22 @@ class Gap:
     final: bool
     #: The register within which the origin's numbers count; `None`: all open registers share them.
     register: str | None = None
+
+
+@dataclass(frozen=True)
+class Erasure:
+    """The order of a private register's owner to erase the bodies of transactions. It may come more than once."""
+
+    #: 16 hexadecimal digits, the same at every peer.
+    id: str
+    register: str
+    #: The SPIFFE URI of the owner or the operator.
+    signer: str
+    #: Seconds since 1970, by the clock of its signer.
+    issued: float
+    reason: str
+    #: The ids of the transactions, also of those that this cursor has never delivered.
+    transactions: tuple[str, ...]
 
 
 class Missed(Exception):

@@ -21,6 +21,7 @@ try
         "list" => List(peer, first, int.Parse(second)),
         "submit" => Submit(peer, Parse<SubmitJob>(first), second),
         "copy" => Copy(peer, first, second),
+        "erasures" => Erasures(peer, first, second),
         _ => Gaps(peer, first, second),
     });
     return 0;
@@ -207,6 +208,30 @@ static async Task Gaps(PeerClient peer, string cursor, string handler)
     await foreach (var each in peer.SubscribeAsync(cursor, options).TakeWhile(each => each.Size > 0))
     {
         Console.WriteLine(await Text(each));
+    }
+}
+
+static async Task Erasures(PeerClient peer, string cursor, string handler)
+{
+    async ValueTask Handle(Erasure erasure, CancellationToken cancellation)
+    {
+        await Task.Delay(50, cancellation);
+        var (id, register, signer, issued, reason, transactions) = erasure;
+        var line = $"{id} {register} {signer} {issued.ToUnixTimeMilliseconds()} {reason} {string.Join(' ', transactions)}";
+        Console.WriteLine(handler == "fails" ? throw new IOException("the archive is away") : line);
+    }
+    var options = new SubscribeOptions { OnErasure = handler == "absent" ? null : Handle };
+    await foreach (var each in peer.SubscribeAsync(cursor, options).TakeWhile(each => each.Size > 0))
+    {
+        try
+        {
+            Console.WriteLine(await Text(each));
+        }
+        catch (RefusedException refused)
+        {
+            Console.WriteLine(refused.Status);
+            each.Fail(refused.Message);
+        }
     }
 }
 

@@ -34,7 +34,7 @@ func main() {
 	}
 	job := map[string]func(context.Context, *peer.Client, string, string) error{
 		"publish": publish, "stream": stream, "consume": consume, "work": work, "read": read, "list": list,
-		"submit": submit, "copy": copyBodies, "gaps": gaps, "uncounted": uncounted,
+		"submit": submit, "copy": copyBodies, "gaps": gaps, "erasures": erasures, "uncounted": uncounted,
 	}[os.Args[1]]
 	if err := job(ctx, client, os.Args[3], os.Args[4]); err != nil {
 		log.Fatal(err)
@@ -276,6 +276,35 @@ func gaps(ctx context.Context, client *peer.Client, cursor, handler string) erro
 			return err
 		}
 		fmt.Println(string(body))
+	}
+	return nil
+}
+
+func erasures(ctx context.Context, client *peer.Client, cursor, handler string) error {
+	var options peer.SubscribeOptions
+	switch handler {
+	case "prints":
+		options.OnErasure = func(erasure peer.Erasure) error {
+			ids := strings.Join(erasure.Transactions, " ")
+			_, err := fmt.Println(erasure.ID, erasure.Register, erasure.Signer, erasure.Issued.UnixMilli(), erasure.Reason, ids)
+			return err
+		}
+	case "fails":
+		options.OnErasure = func(peer.Erasure) error { return errors.New("the archive is away") }
+	}
+	for event, err := range client.Subscribe(ctx, cursor, options) {
+		if err != nil || event.Size == 0 {
+			return err
+		}
+		var refused *peer.RefusedError
+		if body, err := event.Body(ctx); errors.As(err, &refused) {
+			fmt.Println(refused.Status)
+			event.Fail(err)
+		} else if err != nil {
+			return err
+		} else {
+			fmt.Println(string(body))
+		}
 	}
 	return nil
 }
