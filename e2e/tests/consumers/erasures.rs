@@ -110,3 +110,39 @@ pub(crate) fn a_released_peer_refuses_a_callback_for_erasures(client: &Client) -
     );
     Ok(())
 }
+
+/// Takes one batch, acknowledges it, and returns the name of each event, with the body of a transaction.
+fn take(api: &str, cursor: &str, options: &str) -> anyhow::Result<Vec<String>> {
+    let post = |query: String| {
+        plain::request(api, "POST", &format!("/v1/cursors/{cursor}/take?{query}"), None, b"", STEP_MAX)
+    };
+    let batch = post(format!("wait=500{options}"))?.json();
+    post(format!("max=0&done={}", batch["batch"].as_str().unwrap_or_default()))?;
+    let text = |event: &Value, field: &str| event[field].as_str().unwrap_or_default().to_owned();
+    let events = batch["events"].as_array().with_context(|| format!("{batch}"))?;
+    Ok(events.iter().map(|event| text(event, "event") + &text(event, "body")).collect())
+}
+
+#[test]
+fn consumers_of_one_cursor_get_no_gap_for_an_erased_body_and_erasures_only_if_they_ask() -> anyhow::Result<()>
+{
+    let peer = Solo::prepare("member")?;
+    let (_running, api) = (peer.start()?, peer.api());
+    peer.cli(&["register", "create", "customers", "--members", "member"])?.ok()?;
+    let cursors = [("upgraded", ""), ("mixed", "&erasures=true")];
+    for (cursor, options) in cursors {
+        take(&api, cursor, options)?;
+    }
+    // Both cursors have read it ahead when it is erased.
+    erase(&api, &submit(&api, "ada")?)?;
+    submit(&api, "bob")?;
+    for (cursor, _) in cursors {
+        let mut events = Vec::new();
+        while events.is_empty() {
+            events = take(&api, cursor, "")?;
+        }
+        assert_eq!(events, ["transactionYm9i"], "{cursor}");
+        assert_eq!(take(&api, cursor, "&erasures=true")?, ["erasure"], "{cursor}");
+    }
+    Ok(())
+}

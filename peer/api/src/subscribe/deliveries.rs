@@ -15,7 +15,7 @@ use sorcha_peer_core::delivery::{
 };
 use sorcha_peer_core::failover::{CursorReplica, Stream};
 use sorcha_peer_core::register::RegisterId;
-use sorcha_peer_core::types::{PeerId, TxId};
+use sorcha_peer_core::types::PeerId;
 use sorcha_peer_store::{FilteredLog, LogItem, Run, Store, StoredTransaction};
 use sorcha_peer_system::clock::{Clock, wall_now};
 use sorcha_proto::v1;
@@ -330,11 +330,14 @@ impl Deliveries<'_> {
         let idempotency_hash = duplicate_mark(&stored, &transaction);
         let mut reader = BodyReader::new(self.context.node.store().clone(), &stored);
         let mut more = false;
-        if let Some(body) = stored.body {
+        if let Some(body) = stored.body.clone() {
             transaction.body = body;
         } else if self.filter.includes_body(&stored) {
             transaction.body = match reader.next_chunk().await {
                 Ok(piece) => piece.unwrap_or_default(),
+                Err(_) if is_erased(self.context.node.store(), &stored) => {
+                    return self.skip_positions((position, position));
+                }
                 // Retention removed it after its header was read.
                 Err(error) if error.kind == ErrorKind::NotFound => {
                     return self.send_gap((position, position)).await;
@@ -455,16 +458,4 @@ fn body_interrupted(error: ApiError, position: u64) -> ApiError {
         "the transaction at position {position} was removed or erased while its body was being sent: subscribe again to continue after it"
     );
     ApiError::new(ErrorKind::Unavailable, message)
-}
-
-/// Replaces a delivery that was read ahead by a gap, if its body has been erased since.
-pub(super) fn hide_erased(store: &Store, event: Event) -> Event {
-    let Event::Delivery(v1::Delivery { position, transaction: Some(transaction), .. }) = &event else {
-        return event;
-    };
-    let register = if transaction.private { store.private_id(&transaction.register) } else { None };
-    let erasure = register
-        .zip(TxId::from_slice(&transaction.id))
-        .and_then(|(register, id)| store.erasure_of(register, &id));
-    if erasure.is_some() { Event::Gap(v1::Gap { from: *position, to: *position }) } else { event }
 }

@@ -3,6 +3,8 @@
 //! Erasures have no position, and are not acknowledged. A subscription starts with those that arrived since shortly before the last
 //! transaction that its subscriber has acknowledged, so it repeats some and skips none.
 
+use std::collections::VecDeque;
+
 use sorcha_peer_core::types::WallTime;
 use sorcha_peer_store::{Store, StoredErasure};
 use sorcha_proto::v1;
@@ -17,6 +19,8 @@ use crate::transactions::register_filter::RegisterFilter;
 const REPEATED_MS: u64 = 3_600_000;
 /// Erasures that are read at a time.
 const READ_MAX: usize = 64;
+/// Erasures in one batch, each with up to 64 KiB of ids.
+const BATCH_MAX: usize = 32;
 
 /// The place of one subscription among the store's erasures.
 #[derive(Debug)]
@@ -50,5 +54,38 @@ impl ErasureFeed {
             it.received >= self.since && registers.matches(&it.signed.erasure.name, true, it.received)
         };
         Some(read.iter().filter(is_sent).map(|it| describe(&it.signed)).collect())
+    }
+}
+
+/// The erasures of a shared cursor. They wait for a consumer that asks for them, because others would not understand them.
+#[derive(Debug)]
+pub(super) struct WaitingErasures {
+    feed: ErasureFeed,
+    waiting: VecDeque<v1::ErasureInfo>,
+}
+
+impl WaitingErasures {
+    pub(super) fn new(feed: ErasureFeed) -> Self {
+        Self { feed, waiting: VecDeque::new() }
+    }
+
+    /// The next erasures, at most `max`.
+    pub(super) fn take(
+        &mut self,
+        store: &Store,
+        registers: &RegisterFilter,
+        max: usize,
+    ) -> Vec<v1::ErasureInfo> {
+        while self.waiting.is_empty()
+            && let Some(read) = self.feed.next(store, registers)
+        {
+            self.waiting.extend(read);
+        }
+        self.waiting.drain(..self.waiting.len().min(max).min(BATCH_MAX)).collect()
+    }
+
+    /// Takes back one that a consumer has not handled.
+    pub(super) fn give_back(&mut self, erasure: v1::ErasureInfo) {
+        self.waiting.push_back(erasure);
     }
 }

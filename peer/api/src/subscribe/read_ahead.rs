@@ -43,7 +43,7 @@ impl ReadAhead {
                 timeout(GATHER_TIMEOUT, events.recv()).await.ok().flatten()
             };
             let Some(OutgoingEvent { event, .. }) = next else { break };
-            if matches!(event, Event::Delivery(_) | Event::Gap(_) | Event::OriginGap(_) | Event::Erasure(_)) {
+            if matches!(event, Event::Delivery(_) | Event::Gap(_) | Event::OriginGap(_)) {
                 bytes += body_bytes(&event);
                 gathered.push(event);
             }
@@ -68,7 +68,6 @@ impl ReadAhead {
 pub(super) fn body_bytes(event: &Event) -> usize {
     match event {
         Event::Delivery(v1::Delivery { transaction: Some(transaction), .. }) => transaction.body.len(),
-        Event::Erasure(erasure) => erasure.transactions.iter().map(String::len).sum(),
         _ => 0,
     }
 }

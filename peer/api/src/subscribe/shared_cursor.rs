@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use sorcha_peer_core::delivery::{Job, WorkQueue};
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId};
-use sorcha_peer_store::Run;
+use sorcha_peer_store::{Run, Store};
 use sorcha_peer_system::clock::Clock;
 use sorcha_proto::v1;
 use sorcha_proto::v1::subscribe_event::Event;
@@ -18,7 +19,8 @@ use tokio::time::{Instant, sleep_until};
 use crate::context::RequestContext;
 use crate::error::{ApiError, ErrorKind};
 use crate::subscribe::client_kind::ClientKind;
-use crate::subscribe::deliveries::{hide_erased, repeat_delivery};
+use crate::subscribe::deliveries::repeat_delivery;
+use crate::subscribe::erasures::{ErasureFeed, WaitingErasures};
 use crate::subscribe::filter::SubscriptionFilter;
 use crate::subscribe::parking::{Failed, Parking};
 use crate::subscribe::read_ahead::{BATCH_BODY_BYTES, ReadAhead, body_bytes};
@@ -32,33 +34,36 @@ use crate::subscribe::take_request::{BatchResult, TakeRequest};
 const UNFINISHED_MAX: usize = 4_000;
 /// How long a consumer waits at least, so that a new subscription has read the store. Guess.
 const WAIT_MIN: Duration = Duration::from_millis(50);
-/// How often a waiting consumer looks for parked transactions whose retry was asked for, perhaps at another peer.
+/// How often a waiting consumer looks for erasures, and for parked transactions whose retry was asked for, perhaps at another peer.
 const RETRIES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An event that is with a consumer. Its body is read again if it has to be repeated.
 #[derive(Debug, Clone)]
 enum LeasedEvent {
-    Transaction { position: u64, id: TxId, late: bool },
+    Transaction { position: u64, id: TxId, private: Option<RegisterId>, late: bool },
     Gap(Run),
     OriginGap(v1::OriginGap),
     Erasure(Box<v1::ErasureInfo>),
 }
 
 impl LeasedEvent {
-    fn job(event: &Event) -> Job<Self> {
+    fn job(event: &Event, store: &Store) -> Job<Self> {
         match event {
             Event::Delivery(v1::Delivery { position, transaction, late, .. }) => {
-                let id = transaction
-                    .as_ref()
-                    .and_then(|it| TxId::from_slice(&it.id))
-                    .expect("a delivery has an id");
-                Job::new(Self::Transaction { position: *position, id, late: *late }, true)
+                let transaction = transaction.as_ref().expect("a delivery has a transaction");
+                let id = TxId::from_slice(&transaction.id).expect("a transaction has an id");
+                let private = transaction.private.then(|| store.private_id(&transaction.register)).flatten();
+                Job::new(Self::Transaction { position: *position, id, private, late: *late }, true)
             }
             Event::Gap(gap) => Job::new(Self::Gap((gap.from, gap.to)), false),
             Event::OriginGap(gap) => Job::new(Self::OriginGap(gap.clone()), false),
             Event::Erasure(erasure) => Job::new(Self::Erasure(Box::new(erasure.clone())), false),
             Event::BodyPart(_) | Event::CaughtUp(_) | Event::AckDurable(_) => unreachable!("not gathered"),
         }
+    }
+
+    fn is_erased(&self, store: &Store) -> bool {
+        matches!(self, Self::Transaction { id, private: Some(register), .. } if store.erasure_of(*register, id).is_some())
     }
 
     fn positions(&self) -> Option<Run> {
@@ -74,6 +79,14 @@ impl LeasedEvent {
             Self::Transaction { id, .. } => Some(*id),
             Self::Gap(_) | Self::OriginGap(_) | Self::Erasure(_) => None,
         }
+    }
+}
+
+/// Waits for a task, if there is one.
+async fn join(task: Option<tokio::task::JoinHandle<Result<(), ApiError>>>) -> Result<(), ApiError> {
+    match task {
+        Some(task) => task.await.map_err(|_| ApiError::draining())?,
+        None => Ok(()),
     }
 }
 
@@ -105,6 +118,7 @@ pub(super) struct SharedCursor {
     generation: u64,
     source: tokio::sync::Mutex<ReadAhead>,
     queue: Mutex<WorkQueue<LeasedEvent>>,
+    erasures: Mutex<WaitingErasures>,
     parking: Parking,
     /// Notified when a batch is finished, which may return events for redelivery or make room for new leases.
     changed: Notify,
@@ -121,7 +135,7 @@ impl SharedCursor {
         let context = RequestContext { access: context.access.without_expiry(), ..context.clone() };
         let filter = Arc::new(SubscriptionFilter::new(&context, open, true)?);
         let request = SubscriptionRequest {
-            open: open.clone(),
+            open: v1::SubscribeOpen { erasures: false, ..open.clone() },
             resume: None,
             requests: None,
             client: ClientKind::Program,
@@ -129,6 +143,7 @@ impl SharedCursor {
         };
         let (start, events, ended) = start_stream(context.clone(), Arc::clone(&registry), request).await?;
         let stored = StoredCursor { name: context.access.stored_cursor(&open.cursor), tenure: start.tenure };
+        let erasures = WaitingErasures::new(ErasureFeed::start(context.node.store(), start.position).await?);
         // Two peers that start together have similar generations, and must not take each other's batches for their own.
         let peer = start.tenure.map_or(0, |_| PeerId::of_uri(&context.node.identity().uri).prefix());
         Ok(Self {
@@ -141,6 +156,7 @@ impl SharedCursor {
             generation: start.generation,
             source: tokio::sync::Mutex::new(ReadAhead::new(events, ended)),
             queue: Mutex::default(),
+            erasures: Mutex::new(erasures),
             parking: Parking::default(),
             changed: Notify::new(),
             clock: Clock::start(),
@@ -273,12 +289,7 @@ impl SharedCursor {
                 this.acknowledge_positions(parked.iter()).await
             })
         });
-        async move {
-            match task {
-                Some(task) => task.await.map_err(|_| ApiError::draining())?,
-                None => Ok(()),
-            }
-        }
+        join(task)
     }
 
     /// The next batch; it is empty if nothing comes in time.
@@ -290,7 +301,10 @@ impl SharedCursor {
             let changed = self.changed.notified();
             self.expire().await?;
             let is_any_parked = self.queue_retries().await?;
-            let (repeats, room, deadline) = {
+            if let Some(batch) = self.lease_erasures(request) {
+                return Ok(batch);
+            }
+            let (mut repeats, room, deadline) = {
                 let mut queue = self.queue.lock();
                 let repeats = queue.take_repeats(request.max, self.clock.now().time);
                 (
@@ -300,9 +314,15 @@ impl SharedCursor {
                 )
             };
             if !repeats.is_empty() {
-                return self.repeat(repeats, request.lease).await;
+                let skipping = self.take_out_undeliverable(&mut repeats, request);
+                if !repeats.is_empty() {
+                    return self.repeat(repeats, request.lease).await;
+                }
+                skipping.await?;
+                continue;
             }
-            let look_again = is_any_parked.then(|| Instant::now() + RETRIES_INTERVAL);
+            let look_again =
+                (is_any_parked || request.open.erasures).then(|| Instant::now() + RETRIES_INTERVAL);
             let wake =
                 deadline.map(|deadline| self.clock.instant(deadline).into()).into_iter().chain(look_again);
             let source = tokio::select! {
@@ -330,8 +350,10 @@ impl SharedCursor {
             queue.cancel(|event| event.id().is_some_and(|id| found.dropped.contains(&id)));
         }
         for (position, id) in found.retries {
+            let replica = self.context.node.store().replica(&self.stored.name);
+            let private = replica.and_then(|replica| replica.parked.get(&id)?.private);
             queue.retry(
-                Job::unparked(LeasedEvent::Transaction { position, id, late: true }),
+                Job::unparked(LeasedEvent::Transaction { position, id, private, late: true }),
                 self.clock.now().time,
             );
         }
@@ -403,17 +425,60 @@ impl SharedCursor {
         Ok(self.to_batch(number, events.into_iter()))
     }
 
+    /// Takes out the repeats that this consumer must not get: erased transactions, and erasures if it has not asked for them.
+    fn take_out_undeliverable(
+        self: &Arc<Self>,
+        repeats: &mut Vec<Job<LeasedEvent>>,
+        request: &TakeRequest,
+    ) -> impl Future<Output = Result<(), ApiError>> + use<> {
+        let mut erased = Vec::new();
+        for job in std::mem::take(repeats) {
+            match job.item {
+                LeasedEvent::Erasure(erasure) if !request.open.erasures => {
+                    self.erasures.lock().give_back(*erasure)
+                }
+                event if event.is_erased(self.context.node.store()) => erased.push(event),
+                _ => repeats.push(job),
+            }
+        }
+        self.skip_erased(erased)
+    }
+
+    /// Acknowledges transactions that were erased after they were read, in a task that goes on by itself. A gap in their place would stop
+    /// a client library.
+    fn skip_erased(
+        self: &Arc<Self>,
+        erased: Vec<LeasedEvent>,
+    ) -> impl Future<Output = Result<(), ApiError>> + use<> {
+        let this = Arc::clone(self);
+        let task = (!erased.is_empty()).then(|| tokio::spawn(async move { this.acknowledge(&erased).await }));
+        join(task)
+    }
+
+    /// Leases the next erasures to a consumer that asks for them.
+    fn lease_erasures(&self, request: &TakeRequest) -> Option<v1::Batch> {
+        let max = request.open.erasures.then_some(request.max)?;
+        let store = self.context.node.store();
+        let erasures = self.erasures.lock().take(store, &self.filter.registers, max);
+        let events: Vec<Event> = erasures.into_iter().map(Event::Erasure).collect();
+        let jobs: Vec<_> = events.iter().map(|event| LeasedEvent::job(event, store)).collect();
+        let number = (!jobs.is_empty())
+            .then(|| self.queue.lock().grant(jobs, request.lease, self.clock.now().time))?;
+        Some(self.to_batch(number, events.into_iter().map(|event| (event, 0))))
+    }
+
     /// Leases gathered events to a consumer. `None` if there are none, or other consumers have taken the room meanwhile.
-    fn lease_gathered(&self, source: &mut ReadAhead, request: &TakeRequest) -> Option<v1::Batch> {
-        let mut queue = self.queue.lock();
+    fn lease_gathered(self: &Arc<Self>, source: &mut ReadAhead, request: &TakeRequest) -> Option<v1::Batch> {
+        let (mut queue, store) = (self.queue.lock(), self.context.node.store());
         let events = source.take(UNFINISHED_MAX.saturating_sub(queue.unfinished()).min(request.max));
-        let events: Vec<Event> =
-            events.into_iter().map(|event| hide_erased(self.context.node.store(), event)).collect();
+        let with_jobs = events.into_iter().map(|event| (LeasedEvent::job(&event, store), event));
+        let (erased, kept): (Vec<_>, Vec<_>) = with_jobs.partition(|(job, _)| job.item.is_erased(store));
+        drop(self.skip_erased(erased.into_iter().map(|(job, _)| job.item).collect()));
+        let (jobs, events): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
         if events.is_empty() {
             return None;
         }
-        let number =
-            queue.grant(events.iter().map(LeasedEvent::job).collect(), request.lease, self.clock.now().time);
+        let number = queue.grant(jobs, request.lease, self.clock.now().time);
         drop(queue);
         Some(self.to_batch(number, events.into_iter().map(|event| (event, 0))))
     }
