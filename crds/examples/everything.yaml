@@ -195,6 +195,32 @@ spec:
     age: 2160h
     bytes: 12Gi
     idempotencyKeys: 48h
+  backup:
+    to: s3://backups/ledger
+    credentialsSecret: bucket
+    # In place of the two fields above:
+    # claimName: backups
+    every: 5m
+    retention: 90d
+    erasureDelay: 3d
+    peer: everything-large-0
+    serviceAccountName: backup
+    resources:
+      requests:
+        cpu: 100m
+        memory: 256Mi
+        ephemeral-storage: 16Mi
+      limits:
+        cpu: 1
+        memory: 512Mi
+        ephemeral-storage: 64Mi
+    restore:
+      trustRoots: [9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08]
+      until: "2026-12-01T00:00:00Z"
+      registers: [prices, ledger.example/orders]
+      includeExpired: true
+      ignoreRevocations: true
+      cursors: false
   links:
     compression: none
     climbAfter: 30s

@@ -14,6 +14,8 @@ pub fn doubtful_values(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
     };
     // The other durations are short, and people mean seconds there.
     for (path, duration) in [
+        ("backup.erasureDelay", spec.backup.as_ref().map(|backup| &backup.erasure_delay)),
+        ("backup.retention", spec.backup.as_ref().and_then(|backup| backup.retention.as_ref())),
         ("discovery.refreshInterval", Some(&spec.discovery.refresh_interval)),
         ("retention.age", spec.retention.age.as_ref()),
         ("retention.idempotencyKeys", spec.retention.idempotency_keys.as_ref()),

@@ -14,6 +14,7 @@
 )]
 
 mod application;
+mod backup;
 pub mod bounds;
 mod crd;
 mod default;
@@ -32,6 +33,7 @@ mod status;
 mod tls;
 
 pub use application::{Application, ExposeApplications, ServiceAccountRef};
+pub use backup::{Backup, Restore};
 pub use crd::{crd, crd_yaml, spec_schema};
 pub use doubts::doubtful_values;
 pub use duration::DurationText;

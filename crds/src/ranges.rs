@@ -8,6 +8,9 @@ pub(crate) const VOLUME_SIZE: Range = Range::new("16Mi", "64Ti");
 /// The range of a duration or a size, by the path of its field.
 pub(crate) fn range_of(path: &str) -> Option<Range> {
     match path {
+        "spec.backup.erasureDelay" => Some(Range::new("1s", "8760h")),
+        "spec.backup.every" => Some(Range::new("1s", "24h")),
+        "spec.backup.retention" => Some(Range::new("1m", "87600h")),
         "spec.monitoring.interval" => Some(Range::new("5s", "1h")),
         // Up to the largest volume.
         "spec.retention.bytes" => Some(Range::new("1Mi", VOLUME_SIZE.max)),

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::application::{Application, ExposeApplications};
+use crate::backup::Backup;
 use crate::duration::DurationText;
 use crate::partner::{BOOTSTRAP_ADDRESS, Partner};
 use crate::pool::{Expose, Placement, PodTemplate, Pool, Resources, Storage, labels};
@@ -188,6 +189,10 @@ pub struct SorchaPeerNetworkSpec {
     /// volume refuses new ones.
     pub retention: Retention,
 
+    /// A continuous backup of one peer to a bucket or a volume, and a restore from there. A change restarts no peer. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<Backup>,
+
     /// Links between peers. Default: see each field.
     pub links: Links,
 
@@ -267,6 +272,7 @@ impl Default for SorchaPeerNetworkSpec {
             bootstrap: Bootstrap::default(),
             discovery: Discovery::default(),
             retention: Retention::default(),
+            backup: None,
             links: Links::default(),
             proxy: Proxy::default(),
             nat: Nat::default(),

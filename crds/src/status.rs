@@ -49,7 +49,8 @@ pub struct SorchaPeerNetworkStatus {
     #[schemars(length(max = 32))]
     pub partners: Vec<PartnerStatus>,
     /// Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with
-    /// partners `PartnersLinked`, with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`.
+    /// partners `PartnersLinked`, with a gateway or `perPeer` `Exposed`, with a backup `BackedUp` and `Restored`, and with doubtful
+    /// values `Warnings`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -26,8 +26,9 @@ fn the_quickstart_is_five_peers_with_every_default() {
 fn the_full_example_sets_every_field_to_something_else_than_its_default() {
     /// Their other value would leave other fields without effect.
     const SWITCHES: [&str; 3] = ["spec.monitoring.podMonitor", "spec.networkPolicy.enabled", "spec.paused"];
-    /// They need another `expose.type` than the example has there.
-    const EXCLUDED: [&str; 5] = [
+    /// They exclude a field that the example has there, such as its `expose.type`.
+    const EXCLUDED: [&str; 6] = [
+        "spec.backup.claimName",
         "spec.expose.gateway",
         "spec.pools.expose.gateway",
         "spec.pools.expose.loadBalancerClass",

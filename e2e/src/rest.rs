@@ -72,7 +72,7 @@ pub fn path(resource: &str, namespace: &str, name: &str) -> String {
         | "namespaces"
         | "events"
         | "resourcequotas" => "api/v1",
-        "statefulsets" | "controllerrevisions" => "apis/apps/v1",
+        "statefulsets" | "deployments" | "controllerrevisions" => "apis/apps/v1",
         "poddisruptionbudgets" => "apis/policy/v1",
         "networkpolicies" => "apis/networking.k8s.io/v1",
         "roles" | "rolebindings" | "clusterroles" | "clusterrolebindings" => {

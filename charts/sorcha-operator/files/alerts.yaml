@@ -308,6 +308,31 @@ groups:
         Private registers of peer {{ $labels.name }} of network {{ $labels.network }} whose name another register also has:
         {{ $value }}.
       runbook_url: docs/runbooks.md#sorchaprivateregisterconflict
+  # A peer forgets its backup when it restarts. Where an operator runs the backup, SorchaNetworkNotBackedUp watches it.
+  - alert: SorchaPeerBackupTooOld
+    expr: |
+      (time() - max_over_time(sorcha_peer_backup_completed_timestamp_seconds[1d])
+        > 3 * (max_over_time(sorcha_peer_backup_interval_seconds[1d]) > 0) + 60
+        unless on (namespace) sorcha_operator_network_peers_wanted)
+        * on (job, instance) group_left (network, name) sorcha_peer_info
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A peer's backup is too old.
+      description: >-
+        No run of the backup of peer {{ $labels.name }} of network {{ $labels.network }} has ended for three intervals and 15
+        minutes.
+      runbook_url: docs/runbooks.md#sorchapeerbackuptooold
+  - alert: SorchaBackupKeepsErasedBodies
+    expr: (sorcha_peer_backup_locked_objects > 0) * on (job, instance) group_left (network, name) sorcha_peer_info
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A backup cannot drop erased bodies.
+      description: >-
+        Objects with erased bodies that cannot be deleted from the backup of peer {{ $labels.name }} of network
+        {{ $labels.network }}: {{ $value }}.
+      runbook_url: docs/runbooks.md#sorchabackupkeepserasedbodies
   # Peers without any link have their own alert; that includes banned and revoked peers. Networks in different namespaces may have
   # the same name.
   - alert: SorchaNetworkPartitionSuspected
@@ -371,6 +396,16 @@ groups:
         No transactions pass between network {{ $labels.network }} in namespace {{ $labels.namespace }} and its partner
         {{ $labels.partner }}; its condition PartnersLinked says why.
       runbook_url: docs/runbooks.md#sorchanetworkpartnernotlinked
+  - alert: SorchaNetworkNotBackedUp
+    expr: max by (namespace, network) (sorcha_operator_network_backed_up) == 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: A network's backup fails or is too old.
+      description: >-
+        Network {{ $labels.network }} in namespace {{ $labels.namespace }} has not been backed up for 15 minutes; its condition
+        BackedUp says why.
+      runbook_url: docs/runbooks.md#sorchanetworknotbackedup
   - alert: SorchaNetworkReconcileFails
     expr: max by (namespace, network) (sorcha_operator_network_failed_looks) > 0
     for: 15m

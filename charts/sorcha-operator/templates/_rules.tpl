@@ -26,6 +26,10 @@ those that they name as `tokenSecret`; the rules have to allow more.
 - apiGroups: [apps]
   resources: [statefulsets]
   verbs: [get, list, watch, create, patch, delete]
+# The writer of a backup, where a manifest asks for one.
+- apiGroups: [apps]
+  resources: [deployments]
+  verbs: [get, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, list, watch, create, patch, delete]
@@ -44,7 +48,7 @@ those that they name as `tokenSecret`; the rules have to allow more.
   resources: [certificaterequests]
   verbs: [get, create, delete]
 # The operator deletes a pod to have its StatefulSet replace it, and reads a pod that requests a certificate. It annotates a
-# pod so that the kubelet writes changed applications into it at once.
+# pod so that the kubelet writes changed applications, or the roots of a backup, into it at once.
 - apiGroups: [""]
   resources: [pods]
   verbs: [get, list, watch, patch, delete]

@@ -140,6 +140,201 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
+              backup:
+                description: "A continuous backup of one peer to a bucket or a volume, and a restore from there. A change restarts no peer. Default: none."
+                nullable: true
+                properties:
+                  claimName:
+                    description: "A PersistentVolumeClaim in the namespace of the network. The backup is the folder on it that has the network id as its name. Default: none, and `to` is needed."
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  credentialsSecret:
+                    description: "A Secret in the namespace of the network with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and perhaps `AWS_REGION`, `AWS_ENDPOINT_URL` and the server's root as `ca.crt`. Default: none, and a bucket needs serviceAccountName."
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  erasureDelay:
+                    default: 7d
+                    description: >-
+                      An erased body is dropped so long after its erasure has reached the backup. 1s
+                      to 8760h; default 7d.
+                    maxLength: 40
+                    minLength: 1
+                    pattern: >-
+                      ^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})?
+                      ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.backup.erasureDelay must be between 1s and 8760h.
+                      rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 1 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 31536000 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1s') && duration(self) <= duration('8760h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+[a-z]{1,2}$')"
+                  every:
+                    default: 1m
+                    description: >-
+                      Time between two runs. A run that finds nothing new writes nothing. 1s to 24h;
+                      default 1m.
+                    maxLength: 40
+                    minLength: 1
+                    pattern: >-
+                      ^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})?
+                      ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.backup.every must be between 1s and 24h.
+                      rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 1 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 86400 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1s') && duration(self) <= duration('24h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+[a-z]{1,2}$')"
+                  peer:
+                    description: "The peer that is backed up, such as `ledger-peers-0`. The backup has only the registers that this peer holds. Default: the first peer of the default pool."
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  resources:
+                    description: "Processor and memory of the writer. Default: requests of 50m processor and 128Mi memory, no limits."
+                    nullable: true
+                    properties:
+                      limits:
+                        description: "What each peer may use at most. Default: no limit."
+                        nullable: true
+                        properties:
+                          cpu:
+                            description: "Processor, in cores: `500m` is half of one. Default: see the level above."
+                            maxLength: 24
+                            minimum: 0.0
+                            nullable: true
+                            pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                          ephemeral-storage:
+                            description: "Scratch space on the node's disk (logs), in bytes. Default: see the level above."
+                            maxLength: 24
+                            minimum: 0.0
+                            nullable: true
+                            pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                          memory:
+                            description: "Memory, in bytes, such as `256Mi`. Default: see the level above."
+                            maxLength: 24
+                            minimum: 0.0
+                            nullable: true
+                            pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                        type: object
+                      requests:
+                        description: "What the scheduler reserves for each peer. Default: 50m processor and 128Mi memory, or the limit if that is lower."
+                        nullable: true
+                        properties:
+                          cpu:
+                            description: "Processor, in cores: `500m` is half of one. Default: see the level above."
+                            maxLength: 24
+                            minimum: 0.0
+                            nullable: true
+                            pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                          ephemeral-storage:
+                            description: "Scratch space on the node's disk (logs), in bytes. Default: see the level above."
+                            maxLength: 24
+                            minimum: 0.0
+                            nullable: true
+                            pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                          memory:
+                            description: "Memory, in bytes, such as `256Mi`. Default: see the level above."
+                            maxLength: 24
+                            minimum: 0.0
+                            nullable: true
+                            pattern: ^[0-9]{1,15}(\.[0-9]{1,3})?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei|[eE][0-9]{1,2})?$
+                            x-kubernetes-int-or-string: true
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: resources.requests.cpu must not be above resources.limits.cpu.
+                      rule: "!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || quantity(string(self.requests.cpu)).compareTo(quantity(string(self.limits.cpu))) <= 0"
+                    - message: resources.requests.memory must not be above resources.limits.memory.
+                      rule: "!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || quantity(string(self.requests.memory)).compareTo(quantity(string(self.limits.memory))) <= 0"
+                    - message: >-
+                        resources.requests.ephemeral-storage must not be above
+                        resources.limits.ephemeral-storage.
+                      rule: "!has(self.requests) || !has(self.limits) || !has(self.requests.ephemeral__dash__storage) || !has(self.limits.ephemeral__dash__storage) || quantity(string(self.requests.ephemeral__dash__storage)).compareTo(quantity(string(self.limits.ephemeral__dash__storage))) <= 0"
+                  restore:
+                    description: "Restore the backup into the network first; `{}` restores everything. It runs once for each volume of the peer and each choice of these fields. Default: nothing is restored."
+                    nullable: true
+                    properties:
+                      cursors:
+                        default: true
+                        description: >-
+                          Restore the progress of cursors. Without it applications get the restored
+                          transactions again. Default true.
+                        type: boolean
+                      ignoreRevocations:
+                        default: false
+                        description: >-
+                          Also transactions of signers that were revoked in the backup and are not in
+                          spec.revoked. Default false.
+                        type: boolean
+                      includeExpired:
+                        default: false
+                        description: >-
+                          Also transactions that have expired under an earlier retention, as far as the
+                          present one keeps them. Default false.
+                        type: boolean
+                      registers:
+                        description: "Only these registers: labels, or names of private registers. At most 256; default: all."
+                        items:
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        maxItems: 256
+                        type: array
+                      trustRoots:
+                        description: "SHA-256 fingerprints of roots in the backup that the network lacks, such as that of its lost certificate authority. Peers then accept transactions under them for good, and no links. At most 32; default: none, and the restore waits if the backup has such a root."
+                        items:
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                      until:
+                        description: "Only transactions published up to this time, such as `2026-12-17T10:00:00Z`. Later removals and erasures apply all the same. Default: all."
+                        maxLength: 40
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
+                  retention:
+                    description: "A transaction is deleted from the backup so long after the peer has removed it. 1m to 87600h; default: never."
+                    maxLength: 40
+                    minLength: 1
+                    nullable: true
+                    pattern: >-
+                      ^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})?
+                      ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.backup.retention must be between 1m and 87600h.
+                      rule: "self.matches('^[0-9]{1,9}d?$') ? int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) >= 60 && int(self.replace('d', '')) * (self.endsWith('d') ? 86400 : 1) <= 315360000 : self != '' && self.matches('^([0-9]{1,6}h)?([0-9]{1,7}m)?([0-9]{1,9}s)?([0-9]{1,9}ms)?$') ? duration(self) >= duration('1m') && duration(self) <= duration('87600h') : self.matches('^([0-9]{1,9}|([0-9]{1,9}([.][0-9]{1,9})? ?(w|wks?|weeks?|d|days?|h|hrs?|hours?|m|mins?|minutes?|s|secs?|seconds?|ms|msecs?|milliseconds?)(, ?| )?)+)$') && !self.matches('^[0-9]+[a-z]{1,2}$')"
+                  serviceAccountName:
+                    description: "The ServiceAccount of the writer's pod, for clusters that give it a role of the cloud, such as by IRSA. Default: that of the peers."
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  to:
+                    description: "The bucket, as `s3://BUCKET/PREFIX`. Bodies are as readable as the bucket. Default: none, and claimName is needed."
+                    maxLength: 500
+                    minLength: 1
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    give either spec.backup.to, for a bucket, or spec.backup.claimName, for a
+                    volume.
+                  rule: has(self.to) != has(self.claimName)
               bans:
                 description: "Peers and networks from which every peer refuses connections, within seconds and without a restart: `peer-3`, the SPIFFE URI of a peer of another network, `192.0.2.7`, `10.0.0.0/8`. Transactions of a banned peer still arrive through other peers. At most 256, each once; default: none."
                 items:
@@ -1623,7 +1818,7 @@ spec:
                 maxItems: 32
                 type: array
               conditions:
-                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with partners `PartnersLinked`, with a gateway or `perPeer` `Exposed`, and with doubtful values `Warnings`."
+                description: "Conditions: `Ready`, `Progressing`, `Degraded`, `CertificatesReady`, `Linked`; with private registers `RegistersDeclared`, with partners `PartnersLinked`, with a gateway or `perPeer` `Exposed`, with a backup `BackedUp` and `Restored`, and with doubtful values `Warnings`."
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

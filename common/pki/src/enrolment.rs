@@ -21,6 +21,8 @@ pub const AUDIENCE: &str = "sorcha-enrol";
 pub const RENEWAL_GRACE: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// The operator's name in its SPIFFE URI; no peer gets it.
 pub const OPERATOR: &str = "operator";
+/// The name of the backup that the operator runs, as in `sorcha_registers::backup_uri`; no peer gets it.
+pub const BACKUP: &str = "backup.operator";
 /// Suffix of the server names. The domain `internal` is reserved for private use.
 const SUFFIX: &str = ".enrol.sorcha.internal";
 /// Start of a join token, with the version of its format.

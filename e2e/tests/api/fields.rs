@@ -69,6 +69,11 @@ fn with_defaults(space: &Space, text: &str) -> anyhow::Result<Value> {
         overlay(&mut whole, given);
         *given = whole;
     }
+    if let Some(given) = spec.get_mut("backup") {
+        let mut whole = json!({"every": "1m", "erasureDelay": "7d"});
+        overlay(&mut whole, given);
+        *given = whole;
+    }
     Ok(spec)
 }
 

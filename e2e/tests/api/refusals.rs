@@ -32,6 +32,10 @@ const WRONG: &[(&str, &[&str])] = &[
         &["spec.applications[1]", "Duplicate"],
     ),
     ("applications: [{name: Shop, tokenSecret: a}]", &["spec.applications[0].name"]),
+    // backup
+    ("backup: {}", &["give either spec.backup.to"]),
+    ("backup: {to: 's3://a', claimName: a}", &["give either spec.backup.to"]),
+    ("backup: {claimName: a, every: 25h}", &["spec.backup.every must be between 1s and 24h."]),
     // sizes
     ("limits: {bodyBytesMax: 64MB}", &["spec.limits.bodyBytesMax", "64MB"]),
     ("limits: {bodyBytesMax: 1Gi}", &["spec.limits.bodyBytesMax must be between 1Ki and 256Mi."]),

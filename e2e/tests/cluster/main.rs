@@ -4,6 +4,7 @@
 //! `tests/operator/` tests the operator's requests to API servers.
 
 mod applications;
+mod backup;
 mod disturbances;
 mod lifecycle;
 mod sites;

@@ -3,6 +3,7 @@
 
 mod applications;
 mod authority;
+mod backup;
 mod election;
 mod enrolment;
 mod exposure;

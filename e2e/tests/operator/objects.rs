@@ -84,6 +84,7 @@ fn resource(kind: &str) -> anyhow::Result<&'static str> {
         "ConfigMap" => "configmaps",
         "Service" => "services",
         "StatefulSet" => "statefulsets",
+        "Deployment" => "deployments",
         "PodDisruptionBudget" => "poddisruptionbudgets",
         "NetworkPolicy" => "networkpolicies",
         other => anyhow::bail!("{other} is no kind that a network is known to have"),

@@ -243,15 +243,18 @@ fn live(space: &Space<'_>) -> anyhow::Result<()> {
         })?;
     }
     team.await_ready("a")?;
+    team.change("a", &json!({ "backup": { "claimName": "backups" } }))?;
+    team.await_held("the backup's writer comes", "deployments", "a-backup", |held| held.is_some())?;
     // It deletes objects that the manifest no longer asks for.
     team.change(
         "a",
         &json!({
-            "pools": [], "monitoring": { "podMonitor": false }, "networkPolicy": { "enabled": false },
+            "pools": [], "monitoring": { "podMonitor": false }, "networkPolicy": { "enabled": false }, "backup": null,
         }),
     )?;
     for (resource, name) in [
         ("statefulsets", "a-edge"),
+        ("deployments", "a-backup"),
         ("services", "a-edge"),
         ("configmaps", "a-edge"),
         ("tlsroutes", "a-edge-0"),

@@ -32,7 +32,7 @@ fn bind(space: &Space<'_>, claim: &str) -> anyhow::Result<()> {
 }
 
 /// Applies `change` to the rules of the operator's role, and returns the patch that restores them.
-fn change_role(space: &Space<'_>, change: impl Fn(&mut Value)) -> anyhow::Result<(String, Value)> {
+pub(crate) fn change_role(space: &Space<'_>, change: impl Fn(&mut Value)) -> anyhow::Result<(String, Value)> {
     let roles = space.world.rest.list(&space.path("roles", ""))?;
     let role = roles
         .iter()

@@ -6,6 +6,7 @@
 mod applications;
 mod apply;
 mod backoff;
+mod backup;
 mod ca;
 mod cluster_keys;
 mod dashboard;

@@ -17,7 +17,7 @@ use crate::reconcile::{NetworkMetrics, Outcome};
 
 /// Prefix of all metric names, except the process metrics.
 const PREFIX: &str = "sorcha_operator_";
-/// Maximum number of networks with their own metrics, seven series each and up to three for a partner. The totals count all networks.
+/// Maximum number of networks with their own metrics, up to nine series each and up to three for a partner. The totals count all networks.
 const NETWORKS_MAX: usize = 1000;
 /// Conditions of networks that are counted.
 const CONDITIONS: [&str; 5] = ["Ready", "Progressing", "Degraded", "CertificatesReady", "Linked"];
@@ -27,7 +27,7 @@ const SECONDS: [f64; 10] = [0.001, 0.005, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 
 /// A metric of each network: its name, its help text, and its value.
 type NetworkMetric = (&'static str, &'static str, fn(&Known) -> Option<i64>);
 
-const NETWORK_METRICS: [NetworkMetric; 7] = [
+const NETWORK_METRICS: [NetworkMetric; 9] = [
     ("network_peers_wanted", "Peers that the manifest asks for.", |it| {
         Some(it.metrics.as_ref()?.wanted.into())
     }),
@@ -53,6 +53,15 @@ const NETWORK_METRICS: [NetworkMetric; 7] = [
         "network_authority_changing",
         "1 while the network's root is being rotated (docs/operating/certificates.md).",
         |it| Some(it.metrics.as_ref()?.is_authority_changing.into()),
+    ),
+    ("network_backed_up", "1 while the condition BackedUp is true. Missing without `spec.backup`.", |it| {
+        let conditions = &it.metrics.as_ref()?.conditions;
+        conditions.iter().find(|(name, _)| name == "BackedUp").map(|(_, holds)| (*holds).into())
+    }),
+    (
+        "network_backup_completed_timestamp_seconds",
+        "The backup has all that its peer held at this Unix time. Missing until the operator has heard of a backup.",
+        |it| Some(it.metrics.as_ref()?.backup_completed_unix_ms? / 1000),
     ),
 ];
 
@@ -274,7 +283,7 @@ mod tests {
             authority_end_unix_ms: Some(1_967_225_600_000),
             is_authority_changing: true,
             conditions: vec![("Ready".to_owned(), false), ("Degraded".to_owned(), true)],
-            partners: Vec::new(),
+            ..NetworkMetrics::default()
         };
         metrics.record_reconcile(&key, &outcome(Some(found), None), Duration::from_millis(3));
         let broken = || Some(ReconcileError::Inconsistent("it is a test".to_owned()));

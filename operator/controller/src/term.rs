@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::applications::Applications;
+use crate::backup::Backups;
 use crate::ca::Authorities;
 use crate::health::Health;
 use crate::metrics::Metrics;
@@ -133,6 +134,7 @@ impl Replica {
             sources: Arc::clone(&watches.sources),
             diagnostics: Diagnostics::new(client()),
             peers: Peers::new(Arc::clone(&authorities), PORT_PEER),
+            backups: Backups::new(client(), Arc::clone(&authorities)),
             authorities,
             applications: Applications::new(client(), Arc::clone(&watches.queue)),
             reporter: Reporter::new(client(), &self.identity),

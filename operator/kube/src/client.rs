@@ -210,8 +210,9 @@ fn within_version(path: &str) -> Vec<&str> {
 }
 
 /// The resources that appear as metric labels beside those of [`Kind`]. The list bounds the number of series.
-const OTHER_RESOURCES: [&str; 6] = [
+const OTHER_RESOURCES: [&str; 7] = [
     "certificaterequests",
+    "deployments",
     "events",
     "leases",
     "sorchapeernetworks/status",

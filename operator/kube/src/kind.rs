@@ -1,5 +1,7 @@
 //! The Kubernetes kinds that the operator applies or reads for a network, with their API versions and paths.
 
+use std::collections::BTreeMap;
+
 use kube::api::ListParams;
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::Value;
@@ -26,6 +28,8 @@ pub enum Kind {
     PodMonitor,
     /// apps/v1.
     StatefulSet,
+    /// apps/v1: the writer of a backup. It is not watched, and not among a plan's objects.
+    Deployment,
     /// core/v1.
     Pod,
     /// core/v1.
@@ -48,7 +52,7 @@ impl Kind {
         Self::StatefulSet,
     ];
 
-    /// Every kind.
+    /// Every kind that is watched.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::APPLIED.into_iter().chain([Self::Pod, Self::PersistentVolumeClaim, Self::SorchaPeerNetwork])
     }
@@ -70,6 +74,7 @@ impl Kind {
             Self::PodDisruptionBudget => ("policy/v1", "poddisruptionbudgets", "PodDisruptionBudget"),
             Self::PodMonitor => ("monitoring.coreos.com/v1", "podmonitors", "PodMonitor"),
             Self::StatefulSet => ("apps/v1", "statefulsets", "StatefulSet"),
+            Self::Deployment => ("apps/v1", "deployments", "Deployment"),
             Self::Pod => ("v1", "pods", "Pod"),
             Self::PersistentVolumeClaim => ("v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
             Self::SorchaPeerNetwork => (sorcha_crds::API_VERSION, "sorchapeernetworks", sorcha_crds::KIND),
@@ -115,7 +120,15 @@ impl Kind {
 
 /// Selects the pods of all peers of a network.
 pub fn peers_of(network: &str) -> ListParams {
-    let labels = names::selector(network);
+    with_labels(&names::selector(network))
+}
+
+/// Selects the pods of the writer of a network's backup.
+pub fn backup_writers_of(network: &str) -> ListParams {
+    with_labels(&names::backup_selector(network))
+}
+
+fn with_labels(labels: &BTreeMap<String, String>) -> ListParams {
     let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
     ListParams::default().labels(&labels.join(","))
 }

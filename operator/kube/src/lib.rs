@@ -9,5 +9,5 @@ mod rate_limit;
 mod stored;
 
 pub use api::{ApiError, DEADLINE, ErrorClass, Objects, REQUEST_DEADLINE, ask, name_of, none_if_status};
-pub use kind::{Kind, peers_of};
+pub use kind::{Kind, backup_writers_of, peers_of};
 pub use stored::StoredManifest;

@@ -14,6 +14,7 @@ mod forward;
 mod join;
 mod partner;
 mod preflight;
+mod register;
 mod status;
 
 use std::ffi::OsString;
@@ -34,7 +35,6 @@ use sorcha_client::get::{self, GetArgs};
 use sorcha_client::links;
 use sorcha_client::outbox::{self, HoldersArgs, OutboxVerb};
 use sorcha_client::ping::{self, PingArgs};
-use sorcha_client::registers::{self, RegisterReadVerb};
 use sorcha_client::submit::{self, SubmitArgs};
 use sorcha_client::tail::{self, TailArgs};
 use sorcha_client::trace::{self, TraceArgs};
@@ -123,9 +123,9 @@ enum Verb {
     /// Cursors of subscribers and applications, and their parked transactions
     #[command(subcommand)]
     Cursors(CursorsVerb),
-    /// Private registers of a peer, and who could read them
+    /// Private registers of a peer, who could read them, and erasures
     #[command(subcommand)]
-    Register(RegisterReadVerb),
+    Register(register::RegisterVerb),
     /// The applications that call the network over TLS, and what they need to connect
     #[command(subcommand)]
     Application(application::ApplicationVerb),
@@ -217,7 +217,7 @@ async fn dispatch(global: &Global, verb: Verb, console: &mut Console<'_>) -> Res
             Box::pin(trace::everywhere(peers, &args, global.output, console)).await
         }
         Verb::Trace(args) => trace::trace(&cluster.selected_peer().await?, &args, console).await,
-        Verb::Register(verb) => registers::read(&cluster.selected_peer().await?, &verb, console).await,
+        Verb::Register(verb) => Box::pin(register::run(&cluster, &verb, console)).await,
         Verb::Holders(args) => outbox::holders(&cluster.selected_peer().await?, &args, console).await,
         Verb::Cursors(verb) => cursors::cursors(&cluster.selected_peer().await?, &verb, console).await,
         Verb::Outbox(verb) => outbox::outbox(&cluster.selected_peer().await?, &verb, console).await,

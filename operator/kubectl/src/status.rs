@@ -99,6 +99,15 @@ async fn one(
         let message = console.tone(tone, &escape::text(&declared.message));
         writeln!(console.out, "{:<13} {message}", "registers")?;
     }
+    for (kind, label, usual) in
+        [("BackedUp", "backup", "Current"), ("Restored", "restore", "RestoreComplete")]
+    {
+        if let Some(condition) = status.condition(kind) {
+            let tone = if condition.reason == usual { Tone::Good } else { Tone::Warning };
+            let message = console.tone(tone, &escape::text(&condition.message));
+            writeln!(console.out, "{label:<13} {message}")?;
+        }
+    }
     if !status.registers.is_empty() {
         let row = |it: &RegisterStatus| {
             let (members, writers, number) =

@@ -14,11 +14,15 @@ pub struct Notice {
 }
 
 /// Fields and groups of fields without effect, each with its notice.
-const IGNORED: [(&str, &str); 19] = [
+const IGNORED: [(&str, &str); 20] = [
     (
         "spec.applications",
         "is ignored on this machine: programs call the local API of a peer, without a token and without failover; set SORCHA_API \
          to its address.",
+    ),
+    (
+        "spec.backup",
+        "is ignored on this machine: run `sorcha-peer backup write LOCATION --follow` against the local API of a peer.",
     ),
     ("spec.expose", "is ignored on this machine: the peers listen on its loopback address only."),
     ("spec.exposeApplications", "is ignored on this machine: the peers listen on its loopback address only."),
@@ -170,6 +174,7 @@ mod tests {
         let fields: Vec<String> = notices(&manifest.spec).into_iter().map(|notice| notice.field).collect();
         let expected = [
             "spec.applications",
+            "spec.backup",
             "spec.expose",
             "spec.exposeApplications",
             "spec.image",

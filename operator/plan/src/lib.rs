@@ -5,6 +5,7 @@
 //! execute its plans and make no decisions of their own.
 
 pub mod applications;
+pub mod backup;
 pub mod check;
 pub mod coverage;
 mod decisions;

@@ -31,7 +31,9 @@ pub const ANNOTATION_ROTATE: &str = "sorcha.org/rotate-authority";
 pub const ANNOTATION_ROTATE_WITHOUT: &str = "sorcha.org/rotate-authority-without";
 /// Annotation of pods: digest of their directory for applications. Changing it makes the kubelet write that directory at once.
 pub const ANNOTATION_APPLICATIONS: &str = "sorcha.org/applications-digest";
-/// The volume with that directory.
+/// Annotation of pods: digest of root certificates. A change replaces the backup's writer, and makes the kubelet write a peer's roots at once.
+pub const ANNOTATION_ROOTS: &str = "sorcha.org/roots-digest";
+/// The volume with a peer's directory for applications.
 pub(crate) const APPLICATIONS_VOLUME: &str = "sorcha-applications";
 /// The peer's container in its pod.
 pub const CONTAINER: &str = "peer";
@@ -95,6 +97,16 @@ pub fn application_root_secret(network: &str) -> String {
 /// Name of the ConfigMap with the roots that applications trust: `<network>-applications`. No pool has a name that long.
 pub fn application_trust(network: &str) -> String {
     format!("{network}-applications")
+}
+
+/// Name of the Deployment of the backup's writer: `<network>-backup`.
+pub fn backup(network: &str) -> String {
+    format!("{network}-backup")
+}
+
+/// Name of the Secret with the certificate of the backup's writer: `<network>-backup-identity`. Keys: `tls.crt`, `tls.key`, `ca.crt`.
+pub fn backup_secret(network: &str) -> String {
+    format!("{network}-backup-identity")
 }
 
 /// The audience of the service-account tokens that a network's peers accept, so that they cannot use them elsewhere.
@@ -168,6 +180,19 @@ pub fn labels(network: &str) -> BTreeMap<String, String> {
 pub fn pool_labels(network: &str, pool: &str) -> BTreeMap<String, String> {
     let mut labels = labels(network);
     labels.insert(LABEL_POOL.to_owned(), pool.to_owned());
+    labels
+}
+
+/// Labels that select the pod of the backup's writer. No selector of peers matches it.
+pub fn backup_selector(network: &str) -> BTreeMap<String, String> {
+    text_map([("app.kubernetes.io/name", "sorcha-backup"), (LABEL_NETWORK, network)])
+}
+
+/// Labels of the objects of the backup's writer.
+pub fn backup_labels(network: &str) -> BTreeMap<String, String> {
+    let mut labels = labels(network);
+    labels.extend(backup_selector(network));
+    labels.extend(text_map([("app.kubernetes.io/component", "backup")]));
     labels
 }
 

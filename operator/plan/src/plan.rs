@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::decisions::backup::{self, BackupPlan};
 use crate::decisions::{
     applications, certificates, handover, import_room, prune, refresh, rollout, rotation, scale, volumes,
 };
@@ -29,6 +30,8 @@ pub struct NetworkPlan {
     pub certificates: Vec<CertificatePlan>,
     /// What is written to the Secrets for applications.
     pub applications: ApplicationsPlan,
+    /// What is done for the backup, after everything else.
+    pub backup: BackupPlan,
     /// Other steps, in this order.
     pub steps: Vec<Step>,
     /// Time to the next reconcile, even if no change is observed.
@@ -79,12 +82,13 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
         authority,
         certificates,
         applications,
+        backup: BackupPlan::default(),
         steps: [serving.steps.as_slice(), &reload.steps].concat(),
         requeue_after: requeue.into_iter().flatten().min(),
         findings: [issuing.findings, reload.findings, serving.findings].concat(),
     };
     if network.spec.paused {
-        return Ok(plan);
+        return Ok(with_backup(plan, network, observed, &members));
     }
     let (rotation_step, rotation_finding) = rotation::decide(network, observed, &members);
     let (replicas, scale) = scale::decide(network, observed, &members);
@@ -117,7 +121,18 @@ pub fn plan(network: &Validated, observed: &ObservedNetwork) -> Result<NetworkPl
     plan.findings.extend([scale.findings, handover.findings, volumes.findings].concat());
     let requeue = [plan.requeue_after, rollout.requeue_after, scale.requeue_after];
     plan.requeue_after = requeue.into_iter().flatten().min();
-    Ok(plan)
+    Ok(with_backup(plan, network, observed, &members))
+}
+
+/// Adds the backup, whose writer takes its image from the planned pools.
+fn with_backup(
+    plan: NetworkPlan,
+    network: &Validated,
+    observed: &ObservedNetwork,
+    members: &Members<'_>,
+) -> NetworkPlan {
+    let (backup, requeue_after) = backup::decide(network, observed, members, &plan.objects);
+    NetworkPlan { backup, requeue_after: plan.requeue_after.into_iter().chain(requeue_after).min(), ..plan }
 }
 
 fn requeue_for_partners(

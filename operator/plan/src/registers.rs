@@ -11,6 +11,7 @@ use std::sync::Arc;
 use sorcha_crds::RegisterStatus;
 use sorcha_registers::{Declaration, Edit, PeerPattern, Role, Roles, SignedDeclaration, trust_domain_of};
 
+use crate::model::backup_state::BackupState;
 use crate::model::members::{Member, Members};
 use crate::model::network::Validated;
 use crate::model::observed::ObservedNetwork;
@@ -44,6 +45,24 @@ pub enum PeerStage {
     Draining,
     /// It is scaled away, and has handed over.
     Drained,
+}
+
+/// Whether the operator may found a register that no peer holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Founding {
+    /// It may.
+    Allowed,
+    /// A restore may still bring the register's history, which a new first declaration would contradict.
+    AwaitsRestore,
+}
+
+impl Founding {
+    /// For a network in a cluster. The peers' registers must be read after `observed`, so that they are no older than its reports.
+    pub fn of(network: &Validated, observed: &ObservedNetwork) -> Self {
+        let is_awaited =
+            BackupState::of(network, observed).is_some_and(|backup| backup.awaits_declarations());
+        if is_awaited { Self::AwaitsRestore } else { Self::Allowed }
+    }
 }
 
 /// What one reconcile signs and sends, and the state of the registers before that.
@@ -94,6 +113,7 @@ pub fn cluster_peers(network: &Validated, observed: &ObservedNetwork) -> Option<
 pub fn plan_registers(
     network: &Validated,
     answers: &[(&PoolPeer, RegistersAnswer)],
+    founding: Founding,
     now_unix_ms: u64,
 ) -> RegistersPlan {
     let mut planner = Planner::new(network, answers, now_unix_ms);
@@ -102,11 +122,11 @@ pub fn plan_registers(
     let dropped: BTreeSet<String> =
         held.filter(|name| wanted.iter().all(|it| it.name != **name)).cloned().collect();
     for register in &wanted {
-        let status = planner.plan_register(register);
+        let status = planner.plan_register(register, founding);
         planner.plan.state.registers.push(status);
     }
     for name in dropped {
-        planner.plan_register(&WantedRegister { name, ..WantedRegister::default() });
+        planner.plan_register(&WantedRegister { name, ..WantedRegister::default() }, founding);
     }
     planner.plan
 }
@@ -155,7 +175,7 @@ impl<'a> Planner<'a> {
         self.plan.state.problems.push((problem, message));
     }
 
-    fn plan_register(&mut self, register: &WantedRegister) -> RegisterStatus {
+    fn plan_register(&mut self, register: &WantedRegister, founding: Founding) -> RegisterStatus {
         let (network, name) = (self.network, &register.name);
         let operator = sorcha_registers::operator_uri(&network.spec.tls.trust_domain, &network.network_id);
         let holders: Holders<'a> =
@@ -174,7 +194,12 @@ impl<'a> Planner<'a> {
         let lasting = latest.filter(|one| one.is_of_signing_root && one.not_before_unix_ms >= revoked_before);
         let has_members = !edit.members.is_empty();
         self.plan.state.awaits_signature |= has_members && latest.is_some_and(|one| !one.is_of_signing_root);
-        if edit.changes(&merged) || (has_members && lasting.is_none()) {
+        if has_members && seen.is_empty() && founding == Founding::AwaitsRestore {
+            let message = format!(
+                "Register {name} is not founded before the restore has brought its declarations; see Restored."
+            );
+            self.report(RegisterProblem::Pending, message);
+        } else if edit.changes(&merged) || (has_members && lasting.is_none()) {
             self.plan_signature(&merged, &edit, &holders, &operator);
         } else if let Some(lasting) = lasting {
             self.plan_delivery(&lasting.signed, &holders);

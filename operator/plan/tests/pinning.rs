@@ -116,8 +116,9 @@ fn the_digest_covers_exactly_the_fields_that_reach_template_and_file() {
     let mut paths = Vec::new();
     fields("", &spec_schema(), &mut paths);
     assert!(paths.len() > 50, "{} fields were found", paths.len());
-    // The example has no gateway.
-    for path in paths.into_iter().filter(|path| !path.starts_with("expose.gateway.")) {
+    // The example has no gateway, and its backup goes to a bucket.
+    paths.retain(|path| !path.starts_with("expose.gateway.") && path != "backup.claimName");
+    for path in paths {
         let pointer = format!("/{}", path.replace('.', "/"));
         let value = whole.pointer(&pointer).expect("the example sets every field").clone();
         let mut spec = serde_json::to_value(&base.spec).expect("JSON");

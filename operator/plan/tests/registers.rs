@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sorcha_operator_plan::registers::{
-    HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegistersAnswer, RegistersPlan, VerifiedDeclaration,
-    plan_registers,
+    Founding, HeldRegister, PeerRegisters, PeerStage, PoolPeer, RegistersAnswer, RegistersPlan,
+    VerifiedDeclaration, plan_registers,
 };
 use sorcha_operator_plan::{Invalid, Validated, validate};
 use sorcha_registers::{Declaration, Role, SignedDeclaration};
@@ -22,10 +22,19 @@ fn uri(ordinal: usize) -> String {
 
 /// Plans for three peers, of which the last is at this stage.
 fn plan(spec: &str, last: PeerStage, answers: [RegistersAnswer; 3]) -> RegistersPlan {
+    plan_with(Founding::Allowed, spec, last, answers)
+}
+
+fn plan_with(
+    founding: Founding,
+    spec: &str,
+    last: PeerStage,
+    answers: [RegistersAnswer; 3],
+) -> RegistersPlan {
     let peer = |(ordinal, stage)| PoolPeer { uri: uri(ordinal), stage, is_new: false, address: None };
     let peers = [(0, PeerStage::Planned), (1, PeerStage::Planned), (2, last)].map(peer);
     let answers: Vec<_> = peers.iter().zip(answers).collect();
-    plan_registers(&network(spec).expect("it is valid"), &answers, 1)
+    plan_registers(&network(spec).expect("it is valid"), &answers, founding, 1)
 }
 
 fn empty() -> RegistersAnswer {
@@ -53,6 +62,15 @@ fn a_register_is_not_founded_while_a_member_may_know_its_history() {
     let planned = plan(ORDERS, PeerStage::Planned, [empty(), empty(), RegistersAnswer::Silent]);
     assert!(planned.to_sign.is_empty());
     assert_eq!(planned.state.reason(), "DeclarationPending");
+}
+
+#[test]
+fn a_restore_holds_back_the_founding_of_a_register_and_nothing_else() {
+    let planned = plan_with(Founding::AwaitsRestore, ORDERS, PeerStage::Planned, [empty(), empty(), empty()]);
+    assert!(planned.to_sign.is_empty() && planned.state.is_pending());
+    assert!(planned.state.message().contains("before the restore"), "{}", planned.state.message());
+    let planned = plan_with(Founding::AwaitsRestore, ORDERS, PeerStage::Planned, holding(false));
+    assert_eq!(planned.to_sign[0].declaration.number, 2, "a restored register is signed under the new root");
 }
 
 #[test]

@@ -3,8 +3,8 @@
 //! A reconcile first calls `Executor::compare`, which finds the planned objects that differ from those in the cluster, and then
 //! `Executor::write`. An object that has a planned name but another owner is "foreign" and is never changed.
 
-mod compare;
-mod ownership;
+pub(crate) mod compare;
+pub(crate) mod ownership;
 pub(crate) mod step;
 
 use serde_json::Value;

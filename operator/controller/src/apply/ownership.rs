@@ -6,7 +6,7 @@ use sorcha_operator_plan::names::{LABEL_NETWORK, MANAGER};
 
 /// Describes the other owner of an object, for messages. `None` if the object belongs to the network: the network's manifest (`uid`)
 /// controls it, or it has the network's labels and no controller.
-pub(super) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<String> {
+pub(crate) fn foreign_owner(live: &Value, network: &str, uid: &str) -> Option<String> {
     let metadata = &live["metadata"];
     let owners = metadata["ownerReferences"].as_array().into_iter().flatten();
     let controller = owners.into_iter().find(|owner| owner["controller"] == true);

@@ -27,6 +27,8 @@ const NEXT_KEY: &str = "next.key";
 const PREVIOUS: &str = "previous.crt";
 /// Entry with the retired roots, newest first. Peers verify old transactions with them.
 const RETIRED: &str = "retired.crt";
+/// Entry with the roots that were adopted from a backup. Peers get them as retired roots; [`RETIRED_MAX`] does not apply.
+const RESTORED: &str = "restored.crt";
 /// Entry with the current root cross-signed by earlier roots, newest first. With these, a peer that knows only an old root can trust the
 /// operator and fetch the new root.
 const CROSS_CERTIFICATES: &str = "ways.crt";
@@ -98,6 +100,7 @@ pub(super) fn read(stored: &StoredSecret, trust_domain: &str, now: Timestamp) ->
     let seen = SigningRoot {
         bundle,
         retired: roots(stored, RETIRED)?.iter().map(|root| certificate_to_pem(root)).collect(),
+        restored: roots(stored, RESTORED)?.iter().map(|root| certificate_to_pem(root)).collect(),
         root: hex::encode(Sha256::digest(authority.certificate())),
         next_root,
         not_before_unix_ms: details.not_before.as_millisecond(),
@@ -132,6 +135,21 @@ fn cross_sign_next(stored: &StoredSecret) -> Option<String> {
     let first = authority(CERTIFICATE, KEY)?.cross_sign(&authority(NEXT, NEXT_KEY)?).ok()?;
     let before = cross_certificates(stored).into_iter().take(CROSS_CERTIFICATES_MAX - 1);
     Some(before.fold(first, |pem, certificate| pem + &certificate_to_pem(&certificate)))
+}
+
+/// The patch that adds these roots (PEM) to the restored ones.
+pub(super) fn adopt(stored: &StoredSecret, new: &[String]) -> Result<SecretPatch, CaError> {
+    let before =
+        roots(stored, RESTORED).map_err(|why| CaError::NoAuthority { secret: stored.name(), why })?;
+    let mut all: String = before.iter().map(|root| certificate_to_pem(root)).collect();
+    for root in new {
+        if !all.contains(root) {
+            all += root;
+        }
+    }
+    let mut patch = SecretPatch::of(&stored.metadata);
+    patch.set(RESTORED, Some(text(&all)));
+    Ok(patch)
 }
 
 /// The patch for a step of a rotation; `next` is the root that is announced.

@@ -65,7 +65,7 @@ impl SecretCache {
         (same && lives).then(|| RootSecret::Usable(found.authority.clone()))
     }
 
-    /// Caches a root, and evicts the operator's identity if it has a different trust bundle.
+    /// Caches a root, and evicts the operator's identity if it has other roots.
     pub(super) fn keep_root(&self, key: SecretKey, metadata: ObjectMeta, scope: &CaScope, root: &RootSecret) {
         let network = scope.key(&scope.network);
         let mut inner = self.0.lock();
@@ -74,7 +74,10 @@ impl SecretCache {
             inner.identities.remove(&network);
             return;
         };
-        if inner.identities.get(&network).is_some_and(|identity| identity.bundle_pem != authority.bundle) {
+        let is_outdated = |it: &Arc<Identity>| {
+            it.bundle_pem != authority.bundle || it.retired_pem != authority.retired_with("")
+        };
+        if inner.identities.get(&network).is_some_and(is_outdated) {
             inner.identities.remove(&network);
         }
         inner.make_room();

@@ -8,7 +8,7 @@
 mod authority;
 mod cache;
 mod cert_manager;
-mod pool;
+pub(crate) mod pool;
 pub(crate) mod retention;
 pub(crate) mod secret;
 
@@ -279,6 +279,15 @@ impl Authorities {
         let stored = self.secrets.get(&scope.namespace, &secret).await?;
         let stored = stored.ok_or_else(|| no_authority("it does not exist.".to_owned()))?;
         authority::read(&stored, &scope.trust_domain, now).map_err(no_authority)
+    }
+
+    /// Adds roots (PEM) of a backup to the root's Secret.
+    pub(crate) async fn adopt_roots(&self, scope: &CaScope, roots: &[String]) -> Result<(), CaError> {
+        let secret = names::authority_secret(&scope.network);
+        let stored = self.secrets.get(&scope.namespace, &secret).await?;
+        let stored = stored.ok_or_else(|| CaError::Changed { secret: secret.clone() })?;
+        self.cache.forget(&scope.key(&secret));
+        self.secrets.patch(&scope.namespace, &secret, authority::adopt(&stored, roots)?).await
     }
 
     /// Removes a deleted network from all caches.

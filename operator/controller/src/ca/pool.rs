@@ -108,7 +108,7 @@ fn labels_of(stored: &StoredSecret, scope: &CaScope) -> BTreeMap<String, String>
 }
 
 /// Checks a certificate. One that cannot be read is not usable.
-fn check_certificate(
+pub(crate) fn check_certificate(
     certificate: &[u8],
     key: &[u8],
     uri: &str,

@@ -5,18 +5,18 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Event;
+use k8s_openapi::api::core::v1::{Event, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ListParams, ObjectList};
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use sorcha_crds::Size;
-use sorcha_operator_kube::{ApiError, DEADLINE, ask};
+use sorcha_operator_kube::{ApiError, DEADLINE, ask, backup_writers_of};
 use sorcha_operator_plan::Validated;
 use sorcha_operator_plan::observed::{FailureReason, ObservedNetwork};
 use tokio::time::Instant;
 
-use super::pod::failure;
+use super::pod::{failure, pod_failure};
 
 /// Maximum number of Events to read per object. The API server keeps Events for an hour and merges repetitions into one.
 const EVENTS_MAX: u32 = 100;
@@ -118,6 +118,34 @@ impl Diagnostics {
                 claim.can_grow = self.can_grow(class).await;
             }
         }
+    }
+
+    /// Why the newest pod of the writer of a network's backup does not start; none if that is unknown.
+    pub(crate) async fn find_writer_trouble(
+        &self,
+        namespace: &str,
+        network: &str,
+        now_unix_ms: i64,
+    ) -> Option<String> {
+        let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
+        let pods =
+            read(ask("list the backup's pods", DEADLINE, pods.list(&backup_writers_of(network))).await)?;
+        let created =
+            |pod: &Pod| pod.metadata.creation_timestamp.as_ref().map(|time| time.0.as_millisecond());
+        let pod = pods
+            .items
+            .iter()
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none())
+            .max_by_key(|pod| created(pod))?;
+        let age_ms = now_unix_ms.saturating_sub(created(pod)?);
+        let mut trouble =
+            pod.status.as_ref().and_then(pod_failure).filter(|_| age_ms > BINDING.as_millis() as i64);
+        if trouble.is_none() && age_ms > STARTING.as_millis() as i64 {
+            let events =
+                self.events(namespace, &format!("involvedObject.uid={}", pod.metadata.uid.as_ref()?)).await?;
+            trouble = lasting(events, &POD_REASONS, now_unix_ms);
+        }
+        trouble.map(|trouble| trouble.message)
     }
 
     async fn events(&self, namespace: &str, selector: &str) -> Option<Events> {

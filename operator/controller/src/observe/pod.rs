@@ -213,7 +213,7 @@ fn unix_ms(time: Option<&Time>) -> i64 {
 }
 
 /// Why a pod does not start: why it is not scheduled, what a container waits for, or how one ended.
-fn pod_failure(status: &PodStatus) -> Option<FailureReason> {
+pub(super) fn pod_failure(status: &PodStatus) -> Option<FailureReason> {
     if status.phase.as_deref() == Some("Failed") {
         let reason = status.reason.as_deref().unwrap_or("PodFailed");
         return Some(failure(reason, status.message.as_deref()));

@@ -20,6 +20,7 @@ use sorcha_pki::enrolment::NetworkRef;
 
 use crate::applications::{ApplicationCache, Applications};
 use crate::backoff::Backoff;
+use crate::backup::{BackupCache, Backups};
 use crate::ca::Authorities;
 use crate::health::WatchStates;
 use crate::observe::{Cache, Diagnostics, StartedPeers};
@@ -50,6 +51,7 @@ struct NetworkState {
     /// The last written status, until the watch shows it.
     written_status: Option<WrittenStatus>,
     applications: ApplicationCache,
+    backup: BackupCache,
     drains: Drains,
     disk_spaces: DiskSpaces,
     /// uids of the pods that were deleted, until the watch shows it.
@@ -72,6 +74,8 @@ pub(crate) struct Context {
     pub(crate) authorities: Arc<Authorities>,
     /// The Secrets for applications.
     pub(crate) applications: Applications,
+    /// The writers of backups.
+    pub(crate) backups: Backups,
     /// Calls to peers.
     pub(crate) peers: Peers,
     /// Events.
@@ -116,6 +120,8 @@ pub(crate) struct NetworkMetrics {
     pub(crate) conditions: Vec<(String, bool)>,
     /// `status.partners`.
     pub(crate) partners: Vec<PartnerStatus>,
+    /// When the last complete backup began, in milliseconds since the Unix epoch.
+    pub(crate) backup_completed_unix_ms: Option<i64>,
 }
 
 impl NetworkMetrics {

@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use sorcha_crds::{Delivery, SorchaPeerNetworkStatus};
 use sorcha_operator_kube::{ApiError, ErrorClass, Kind, StoredManifest};
 use sorcha_operator_plan::applications::ObservedApplications;
+use sorcha_operator_plan::backup::{BackupState, ObservedBackup};
 use sorcha_operator_plan::check::check_network;
 use sorcha_operator_plan::observed::{ForeignObject, ObjectName, ObservedNetwork, RefusedObject, RootChange};
 use sorcha_operator_plan::status::{self, Note};
@@ -30,6 +31,8 @@ use crate::report::{self, NetworkEvents};
 const REQUEUE_FOREIGN: Duration = Duration::from_secs(30);
 /// Time to the next reconcile while pods are missing, because no watch reports why their controller does not create them.
 const REQUEUE_SHORT: Duration = Duration::from_secs(10);
+/// Time to the next reconcile after a write for the backup, because no watch reports how its writer starts (a guess).
+const REQUEUE_BACKUP: Duration = Duration::from_secs(3);
 /// Longest time to the next reconcile while an object is refused, because the peers may still be running (a guess).
 const REQUEUE_REFUSED_MAX: Duration = Duration::from_secs(60);
 /// If an outdated CRD dropped fields of the status, it is written again after this time, in case the CRD was updated (a guess).
@@ -104,6 +107,10 @@ impl<'a> Reconcile<'a> {
         if let Err(error) = &executed {
             observed.failure = self.state.record_failure(error).or(observed.failure);
         }
+        let (backups, executor) = (&self.context.backups, self.executor());
+        let is_backup_changing =
+            Box::pin(backups.execute(&mut self.state.backup, &executor, &scope, &plan.backup, &mut observed))
+                .await;
         let plan = if obstacles == (observed.foreign.clone(), observed.refused.clone()) {
             plan
         } else {
@@ -113,7 +120,8 @@ impl<'a> Reconcile<'a> {
         let reported = self.report(&validated, &plan, &observed).await;
         let requeue_after = executed?;
         reported?;
-        Ok(next_reconcile(requeue_after, &plan, &observed))
+        let next = next_reconcile(requeue_after, &plan, &observed);
+        Ok(next.into_iter().chain(is_backup_changing.then_some(REQUEUE_BACKUP)).min())
     }
 
     async fn observe(
@@ -147,6 +155,7 @@ impl<'a> Reconcile<'a> {
             failure: context.sources.forbidden(),
             registers: None,
             applications: ObservedApplications::default(),
+            backup: ObservedBackup::default(),
         };
         self.observe_applications(network, validated, &mut observed).await?;
         self.state.claims.update(&mut observed, context.started.take(self.key));
@@ -160,6 +169,9 @@ impl<'a> Reconcile<'a> {
         context.diagnostics.complete(&mut observed, validated, &network.classes()).await;
         collect_reports(&context.peers, &mut self.state.drains, scope, &mut observed).await;
         collect_disk_space(&context.peers, &mut self.state.disk_spaces, &mut observed).await;
+        let Context { backups, diagnostics, .. } = context;
+        Box::pin(backups.observe(&mut self.state.backup, &executor, diagnostics, validated, &mut observed))
+            .await;
         Ok(observed)
     }
 
@@ -387,7 +399,9 @@ fn metrics(
     let reported = reports.map(|report| report.certificate_not_after_unix_ms);
     let reported = reported.filter(|_| delivery::of(network, observed) == Delivery::Enrol);
     let issued = observed.authority.certificates.values().map(|certificate| certificate.not_after_unix_ms);
+    let backup = BackupState::of(network, observed);
     NetworkMetrics {
+        backup_completed_unix_ms: backup.as_ref().and_then(BackupState::completed_unix_ms),
         wanted: network.peers(),
         ready: pods.filter(|pod| pod.is_ready).count() as u32,
         certificate_end_unix_ms: issued.chain(reported).min(),

@@ -162,7 +162,7 @@ fn plan_secret(network: &Validated, observed: &ObservedNetwork, pool: &str, want
 }
 
 /// When a certificate is due for renewal, in milliseconds since the Unix epoch.
-fn renewal_unix_ms(certificate: &ObservedCertificate) -> i64 {
+pub(super) fn renewal_unix_ms(certificate: &ObservedCertificate) -> i64 {
     let life = certificate.not_after_unix_ms.saturating_sub(certificate.not_before_unix_ms);
     certificate.not_after_unix_ms.saturating_sub(life / RENEWED_AT_SHARE)
 }

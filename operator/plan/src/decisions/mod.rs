@@ -2,6 +2,7 @@
 //! observed state. [`crate::plan()`] combines the results.
 
 pub(crate) mod applications;
+pub(crate) mod backup;
 pub(crate) mod certificates;
 pub(crate) mod handover;
 pub(crate) mod import_room;

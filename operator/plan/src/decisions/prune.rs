@@ -43,6 +43,8 @@ fn is_kept(network: &Validated, observed: &ObservedNetwork, object: &ObjectName)
     let serving = || serving_pools(network, observed).into_iter();
     match (object.kind.as_str(), pool_of_secret) {
         ("Secret", _) if name == names::authority_secret(&network.name) => true,
+        // The backup's plan deletes it, after the writer's Deployment.
+        ("Secret", _) if name == names::backup_secret(&network.name) => true,
         // Applications that are added later trust the same root.
         ("Secret", _) if name == names::application_root_secret(&network.name) => true,
         ("Secret", _) if serving().any(|pool| name == names::application_service(&network.name, pool)) => {

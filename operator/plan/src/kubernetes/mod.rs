@@ -2,6 +2,7 @@
 //! settings). They are untyped JSON, because the manifest's `podTemplate` may have fields that no Rust type here knows.
 
 mod applications;
+pub(crate) mod backup;
 pub(crate) mod config_map;
 pub(crate) mod merge;
 mod network_policy;

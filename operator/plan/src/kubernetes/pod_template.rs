@@ -4,7 +4,7 @@
 //! with its pod's service-account token as proof.
 
 use serde_json::{Value, json};
-use sorcha_crds::{Delivery, Pool, Quantities, Size, Spread, SpreadRule};
+use sorcha_crds::{Delivery, Pool, Quantities, Resources, Size, Spread, SpreadRule};
 
 use super::{merge, trust_bundle, without_empty};
 use crate::applications;
@@ -37,7 +37,7 @@ const TOKEN_SECONDS: u32 = 3600;
 /// Audience of that token, as in `sorcha_pki::enrolment::AUDIENCE`.
 const AUDIENCE: &str = "sorcha-enrol";
 /// File mode of mounted keys, tokens and passwords: readable only by the peer's user and group.
-const SECRET_MODE: u32 = 0o440;
+pub(super) const SECRET_MODE: u32 = 0o440;
 /// Label that the kubelet puts on its node.
 const LABEL_ARCHITECTURE: &str = "kubernetes.io/arch";
 /// Label of a node in a cloud, and of its pods.
@@ -58,7 +58,6 @@ pub(crate) fn build(
     image: &str,
     config_hash: &str,
 ) -> Value {
-    let id = (!observed.assigns_ids).then_some(USER);
     let (node_selector, affinity) = choose_nodes(observed, pool);
     let template = without_empty(json!({
         "metadata": {
@@ -70,14 +69,7 @@ pub(crate) fn build(
             "automountServiceAccountToken": false,
             "enableServiceLinks": false,
             "terminationGracePeriodSeconds": grace_seconds(&network.spec),
-            "securityContext": {
-                "runAsNonRoot": true,
-                "runAsUser": id,
-                "runAsGroup": id,
-                "fsGroup": id,
-                "fsGroupChangePolicy": "OnRootMismatch",
-                "seccompProfile": {"type": "RuntimeDefault"},
-            },
+            "securityContext": pod_security(observed),
             "containers": [container(network, observed, pool, image)],
             "volumes": volumes(network, observed, pool),
             "nodeSelector": node_selector,
@@ -93,11 +85,38 @@ pub(crate) fn build(
     }
 }
 
+/// The `securityContext` of a pod, with nulls for fields that it leaves out.
+pub(super) fn pod_security(observed: &ObservedNetwork) -> Value {
+    let id = (!observed.assigns_ids).then_some(USER);
+    json!({
+        "runAsNonRoot": true,
+        "runAsUser": id,
+        "runAsGroup": id,
+        "fsGroup": id,
+        "fsGroupChangePolicy": "OnRootMismatch",
+        "seccompProfile": {"type": "RuntimeDefault"},
+    })
+}
+
+/// The `securityContext` of a container.
+pub(super) fn container_security() -> Value {
+    json!({
+        "allowPrivilegeEscalation": false,
+        "readOnlyRootFilesystem": true,
+        "capabilities": {"drop": ["ALL"]},
+    })
+}
+
 /// The image of the peer's container in a pod template.
 pub(crate) fn image_of(template: &Value) -> Option<&str> {
+    container_of(template)?["image"].as_str()
+}
+
+/// The peer's container in a pod template.
+pub(super) fn container_of(template: &Value) -> Option<&Value> {
     let lists = ["containers", "initContainers"].map(|kind| template["spec"][kind].as_array());
     let mut containers = lists.into_iter().flatten().flatten();
-    containers.find(|container| container["name"] == CONTAINER)?["image"].as_str()
+    containers.find(|container| container["name"] == CONTAINER)
 }
 
 fn container(network: &Validated, observed: &ObservedNetwork, pool: &Pool, image: &str) -> Value {
@@ -129,12 +148,8 @@ fn container(network: &Validated, observed: &ObservedNetwork, pool: &Pool, image
         "startupProbe": probe("/healthz", 2, STARTUP_FAILURES_MAX),
         "livenessProbe": probe("/healthz", 10, 3),
         "readinessProbe": probe("/readyz", readiness_seconds, 2),
-        "resources": resources(pool),
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "readOnlyRootFilesystem": true,
-            "capabilities": {"drop": ["ALL"]},
-        },
+        "resources": resources(pool.resources.as_ref()),
+        "securityContext": container_security(),
         "volumeMounts": mounts,
     })
 }
@@ -237,8 +252,8 @@ fn enrolment_volume(network: &str) -> Value {
 }
 
 /// The container's resources. A request that the manifest omits gets the default, or the limit if that is lower.
-fn resources(pool: &Pool) -> Value {
-    let given = pool.resources.clone().unwrap_or_default();
+pub(super) fn resources(given: Option<&Resources>) -> Value {
+    let given = given.cloned().unwrap_or_default();
     let limits = given.limits.unwrap_or_default();
     let least = |default: &str, limit: Option<&Size>| {
         let default = Size::new(default);

@@ -26,9 +26,9 @@ pub(super) fn build(network: &Validated, observed: &ObservedNetwork) -> Option<V
         data[PEERS] = authority.trusted_with(&network.federated_roots()).into();
         data[RETIRED] = authority.retired_with(&network.retired_partner_roots()).into();
         data[ENROLMENT] = format!("server {enrolment_server}\nnetwork {namespace}/{}\n", network.name).into();
-    } else if !authority.retired.is_empty() {
+    } else if !authority.retired_with("").is_empty() {
         // Partners need them, and `kubectl sorcha partner show` reads no Secret.
-        data[RETIRED] = authority.retired.as_str().into();
+        data[RETIRED] = authority.retired_with("").into();
     }
     let metadata = metadata(&names::trust_bundle(&network.name), network, observed);
     Some(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}))

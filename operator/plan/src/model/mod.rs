@@ -1,6 +1,8 @@
 //! Values that the rest of the crate shares: the manifest, the observed cluster, and what decisions produce.
 
 pub(crate) mod applications;
+pub(crate) mod backup;
+pub(crate) mod backup_state;
 pub(crate) mod claim_history;
 pub mod delivery;
 pub mod exposure;

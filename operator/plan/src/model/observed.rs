@@ -14,6 +14,7 @@ use serde_json::Value;
 use sorcha_crds::Delivery;
 
 use crate::model::applications::ObservedApplications;
+use crate::model::backup::{ObservedBackup, WriterReport};
 use crate::model::exposure::{ObservedExposure, RouteSupport};
 use crate::model::network::Validated;
 pub use crate::model::partners::{FailedDial, ObservedPartner, OwnPeers};
@@ -70,6 +71,8 @@ pub struct ObservedNetwork {
     pub registers: Option<RegistersState>,
     /// The Secrets and keys behind `spec.applications`.
     pub applications: ObservedApplications,
+    /// The writer behind `spec.backup`.
+    pub backup: ObservedBackup,
 }
 
 impl ObservedNetwork {
@@ -263,6 +266,8 @@ pub struct ObservedPeer {
     pub duplicate: Option<String>,
     /// Its bootstrap addresses whose last dial failed.
     pub failed_dials: Vec<FailedDial>,
+    /// What the writer of a backup has last reported to it.
+    pub backup: Option<Box<WriterReport>>,
 }
 
 impl ObservedPeer {
@@ -375,6 +380,9 @@ pub struct SigningRoot {
     pub bundle: String,
     /// Retired roots, as PEM. Peers verify old transactions with them, but not new links.
     pub retired: String,
+    /// Roots that were adopted from a backup, as PEM. Peers get them as retired roots. Unlike those, they are never dropped, and a
+    /// certificate under them cannot be renewed.
+    pub restored: String,
     /// SHA-256 of this root (DER), hex.
     pub root: String,
     /// SHA-256 of the next root (DER), hex; empty unless one is announced.
@@ -399,7 +407,7 @@ impl SigningRoot {
 
     /// The content of the peers' `retired.crt`, with these retired roots of partners (PEM).
     pub fn retired_with(&self, of_partners: &str) -> String {
-        self.retired.clone() + of_partners
+        self.retired.clone() + &self.restored + of_partners
     }
 }
 

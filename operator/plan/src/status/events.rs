@@ -3,6 +3,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use sorcha_crds::SorchaPeerNetworkStatus;
 
+use super::backup::PASSING;
+
 /// An Event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Note {
@@ -45,6 +47,11 @@ fn is_warning(condition: &Condition, old: Option<&Condition>) -> Option<bool> {
         ("CertificatesReady", "False") => (condition.reason != "Issuing").then_some(true),
         ("Linked" | "PartnersLinked", "False") => was("True").then_some(true),
         ("Linked" | "PartnersLinked", "True") => was("False").then_some(false),
+        ("BackedUp" | "Restored", "False") => (!PASSING.contains(&condition.reason.as_str())).then_some(true),
+        ("BackedUp" | "Restored", "True") if condition.reason == "RegistersAwaited" => None,
+        ("BackedUp" | "Restored", "True") => {
+            Some(["RegistersMissing", "ObjectsLocked"].contains(&condition.reason.as_str()))
+        }
         ("RegistersDeclared", _) => {
             (condition.reason != "DeclarationPending").then_some(condition.reason != "AllDeclared")
         }

@@ -3,6 +3,7 @@
 //!
 //! The status is written only when it changes, so no message contains a value that changes by itself.
 
+mod backup;
 mod conditions;
 mod events;
 mod exposure;
@@ -13,6 +14,7 @@ use sorcha_crds::{Delivery, Pool, PoolStatus, Problem, SorchaPeerNetworkStatus};
 
 use self::conditions::{Verdict, no, unknown, yes};
 use crate::kubernetes::pod_template;
+use crate::model::backup_state::BackupState;
 use crate::model::delivery;
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::members::{Member, Members};
@@ -61,6 +63,8 @@ pub fn status(
         };
         verdicts.push(("PartnersLinked", verdict));
     }
+    verdicts
+        .extend(BackupState::of(network, observed).iter().flat_map(|state| backup::assess(state, before)));
     verdicts.extend(report.warnings().map(|verdict| ("Warnings", verdict)));
     let pools = report.pools(plan);
     let default = pools.iter().find(|pool| pool.name == names::POOL).cloned().unwrap_or_default();
@@ -133,8 +137,17 @@ fn status_without_plan(
         ("Degraded", yes(reason, message)),
     ];
     let mut conditions = conditions::build(verdicts, before, generation, now_unix_ms);
-    let kept = ["CertificatesReady", "Linked", "RegistersDeclared", "Exposed", "PartnersLinked", "Warnings"]
-        .into_iter();
+    let kept = [
+        "CertificatesReady",
+        "Linked",
+        "RegistersDeclared",
+        "Exposed",
+        "PartnersLinked",
+        "BackedUp",
+        "Restored",
+        "Warnings",
+    ]
+    .into_iter();
     conditions.extend(kept.filter_map(|type_| before?.condition(type_).cloned()));
     SorchaPeerNetworkStatus {
         observed_generation: generation,

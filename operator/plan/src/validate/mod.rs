@@ -3,6 +3,7 @@
 //! Local mode and `render` have no API server, so this applies the bounds of the schema and the CEL rules too.
 
 mod applications;
+mod backup;
 mod expose;
 mod partners;
 mod pod_template;
@@ -56,6 +57,7 @@ pub fn validate(manifest: &SorchaPeerNetwork) -> Result<Validated, Invalid> {
     if problems.is_empty() {
         problems.extend(hold_problems(&network));
         problems.extend(wanted_register::problems(&network));
+        problems.extend(backup::problems(&network));
     }
     if problems.is_empty() { Ok(network) } else { Err(Invalid { problems }) }
 }

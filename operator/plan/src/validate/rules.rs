@@ -1,7 +1,7 @@
 //! Validation rules for a manifest that the schema's bounds on single fields cannot express: the CRD's CEL rules, and further ones. A pool
 //! is a group of peers with the same settings; the top-level fields of the spec form the default pool.
 
-use sorcha_crds::{Pool, Problem, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator};
+use sorcha_crds::{Problem, Resources, SorchaPeerNetworkSpec, TaintEffect, Toleration, TolerationOperator};
 
 use super::{expose, pod_template};
 use crate::model::network::{grace_seconds, pool_path, pools};
@@ -27,7 +27,7 @@ pub(super) fn problems(spec: &SorchaPeerNetworkSpec) -> Vec<Problem> {
                 format!("'{}' is taken: the default pool and the trust bundle are called so.", pool.name);
             problems.push(Problem::new(format!("{path}.name"), message));
         }
-        problems.extend(resources(&path, pool));
+        problems.extend(resources(&path, pool.resources.as_ref()));
         for (index, toleration) in pool.placement.tolerations.iter().enumerate() {
             let path = format!("{path}.placement.tolerations[{index}]");
             problems.extend(toleration_problem(toleration).map(|message| Problem::new(path, message)));
@@ -81,8 +81,8 @@ fn forgetting(spec: &SorchaPeerNetworkSpec) -> Option<Problem> {
 }
 
 /// Reports resource requests above their limits. Kubernetes itself would refuse them only when it creates the pod.
-fn resources(path: &str, pool: &Pool) -> Vec<Problem> {
-    let given = pool.resources.clone().unwrap_or_default();
+pub(super) fn resources(path: &str, given: Option<&Resources>) -> Vec<Problem> {
+    let given = given.cloned().unwrap_or_default();
     let (requests, limits) = (given.requests.unwrap_or_default(), given.limits.unwrap_or_default());
     let amounts = [
         ("cpu", requests.cpu, limits.cpu),

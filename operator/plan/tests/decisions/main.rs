@@ -1,6 +1,7 @@
 //! Scenario tests of the planner. Transcripts record the steps, their order, and the resulting Events and conditions.
 
 mod applications;
+mod backup;
 mod cluster;
 mod enrolment;
 mod import_room;

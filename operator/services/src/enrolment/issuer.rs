@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use sorcha_operator_plan::status::Note;
 use sorcha_operator_plan::{Validated, denied, names};
 use sorcha_pki::authority::{BACKDATED, LEAF_VALIDITY};
-use sorcha_pki::enrolment::{JoinToken, NetworkRef, OPERATOR, RENEWAL_GRACE};
+use sorcha_pki::enrolment::{BACKUP, JoinToken, NetworkRef, OPERATOR, RENEWAL_GRACE};
 use sorcha_pki::{CheckError, Denied, IssueRequest, PublicKey, SpiffeId, TrustBundle, describe};
 use sorcha_proto::v1::enrol_request::Proof;
 use sorcha_proto::v1::{EnrolRequest, EnrolResponse};
@@ -202,10 +202,14 @@ fn revocations(network: &Validated, beside: &SpiffeId) -> Denied {
     Denied::parse(denied::text(network).as_bytes(), beside).unwrap_or_default()
 }
 
-/// Refuses the operator's own name, and ordinals beyond the pool's replicas.
+/// Refuses the names of the operator and of its backup, and ordinals beyond the pool's replicas.
 fn check_planned(network: &Validated, peer: &str) -> Result<(), Refusal> {
     let wanted = pool_of(network, peer).is_none_or(|(pool, ordinal)| ordinal < pool.peers());
-    if peer == OPERATOR || !wanted { Err(Refusal::NotWanted(peer.to_owned())) } else { Ok(()) }
+    if [OPERATOR, BACKUP].contains(&peer) || !wanted {
+        Err(Refusal::NotWanted(peer.to_owned()))
+    } else {
+        Ok(())
+    }
 }
 
 /// The identity that a peer proves with the certificate that it renews. The certificate may have expired within the grace period, and may

@@ -10,7 +10,7 @@ use sorcha_cli::Failure;
 use sorcha_crds::Pool;
 use sorcha_operator_plan::{Validated, names};
 use sorcha_pki::SpiffeId;
-use sorcha_pki::enrolment::{JoinToken, NetworkRef, OPERATOR};
+use sorcha_pki::enrolment::{BACKUP, JoinToken, NetworkRef, OPERATOR};
 
 use super::Refusal;
 
@@ -25,7 +25,7 @@ pub fn new_join_token(
     place: &NetworkRef,
     root: &[u8],
 ) -> Result<JoinToken, Failure> {
-    if peer == OPERATOR || pool_of(network, peer).is_some() {
+    if [OPERATOR, BACKUP].contains(&peer) || pool_of(network, peer).is_some() {
         return Err(Failure::Usage(format!(
             "{peer} is a name of the network's own peers or of its operator: choose another, such as laptop-1"
         )));

@@ -1,7 +1,10 @@
 //! Converts a peer's report into the input of the planner.
 
+use sorcha_operator_plan::backup::{BackupRoot, RestorePhase, WriterReport};
 use sorcha_operator_plan::observed::{FailedDial, ObservedPartner, ObservedPeer, OwnPeers};
 use sorcha_operator_plan::step::PeerAddress;
+use sorcha_pki::TrustBundle;
+use sorcha_pki::authority::certificate_to_pem;
 use sorcha_proto::v1::{self, PeerReport};
 
 use super::error::{PeerError, printable};
@@ -40,7 +43,38 @@ pub fn read_report(peer: &PeerAddress, report: &PeerReport) -> Result<ObservedPe
         partners: report.partners.iter().map(read_partner).collect(),
         duplicate: some(&report.duplicate),
         failed_dials: report.failed_dials.iter().map(read_dial).collect(),
+        backup: report.backup.as_ref().map(|backup| Box::new(read_backup(backup))),
     })
+}
+
+fn read_backup(report: &v1::BackupReport) -> WriterReport {
+    let texts = |texts: &[String]| texts.iter().map(|text| printable(text)).collect();
+    WriterReport {
+        location: printable(&report.location),
+        completed_unix_ms: i64::try_from(report.completed_unix_ms).ok().filter(|unix_ms| *unix_ms > 0),
+        fault: (!report.fault.is_empty()).then(|| printable(&report.fault)),
+        registers: texts(&report.registers),
+        lacking_registers: texts(&report.lacking_registers),
+        locked_objects: texts(&report.locked_objects),
+        restore_phase: match report.restore_phase.as_str() {
+            "waiting" => Some(RestorePhase::Waiting),
+            "running" => Some(RestorePhase::Running),
+            "done" => Some(RestorePhase::Done),
+            _ => None,
+        },
+        restore_message: printable(&report.restore_message),
+        is_restore_incomplete: report.restore_incomplete,
+        unknown_roots: report.unknown_roots.iter().filter_map(|pem| read_root(pem)).collect(),
+    }
+}
+
+/// The first certificate of the text, if peers would accept it as a root. It is encoded again, so that the fingerprint covers all that
+/// the operator may adopt.
+fn read_root(pem: &str) -> Option<BackupRoot> {
+    let bundle = TrustBundle::from_pem(pem.as_bytes()).ok()?;
+    let root = bundle.roots().next()?;
+    let (fingerprint, trust_domain) = (hex::encode(root.sha256()), printable(root.trust_domain()));
+    Some(BackupRoot { fingerprint, trust_domain, pem: certificate_to_pem(root.der()) })
 }
 
 fn read_partner(partner: &v1::ReportedPartner) -> ObservedPartner {

@@ -1,0 +1,91 @@
+//! Reads and writes the Secret with which a backup's writer calls its peer: a certificate, its key, and the network's roots.
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use sorcha_operator_kube::{ApiError, Kind};
+use sorcha_operator_plan::backup::{CertificateOrder, WriterCertificate};
+use sorcha_operator_plan::names;
+use sorcha_operator_services::Signer;
+use sorcha_pki::enrolment::BACKUP;
+use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE, TRUST_FILE};
+use sorcha_pki::{IssueRequest, SpiffeId, TrustBundle, certificates_from_pem};
+
+use super::error::BackupError;
+use crate::ca::pool::check_certificate;
+use crate::ca::secret::{Secrets, StoredSecret, is_marked, is_of, owner, owner_of, text};
+use crate::ca::{CaError, CaScope};
+
+/// The Secret without its key.
+#[derive(Debug)]
+pub(super) struct CachedCertificate {
+    /// Resource version.
+    pub(super) version: String,
+    /// None unless certificate, key, roots, labels and owner fit.
+    pub(super) content: Option<WriterCertificate>,
+}
+
+impl CachedCertificate {
+    fn of(stored: &StoredSecret, scope: &CaScope) -> Self {
+        let content = || {
+            let bundle = stored.value(TRUST_FILE)?;
+            let signing_root = TrustBundle::from_der(certificates_from_pem(bundle).ok()?.get(..1)?).ok()?;
+            let (certificate, key) = (stored.value(CERTIFICATE_FILE)?, stored.value(KEY_FILE)?);
+            let checked = check_certificate(certificate, key, &scope.peer_uri(BACKUP), Some(&signing_root));
+            let is_complete =
+                checked.is_usable && is_marked(stored, scope, &names::backup_labels(&scope.network));
+            is_complete.then(|| WriterCertificate {
+                not_before_unix_ms: checked.not_before_unix_ms,
+                not_after_unix_ms: checked.not_after_unix_ms,
+                bundle: String::from_utf8_lossy(bundle).into_owned(),
+            })
+        };
+        Self { version: stored.version().to_owned(), content: content() }
+    }
+}
+
+/// The Secret; none if it does not exist.
+pub(super) async fn read(secrets: &Secrets, scope: &CaScope) -> Result<Option<CachedCertificate>, ApiError> {
+    let stored = secrets.get(&scope.namespace, &names::backup_secret(&scope.network)).await?;
+    Ok(stored.map(|stored| CachedCertificate::of(&stored, scope)))
+}
+
+/// Writes the Secret with a new certificate and key.
+pub(super) async fn issue(
+    secrets: &Secrets,
+    scope: &CaScope,
+    signer: &Signer,
+    order: &CertificateOrder,
+    now: Timestamp,
+) -> Result<CachedCertificate, BackupError> {
+    let name = names::backup_secret(&scope.network);
+    let stored = secrets.get(&scope.namespace, &name).await.map_err(CaError::from)?;
+    if let Some(stored) = stored.as_ref().filter(|it| !is_of(it, scope)) {
+        return Err(BackupError::Foreign { kind: Kind::Secret.name(), name, owner: owner_of(stored) });
+    }
+    let failed = |error: &dyn std::fmt::Display| {
+        CaError::NotIssued(format!("its certificate was not issued: {error}"))
+    };
+    let mut request = IssueRequest::new(order.uri.parse::<SpiffeId>().map_err(|error| failed(&error))?, now);
+    let valid_from = order.valid_from.and_then(|unix_ms| Timestamp::from_millisecond(unix_ms).ok());
+    request.not_before = valid_from.map_or(request.not_before, |from| request.not_before.max(from));
+    let issued = signer.authority.issue(&request).map_err(|error| failed(&error))?;
+    let files = [
+        (CERTIFICATE_FILE, text(&issued.cert_pem)),
+        (KEY_FILE, text(&issued.key_pem)),
+        (TRUST_FILE, text(&signer.seen.bundle)),
+    ];
+    let secret = Secret {
+        metadata: ObjectMeta {
+            name: Some(name),
+            namespace: Some(scope.namespace.clone()),
+            labels: Some(names::backup_labels(&scope.network)),
+            owner_references: owner(scope),
+            resource_version: stored.and_then(|stored| stored.metadata.resource_version.clone()),
+            ..ObjectMeta::default()
+        },
+        data: Some(files.map(|(file, value)| (file.to_owned(), value)).into()),
+        ..Secret::default()
+    };
+    Ok(CachedCertificate::of(&secrets.apply(scope, secret).await?, scope))
+}

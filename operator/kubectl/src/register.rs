@@ -1,0 +1,48 @@
+//! `register`: shows private registers, and erases bodies in those that the operator declares.
+
+use clap::Subcommand;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, ResourceExt as _};
+use sorcha_cli::{Console, Failure};
+use sorcha_client::erasures::{self, EraseArgs};
+use sorcha_client::registers::{self, RegisterReadVerb};
+use sorcha_operator_plan::names;
+use sorcha_pki::Authority;
+use sorcha_pki::files::{CERTIFICATE_FILE, KEY_FILE};
+
+use super::cluster::Cluster;
+
+/// `register`.
+#[derive(Debug, Subcommand)]
+pub(super) enum RegisterVerb {
+    /// The subcommands that change nothing.
+    #[command(flatten)]
+    Read(RegisterReadVerb),
+    /// Erase the bodies of transactions at all members, for good; needs the right to read the Secret NETWORK-ca
+    Erase(EraseArgs),
+}
+
+pub(super) async fn run(
+    cluster: &Cluster,
+    verb: &RegisterVerb,
+    console: &mut Console<'_>,
+) -> Result<(), Failure> {
+    let peer = cluster.selected_peer().await?;
+    match verb {
+        RegisterVerb::Read(verb) => registers::read(&peer, verb, console).await,
+        RegisterVerb::Erase(args) => {
+            erasures::erase(&peer, args, async || read_authority(cluster).await.map(Some), console).await
+        }
+    }
+}
+
+/// The root that signs now, with its key. The operator holds that key also if an issuer of cert-manager has signed the root.
+async fn read_authority(cluster: &Cluster) -> Result<Authority, Failure> {
+    let name = names::authority_secret(&cluster.network().await?.name_any());
+    let secrets: Api<Secret> = Api::namespaced(cluster.client.clone(), &cluster.namespace);
+    let what = format!("reading Secret {name}, whose key signs erasures in the operator's registers");
+    let data = cluster.call(&what, secrets.get(&name)).await?.data.unwrap_or_default();
+    let value = |key: &str| data.get(key).map_or(&[][..], |value| &value.0);
+    Authority::from_pem(value(CERTIFICATE_FILE), value(KEY_FILE))
+        .map_err(|error| Failure::Failed(format!("Secret {name} cannot sign the erasure: {error}")))
+}

@@ -1,0 +1,164 @@
+//! What the planner knows of a network's backup. A writer pod copies what one peer, the source, holds to a bucket or a volume. The writer
+//! reports its state to that peer, which passes it on to the operator.
+
+use sorcha_crds::{Backup, Pool};
+
+use crate::model::network::Validated;
+use crate::names;
+
+/// Mount path of the claim in `spec.backup.claimName`.
+pub(crate) const CLAIM_DIRECTORY: &str = "/var/lib/sorcha-backup";
+/// A backup is too old after this many intervals and [`AGE_SLACK_MS`] (a guess: two runs may fail).
+const INTERVALS_MAX: u64 = 3;
+/// Time for a run and its report, in milliseconds (a guess).
+const AGE_SLACK_MS: u64 = 60 * 1000;
+
+/// What the writer has last told the source (`BackupReport` in `backup.proto`).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WriterReport {
+    /// The bucket or directory.
+    pub location: String,
+    /// The backup has all that the source held at this time.
+    pub completed_unix_ms: Option<i64>,
+    /// Why the last run failed.
+    pub fault: Option<String>,
+    /// Full names of the private registers that the backup follows.
+    pub registers: Vec<String>,
+    /// Private registers that the source was removed from.
+    pub lacking_registers: Vec<String>,
+    /// Objects with erased bodies that the location refuses to delete.
+    pub locked_objects: Vec<String>,
+    /// None unless the writer restores first and has read the backup.
+    pub restore_phase: Option<RestorePhase>,
+    /// How far the restore is, or its result.
+    pub restore_message: String,
+    /// The restore has left something out.
+    pub is_restore_incomplete: bool,
+    /// Roots in the backup that the source does not trust.
+    pub unknown_roots: Vec<BackupRoot>,
+}
+
+/// How far a restore is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestorePhase {
+    /// It waits until the source trusts the roots in the backup.
+    Waiting,
+    /// The declarations of private registers are restored, and the transactions follow.
+    Running,
+    /// It has ended.
+    Done,
+}
+
+/// A root certificate in a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupRoot {
+    /// SHA-256 of its DER, hex, as the operator has computed it.
+    pub fingerprint: String,
+    /// The trust domain that it certifies.
+    pub trust_domain: String,
+    /// The certificate.
+    pub pem: String,
+}
+
+/// The writer's objects in the cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ObservedBackup {
+    /// None if its Secret is missing or incomplete.
+    pub certificate: Option<WriterCertificate>,
+    /// Its pod runs the Deployment's newest template.
+    pub is_rolled_out: bool,
+    /// Why its pod does not start.
+    pub pod_trouble: Option<String>,
+    /// Why the operator cannot write one of its objects.
+    pub refusal: Option<String>,
+    /// Location and time of the last backup that this operator process has heard of. A source that restarts forgets it.
+    pub last_completed: Option<(String, i64)>,
+}
+
+/// The content of the writer's Secret.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WriterCertificate {
+    /// Start of the certificate's validity.
+    pub not_before_unix_ms: i64,
+    /// End of its validity.
+    pub not_after_unix_ms: i64,
+    /// `ca.crt`, whose first root has signed it.
+    pub bundle: String,
+}
+
+/// `spec.backup` of a valid manifest, with its defaults resolved.
+#[derive(Debug, Clone)]
+pub(crate) struct WantedBackup<'a> {
+    pub(crate) spec: &'a Backup,
+    /// As the writer reports it.
+    pub(crate) location: String,
+    /// Name of the source.
+    pub(crate) peer: String,
+    pub(crate) pool: &'a Pool,
+    pub(crate) ordinal: u32,
+}
+
+impl<'a> WantedBackup<'a> {
+    /// `None` without `spec.backup`, or if its `peer` is of no pool.
+    pub(crate) fn of(network: &'a Validated) -> Option<Self> {
+        let spec = network.spec.backup.as_ref()?;
+        let (pool, ordinal) = match &spec.peer {
+            Some(peer) => network.pools.iter().find_map(|pool| {
+                let ordinal = names::ordinal(peer, &names::pool(&network.name, &pool.name))?;
+                (names::peer(&network.name, &pool.name, ordinal) == *peer).then_some((pool, ordinal))
+            })?,
+            None => (network.pools.iter().find(|pool| pool.peers() > 0).or(network.pools.first())?, 0),
+        };
+        let bucket = spec.to.as_deref().and_then(|to| parse_bucket(to).ok());
+        let location = bucket.unwrap_or_else(|| format!("{CLAIM_DIRECTORY}/{}", network.network_id));
+        Some(Self { spec, location, peer: names::peer(&network.name, &pool.name, ordinal), pool, ordinal })
+    }
+
+    /// Whether the manifest asks for the source.
+    pub(crate) fn has_source(&self) -> bool {
+        self.ordinal < self.pool.peers()
+    }
+
+    /// The greatest age of the last backup, in milliseconds.
+    pub(crate) fn age_max_ms(&self) -> u64 {
+        INTERVALS_MAX * self.spec.every.milliseconds().unwrap_or_default() + AGE_SLACK_MS
+    }
+
+    /// The fingerprints in `restore.trustRoots`, sorted.
+    pub(crate) fn trust_roots(&self) -> Vec<String> {
+        let listed = self.spec.restore.iter().flat_map(|restore| &restore.trust_roots);
+        let mut fingerprints: Vec<String> = listed.filter_map(|text| parse_fingerprint(text)).collect();
+        fingerprints.sort();
+        fingerprints.dedup();
+        fingerprints
+    }
+}
+
+/// The address of a bucket as the writer prints it. The error says what to write instead.
+pub(crate) fn parse_bucket(text: &str) -> Result<String, &'static str> {
+    let split = text.trim().split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("s3"));
+    let (_, path) = split.ok_or(
+        "write s3://BUCKET/PREFIX; a server's address goes into AWS_ENDPOINT_URL of credentialsSecret, and a volume into claimName",
+    )?;
+    let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+    if bucket.is_empty()
+        || !bucket.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter))
+    {
+        return Err(
+            "the name of the bucket comes after s3://; a server's address and keys go into credentialsSecret",
+        );
+    }
+    let parts: Vec<&str> =
+        [bucket].into_iter().chain(prefix.split('/').filter(|part| !part.is_empty())).collect();
+    if parts.iter().any(|part| [".", ".."].contains(part) || part.chars().any(char::is_control)) {
+        return Err("a prefix has no part '.' or '..', and no control characters");
+    }
+    Ok(format!("s3://{}", parts.join("/")))
+}
+
+/// A SHA-256 as 64 lower-case digits. Accepts the spellings of `sorcha_pki::describe::parse_fingerprint`, which this pure crate cannot call.
+pub(crate) fn parse_fingerprint(text: &str) -> Option<String> {
+    let lower = text.trim().to_ascii_lowercase();
+    let digits = lower.rsplit('=').next()?.trim_start_matches("sha256:").replace([':', ' '], "");
+    (digits.len() == 64 && digits.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(digits)
+}

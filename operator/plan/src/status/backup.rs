@@ -1,0 +1,233 @@
+//! The conditions `BackedUp` and `Restored`. They follow from what the backup's writer has reported to its source peer, and affect no
+//! other condition.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use sorcha_crds::SorchaPeerNetworkStatus;
+use sorcha_text::{format_duration, format_time};
+
+use super::conditions::{Verdict, no, yes};
+use crate::model::backup::{BackupRoot, RestorePhase, WriterReport};
+use crate::model::backup_state::BackupState;
+use crate::model::members::SILENT_MS;
+use crate::model::observed::ObservedPeer;
+use crate::model::wanted_register;
+use crate::names;
+use crate::wording::{first_and_count, without_full_stop};
+
+/// Reasons of a false condition that need no help, and cause no Event.
+pub(super) const PASSING: [&str; 4] = ["NoReport", "FirstBackup", "AwaitsRestore", "Restoring"];
+
+/// The conditions, by type.
+pub(super) fn assess(
+    state: &BackupState<'_>,
+    before: Option<&SorchaPeerNetworkStatus>,
+) -> Vec<(&'static str, Verdict)> {
+    let mut verdicts = vec![("BackedUp", backed_up(state))];
+    if state.wanted.spec.restore.is_some() {
+        verdicts.push(("Restored", restored(state, before)));
+    }
+    verdicts
+}
+
+fn backed_up(state: &BackupState<'_>) -> Verdict {
+    if let Some(obstacle) = find_obstacle(state) {
+        return obstacle;
+    }
+    if matches!(state.restore_phase(), Some(RestorePhase::Waiting | RestorePhase::Running)) {
+        return no("AwaitsRestore", "Backups begin when the restore has ended; see Restored.");
+    }
+    let (place, peer) = (describe_place(state), &state.wanted.peer);
+    // A writer that could not reach a restarting source tells it so afterwards, until its next run.
+    let ready_ms =
+        state.pod.and_then(|pod| pod.ready_changed_unix_ms).map(|at| state.observed.now_unix_ms - at);
+    let is_excused = state.is_fresh() && ready_ms.is_some_and(|ms| ms < SILENT_MS);
+    let failed = state.report.filter(|report| !is_excused && !is_wait_for_roots(report));
+    if let Some(fault) = failed.and_then(|report| report.fault.as_ref()) {
+        return no("BackupFails", format!("The backup to {place} fails: {}.", without_full_stop(fault)));
+    }
+    let age_max = format_duration(Duration::from_millis(state.wanted.age_max_ms()));
+    match state.completed_unix_ms() {
+        Some(_) if state.is_fresh() => {
+            let message = format!("The last backup of {peer} to {place} is less than {age_max} old.");
+            let gaps = find_gaps(state);
+            let reason = gaps.first().map_or("Current", |(reason, _)| reason);
+            yes(reason, gaps.iter().fold(message, |message, (_, gap)| format!("{message} {gap}")))
+        }
+        Some(unix_ms) => {
+            let (time, logs) = (format_time(unix_ms - unix_ms.rem_euclid(1000)), logs_command(state));
+            no(
+                "TooOld",
+                format!("The last backup to {place} is of {time}, more than {age_max} ago: look at {logs}."),
+            )
+        }
+        None if state.report.is_some() => {
+            no("FirstBackup", format!("The first backup to {place} is under way."))
+        }
+        None => no_report(state),
+    }
+}
+
+fn restored(state: &BackupState<'_>, before: Option<&SorchaPeerNetworkStatus>) -> Verdict {
+    // Until the pod is replaced, the report may be of a restore with other options.
+    let report = state.report.filter(|_| state.observed.backup.is_rolled_out);
+    let Some((report, phase)) = report.and_then(|report| Some((report, report.restore_phase?))) else {
+        // A writer or a source that restarts does not undo a restore.
+        let last = before.and_then(|status| status.condition("Restored"));
+        return match last.filter(|last| last.observed_generation == state.network.generation) {
+            Some(last) if last.status == "True" => yes(&last.reason, &last.message),
+            Some(last) if last.reason == "RestoreIncomplete" => no(&last.reason, &last.message),
+            _ => find_obstacle(state).or_else(|| restore_fault(report?)).unwrap_or_else(|| match report {
+                Some(_) => no("Restoring", format!("The backup in {} is being read.", describe_place(state))),
+                None => no_report(state),
+            }),
+        };
+    };
+    let message = without_full_stop(&report.restore_message);
+    match phase {
+        RestorePhase::Done if report.is_restore_incomplete => no("RestoreIncomplete", format!("{message}.")),
+        RestorePhase::Done => yes("RestoreComplete", format!("{message}.")),
+        RestorePhase::Waiting => find_obstacle(state).unwrap_or_else(|| awaited_roots(state, report)),
+        RestorePhase::Running => {
+            // The fault of the attempt that has waited for roots stays in the report until this one ends.
+            let fault = restore_fault(report).filter(|_| !is_wait_for_roots(report));
+            let progress = || no("Restoring", format!("The restore is under way: {message}."));
+            find_obstacle(state).or(fault).unwrap_or_else(progress)
+        }
+    }
+}
+
+/// Matches the message of `sorcha-peer backup write`.
+fn is_wait_for_roots(report: &WriterReport) -> bool {
+    report.fault.as_ref().is_some_and(|fault| fault.contains("waits for roots"))
+}
+
+fn restore_fault(report: &WriterReport) -> Option<Verdict> {
+    let fault = without_full_stop(report.fault.as_ref()?);
+    Some(no("RestoreFails", format!("The restore fails, and is tried again: {fault}.")))
+}
+
+/// Why a restore waits for roots, and what the administrator has to do.
+fn awaited_roots(state: &BackupState<'_>, report: &WriterReport) -> Verdict {
+    if let Some(fault) = restore_fault(report).filter(|_| !is_wait_for_roots(report)) {
+        return fault;
+    }
+    let (listed, confirmed) = (state.wanted.trust_roots(), state.confirmed_roots());
+    if !state.has_room_for_roots() {
+        let message = "Peers accept at most 64 roots, those of partners included: list fewer in spec.backup.restore.trustRoots.";
+        return no("TooManyRoots", message);
+    }
+    if !confirmed.is_empty() {
+        return no("Restoring", "The peers are getting the roots that spec.backup.restore.trustRoots lists.");
+    }
+    let describe = |root: &BackupRoot| format!("{} ({})", root.fingerprint, root.trust_domain);
+    let roots: Vec<String> = report.unknown_roots.iter().map(describe).collect();
+    let mut message = format!(
+        "The backup has roots that this network does not trust: {}. Compare these SHA-256 fingerprints with your records, and list \
+         those that match in spec.backup.restore.trustRoots.",
+        roots.join(", ")
+    );
+    if !listed.is_empty() {
+        let _ = write!(
+            message,
+            " Remove from that list what is no root of the backup; it has {}.",
+            listed.join(", ")
+        );
+    }
+    no("UnknownRoots", message)
+}
+
+/// What keeps the writer from running.
+fn find_obstacle(state: &BackupState<'_>) -> Option<Verdict> {
+    let (backup, peer) = (&state.observed.backup, &state.wanted.peer);
+    if !state.wanted.has_source() {
+        let message = format!(
+            "The manifest does not ask for {peer}, which is backed up: raise replicas, or change spec.backup.peer."
+        );
+        return Some(no("PeerMissing", message));
+    }
+    if state.source.is_some_and(ObservedPeer::has_earlier_store) {
+        return Some(no(
+            "PeerTooOld",
+            format!("The version of {peer} has no backups: set a newer spec.image."),
+        ));
+    }
+    if let Some(refusal) = &backup.refusal {
+        return Some(no(
+            "WriterRefused",
+            format!("The operator cannot set up the backup: {}.", without_full_stop(refusal)),
+        ));
+    }
+    let trouble = without_full_stop(backup.pod_trouble.as_ref()?);
+    let deployment = names::backup(&state.network.name);
+    Some(no("WriterNotRunning", format!("The pod of Deployment {deployment} does not run: {trouble}.")))
+}
+
+fn no_report(state: &BackupState<'_>) -> Verdict {
+    let (peer, logs) = (&state.wanted.peer, logs_command(state));
+    no(
+        "NoReport",
+        format!(
+            "The writer of the backup has not reported to {peer} yet. If this lasts, look at its pod: {logs}."
+        ),
+    )
+}
+
+/// What a current backup lacks or keeps for too long: a reason and a sentence for each.
+fn find_gaps(state: &BackupState<'_>) -> Vec<(&'static str, String)> {
+    let (peer, uri) = (&state.wanted.peer, state.network.peer_uri(&state.wanted.peer));
+    let (mut foreign, mut awaited): (BTreeSet<String>, Vec<String>) = Default::default();
+    foreign.extend(state.report.into_iter().flat_map(|report| report.lacking_registers.iter().cloned()));
+    for register in wanted_register::wanted(state.network) {
+        if !register.has_member(&uri) {
+            foreign.insert(register.name);
+        } else if state.report.is_some_and(|report| !report.registers.contains(&register.name)) {
+            foreign.remove(&register.name);
+            awaited.push(register.name);
+        }
+    }
+    let mut gaps = Vec::new();
+    if !foreign.is_empty() {
+        let names = Vec::from_iter(foreign).join(", ");
+        let sentence = format!(
+            "It lacks private registers of which {peer} is no member: {names}. Add the peer, or change spec.backup.peer."
+        );
+        gaps.push(("RegistersMissing", sentence));
+    }
+    if let Some(labels) = &state.wanted.pool.hold {
+        gaps.push((
+            "RegistersMissing",
+            format!(
+                "Of the open registers it has only those in the hold of {peer}: [{}].",
+                labels.join(", ")
+            ),
+        ));
+    }
+    let locked: Vec<&str> =
+        state.report.into_iter().flat_map(|it| &it.locked_objects).map(String::as_str).collect();
+    if !locked.is_empty() {
+        let objects = first_and_count(&locked);
+        gaps.push((
+            "ObjectsLocked",
+            format!("Erased bodies stay in objects that cannot be deleted: {objects}."),
+        ));
+    }
+    if !awaited.is_empty() {
+        gaps.push((
+            "RegistersAwaited",
+            format!("It does not have these private registers yet: {}.", awaited.join(", ")),
+        ));
+    }
+    gaps
+}
+
+fn describe_place(state: &BackupState<'_>) -> String {
+    let claim = state.wanted.spec.claim_name.as_ref();
+    claim.map_or_else(|| state.wanted.location.clone(), |claim| format!("claim {claim}"))
+}
+
+fn logs_command(state: &BackupState<'_>) -> String {
+    format!("`kubectl logs deployment/{}`", names::backup(&state.network.name))
+}
