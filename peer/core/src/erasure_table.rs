@@ -57,6 +57,8 @@ pub(crate) struct ErasureTable {
     registers: BTreeMap<RegisterId, RegisterErasures>,
     erasures: usize,
     named_ids: usize,
+    /// The erased transactions that a peer of version 0.1.0 has asked for in vain. The erased ids bound it.
+    pub(crate) withheld: BTreeSet<TxId>,
 }
 
 impl ErasureTable {

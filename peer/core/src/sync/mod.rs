@@ -375,12 +375,12 @@ impl Reconciliation {
     fn answer(
         &mut self,
         comparison: Comparison,
-        views: Vec<RangeView>,
+        mut views: Vec<RangeView>,
         transactions: &Dissemination,
         links: &mut Links,
         ctx: &mut Context,
     ) {
-        let Comparison { link, side, round: number, ranges, listed, lists } = comparison;
+        let Comparison { link, side, round: number, mut ranges, listed, lists } = comparison;
         let Some((_, round)) = self.schedule.find(link, number) else { return };
         round.asking = false;
         if views.len() != ranges.len() {
@@ -388,6 +388,10 @@ impl Reconciliation {
         }
         if !scope::is_allowed(round, ctx) {
             return self.proceed(link, side, Step::default(), false, links, ctx);
+        }
+        if links.get(link).is_some_and(|to| scope::hide_erased(&mut ranges, &mut views, round, to, ctx)) {
+            self.ask_store(link, side, ctx);
+            return self.compare(Comparison { link, side, round: number, ranges, listed, lists }, ctx);
         }
         let requested = round.asked;
         let (schedule, now, held_back) = (&self.schedule, ctx.now.time, transactions.intake.held_back());
@@ -564,16 +568,11 @@ fn has_fetched(round: &Round, links: &mut Links) -> bool {
 fn send_step(
     link: LinkId,
     (round, scope): (u64, Scope),
-    mut step: Step,
+    step: Step,
     opening: bool,
     links: &mut Links,
     ctx: &mut Context,
 ) {
-    if scope == Scope::Private
-        && let Some(session) = links.get(link)
-    {
-        scope::hide_erased(&mut step.ranges, session, ctx);
-    }
     let (floor, partial, lists) = (scope::floor(scope, ctx), step.partial, step.lists);
     let sync = Sync { round, scope, ranges: step.ranges, floor, want: step.want, opening, partial, lists };
     links.send(link, SendPriority::Bulk, Message::Sync(sync), ctx);

@@ -7,10 +7,11 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::schedule::Round;
 use crate::context::Context;
+use crate::event::{RangeDetail, RangeView};
 use crate::links::{Links, Session};
 use crate::message::{SyncContent, SyncRange};
 use crate::register::{RegisterId, Scope, Selection};
-use crate::types::{PeerId, WallTime};
+use crate::types::{PeerId, TxId, WallTime};
 
 /// Most peers with which private registers are compared in one sync interval. If they do not cover all registers, later draws do.
 const CO_MEMBERS_MAX: usize = 16;
@@ -51,18 +52,42 @@ pub(super) fn selection(round: &Round, floor: WallTime, ctx: &Context) -> Option
         .then(|| Selection { is_open, registers: round.registers.iter().map(floor_of).collect() })
 }
 
-/// Leaves erased transactions out of the lists for a peer that cannot store a header alone: it would ask for them in every round.
-pub(super) fn hide_erased(ranges: &mut [SyncRange], session: &Session, ctx: &Context) {
-    if session.capabilities.reads_erasures {
-        return;
+/// Takes erased transactions out of the store's `views` if the remote peer lacks them and cannot store a header alone. It would ask for them
+/// in every round, they would fill the lists, and a drain would wait for it to hold them.
+///
+/// Returns whether the store must be asked again: a range that begins with a whole list of them now begins after that list.
+pub(super) fn hide_erased(
+    ranges: &mut [SyncRange],
+    views: &mut [RangeView],
+    round: &Round,
+    session: &Session,
+    ctx: &Context,
+) -> bool {
+    if !round.is_private() || session.capabilities.reads_erasures {
+        return false;
     }
-    for (register, _) in ctx.erasures.iter().filter(|(register, _)| session.may_know(Some(**register), ctx)) {
-        for range in &mut *ranges {
-            if let SyncContent::Ids(ids) = &mut range.content {
-                ids.retain(|id| !ctx.erasures.is_erased(Some(*register), id));
+    let mut has_skipped = false;
+    for (SyncRange { lower, upper, content }, view) in ranges.iter_mut().zip(views) {
+        // An erasure counts only in its own register, and a list does not say which one an id is of. So in a range of several registers
+        // an id is hidden only after it was asked for once.
+        let mut covered = round.registers.iter().filter(|id| (lower.register..=upper.register).contains(*id));
+        let only = covered.next().copied().filter(|_| covered.next().is_none());
+        let is_erased = |id: &TxId| ctx.erasures.is_erased(only, id) || ctx.erasures.withheld.contains(id);
+        let theirs = if let SyncContent::Ids(ids) = content { ids } else { &mut Vec::new() };
+        match &mut view.detail {
+            RangeDetail::First { ids, until }
+                if ids.iter().any(is_erased) && ids.iter().all(|id| is_erased(id) || theirs.contains(id)) =>
+            {
+                theirs.retain(|id| !ids.contains(id));
+                (*lower, has_skipped) = (*until, true);
             }
+            RangeDetail::First { ids, .. } | RangeDetail::Ids(ids) => {
+                ids.retain(|id| !is_erased(id) || theirs.contains(id));
+            }
+            RangeDetail::Parts(_) => {}
         }
     }
+    has_skipped
 }
 
 /// Whether the remote peer of this link is as good a partner as any: it holds all open registers, or no linked peer does.

@@ -109,6 +109,10 @@ pub(crate) fn finish(
 pub(crate) fn persist_header(id: TxId, tables: &mut Tables<'_>, ctx: &mut Context) {
     tables.bodies.cancel(&id, ctx.now.time);
     let Some(incoming) = tables.intake.get_mut(&id) else { return };
+    // A declaration may have removed the origin as a writer while the body was awaited.
+    if !ctx.registers.is_valid(incoming.push.envelope.header()) {
+        return tables.give_up(id, ctx);
+    }
     (incoming.verified, incoming.push.body) = (VerifiedPart::Erased, None);
     let envelope = incoming.push.envelope.clone();
     let op = tables.operations.begin(DisseminationOperation::Persist(id), ctx);

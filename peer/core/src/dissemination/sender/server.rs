@@ -205,6 +205,9 @@ fn send_item(
     // Of an erased transaction only the header is sent, and only to a peer that can store it so.
     let found = found.and_then(|found| match found {
         Loaded::Envelope { envelope, .. } if net.ctx.erasures.covers(&envelope) => {
+            if !session.capabilities.reads_erasures {
+                net.ctx.erasures.withheld.insert(id);
+            }
             session.capabilities.reads_erasures.then_some(Loaded::Envelope { envelope, body: None })
         }
         Loaded::Chunk { private, .. } if net.ctx.erasures.is_erased(private, &id) => None,
