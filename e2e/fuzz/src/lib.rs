@@ -45,6 +45,7 @@ pub const TARGETS: &[Target] = &[
     of("frames", wire::frames, 400),
     of("signed", wire::signed, 400),
     of("declarations", declarations::declarations, 400),
+    of("batches", wire::batches, 400),
     of("packed", wire::packed, 16),
     of("trees", wire::trees, 16),
     of("certificates", trust::certificates, 100),

@@ -1,9 +1,17 @@
 //! Seed inputs made from real data: the test vectors and the documentation's examples. They save the fuzzer from discovering the format of
 //! a frame or a certificate.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use prost::Message as _;
 use sorcha_peer_core::delivery::Series;
+use sorcha_peer_core::erasure::{
+    Confirmation, Confirmations, Erasure, ErasureMessage, ErasureSummary, SignedErasure,
+};
 use sorcha_peer_core::failover::{CursorReplica, ParkedEntry, ParkedState, Stream};
+use sorcha_peer_core::message::{Frame, Message};
+use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{PeerId, TxId, WallTime};
 use sorcha_proto::v1;
 
@@ -17,6 +25,7 @@ pub(crate) fn of(target: &str) -> Vec<Vec<u8>> {
         "frames" => frames(),
         "signed" => signed(),
         "declarations" => declarations(),
+        "batches" => batches(),
         "packed" => packed(),
         "trees" => trees(),
         "certificates" => certificates(),
@@ -48,7 +57,56 @@ fn frames() -> Vec<Vec<u8>> {
         .flat_map(|file| list(&file["frames"]))
         .map(|of| bytes(&of["frame"]))
         .chain([bytes(&GROUP["group"]), cursor_exchange()])
+        .chain(erasure_frames())
         .collect()
+}
+
+fn erasure() -> Erasure {
+    Erasure {
+        network: "net".to_owned(),
+        register: RegisterId([7; 16]),
+        name: "acme.example/orders".to_owned(),
+        signer: "spiffe://acme.example/net/alice".to_owned(),
+        issued_unix_ms: 1,
+        reason: "request 14".to_owned(),
+        ids: vec![[1; 32], [2; 32]],
+    }
+}
+
+/// A frame for each step of the exchange of erasures.
+fn erasure_frames() -> [Vec<u8>; 5] {
+    let (erasure, proof) = (erasure(), Bytes::from_static(b"proof"));
+    let register = erasure.register;
+    let signed =
+        SignedErasure { signed: erasure.encode(), erasure, signature: proof.clone(), certificate: proof };
+    let entries = vec![(PeerId::from_bytes([1; 32]), Confirmation { version: 1, count: 2, sum: 3 })];
+    [
+        ErasureMessage::Summaries(vec![ErasureSummary { register, sums: vec![1, 2], confirmations: 3 }]),
+        ErasureMessage::List { register, range: 1..=9, marks: vec![2, 3] },
+        ErasureMessage::Request { register, marks: vec![2] },
+        ErasureMessage::Records(vec![Arc::new(signed)]),
+        ErasureMessage::Confirmations(Confirmations { register, entries }),
+    ]
+    .map(|step| {
+        let frame = Frame { sequence: 0, ack: 0, ack_bits: 0, message: Message::Erasures(step) };
+        sorcha_peer_wire::encode_frame(&frame).to_vec()
+    })
+}
+
+/// A batch with an open transaction and an erased private one.
+fn batches() -> Vec<Vec<u8>> {
+    let transaction = |header: &serde_json::Value, body| v1::BatchedTransaction {
+        header: bytes(header).into(),
+        signature: Bytes::from_static(b"signature"),
+        body,
+        ..Default::default()
+    };
+    let transactions = vec![
+        transaction(&TRANSACTION["header"], Some(Bytes::from_static(b"body"))),
+        transaction(&REGISTERS["private_header"]["header"], None),
+    ];
+    let certificates = vec![Bytes::from_static(b"certificate")];
+    vec![v1::TransactionBatch { certificates, transactions, ..Default::default() }.encode_to_vec()]
 }
 
 /// A frame with the progress of a cursor and a parked transaction.
@@ -70,6 +128,7 @@ fn signed() -> Vec<Vec<u8>> {
     let mut found = vec![
         kind(0, &bytes(&TRANSACTION["header"])),
         kind(0, &bytes(&REGISTERS["private_header"]["header"])),
+        kind(3, &erasure().encode()),
     ];
     // In a frame, a few header bytes precede the record or envelope. The fuzzer removes them.
     found.extend(frames().iter().flat_map(|frame| [kind(1, &frame[10.min(frame.len())..]), kind(2, frame)]));

@@ -1,7 +1,8 @@
-//! Fuzzes the wire format: frames, their signed parts, compressed bodies and chunk trees.
+//! Fuzzes the wire format: frames, their signed parts, the batches of backups, compressed bodies and chunk trees.
 
 use bytes::Bytes;
 use prost::Message as _;
+use sorcha_peer_core::erasure::Erasure;
 use sorcha_peer_core::message::{Frame, Message};
 use sorcha_peer_core::payload::Coding;
 use sorcha_peer_core::tree;
@@ -40,10 +41,10 @@ fn again(frame: &Frame) {
     assert_eq!(wire::decode_frame(written).as_ref(), Ok(frame));
 }
 
-/// A header, a record or an envelope. Signed bytes must be preserved, and the decoded content must round-trip.
+/// A header, a record, an envelope or an erasure. Signed bytes must be preserved, and the decoded content must round-trip.
 pub(crate) fn signed(input: &[u8]) {
     let mut script = Script::new(input);
-    let kind = script.byte() % 3;
+    let kind = script.byte() % 4;
     let bytes = Bytes::copy_from_slice(script.rest());
     match kind {
         0 => {
@@ -59,6 +60,10 @@ pub(crate) fn signed(input: &[u8]) {
             let again = wire::decode_record(again).expect("what was read can be read again");
             assert_eq!(again.record, record.record);
         }
+        3 => {
+            let Ok(erasure) = Erasure::decode(&bytes) else { return };
+            assert_eq!(Erasure::decode(&erasure.encode()), Ok(erasure));
+        }
         _ => {
             let Ok(envelope) = v1::Envelope::decode(bytes) else { return };
             let push = v1::Push { envelope: Some(envelope), ..Default::default() };
@@ -67,6 +72,19 @@ pub(crate) fn signed(input: &[u8]) {
             again(&frame);
         }
     }
+}
+
+/// A batch of a backup. Its envelopes must round-trip.
+pub(crate) fn batches(input: &[u8]) {
+    let Ok(Ok(envelopes)) = v1::TransactionBatch::decode(input).map(|batch| wire::batch_envelopes(&batch))
+    else {
+        return;
+    };
+    let mut again = v1::TransactionBatch::default();
+    for envelope in &envelopes {
+        wire::add_to_batch(&mut again, 1, envelope, None);
+    }
+    assert_eq!(wire::batch_envelopes(&again), Ok(envelopes));
 }
 
 /// A chunk that claims to be compressed must decompress to exactly its declared length, or be rejected. Data compressed here must

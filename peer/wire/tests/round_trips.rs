@@ -213,6 +213,7 @@ fn message() -> impl Strategy<Value = Message> {
                         references: number.is_multiple_of(3),
                         offers: number.is_multiple_of(5),
                         witnesses: number.is_multiple_of(7),
+                        erasures: number.is_multiple_of(11),
                         holds,
                         quiet: number.is_multiple_of(5),
                     })
@@ -411,6 +412,7 @@ fn a_field_beyond_its_bound_is_refused_by_name() {
         references: false,
         offers: false,
         witnesses: false,
+        erasures: false,
         holds: None,
         quiet: false,
     });
