@@ -5,6 +5,8 @@
 
 mod convergence;
 mod delivery;
+mod erasure_spread;
+pub(crate) mod erasures;
 mod liveness;
 pub(crate) mod registers;
 mod secrecy;
@@ -22,6 +24,7 @@ use sorcha_peer_core::types::{LinkId, PeerId, TxId};
 
 pub use self::convergence::{Holdings, counts, floor};
 use self::delivery::Delivery;
+pub use self::erasures::ErasureChecker;
 pub use self::liveness::EFFECT_MAX;
 use self::registers::Finding;
 pub use self::secrecy::Secrecy;
@@ -73,6 +76,8 @@ pub struct Checker {
     signed: BTreeMap<(PeerId, u64, Option<RegisterId>), u64>,
     /// Inspects frames for leaks.
     pub secrecy: Secrecy,
+    /// Follows erasures.
+    pub erasures: ErasureChecker,
     /// Complete transactions received and not yet acknowledged, by receiving link end and frame number.
     arrived: BTreeMap<LinkId, BTreeMap<u64, TxId>>,
     /// The violations so far.
@@ -218,7 +223,9 @@ impl Checker {
         let header = envelope.header();
         self.holdings.add_durable(peer, *id, header.private.is_some());
         let signed = seal::verdict(&Verifiable::Envelope(envelope.clone())) == Verdict::Valid;
-        if !signed || Body::new(body.bytes().clone()).root() != header.body_root {
+        if !signed
+            || body.as_ref().is_some_and(|body| Body::new(body.bytes().clone()).root() != header.body_root)
+        {
             let what = if signed { "with a body that is not its own" } else { "with a forged signature" };
             let detail = format!("peer {peer} stored {id} {what}");
             self.violated(at, Property::NothingForgedStored, &[peer], detail);
@@ -337,11 +344,13 @@ impl Checker {
             }
         }
         self.expect_settled(at, machines);
+        self.record(at, self.erasures.find_wrongly_erased(machines));
         self.record(at, liveness::find_unanswered(machines, ledger));
         self.watch(at, machines, network);
     }
 
-    fn record(&mut self, at: Micros, findings: impl IntoIterator<Item = Finding>) {
+    /// Records violations.
+    pub(crate) fn record(&mut self, at: Micros, findings: impl IntoIterator<Item = Finding>) {
         for (property, peers, detail) in findings {
             self.violated(at, property, &peers, detail);
         }

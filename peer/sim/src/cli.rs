@@ -249,6 +249,7 @@ impl InjectedFaultsArgs {
             malicious: None,
             sites: false,
             registers: false,
+            erasures: false,
             seconds: 60,
             mix: None,
             trace: None,

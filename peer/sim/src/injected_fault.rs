@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use clap::ValueEnum;
 use serde::Serialize;
+use sorcha_peer_core::erasure::ErasureMessage;
 use sorcha_peer_core::event::{Input, Output, RangeDetail, Verdict};
 use sorcha_peer_core::message::Message;
 use sorcha_peer_core::register::{StoredAs, TransactionNumber};
@@ -81,6 +82,18 @@ pub enum InjectedFault {
     NotReturned,
     /// The numbers of a private register also count the origin's other transactions
     SeriesShared,
+    /// The store reports a purge as done and leaves the bytes
+    PurgeSkipped,
+    /// An erased body is sent as long as it is not purged
+    UnpurgedServed,
+    /// The store erases the transactions that an erasure names in all registers
+    ErasedAnywhere,
+    /// Erasures are sent on all links
+    ErasuresToAll,
+    /// Erasures that other members send are dropped
+    ErasuresDropped,
+    /// Erased transactions are listed to versions that cannot store a header alone
+    ErasedListed,
 }
 
 /// With `SwallowedLoads`, one in this many answers is lost.
@@ -100,6 +113,11 @@ impl InjectedFault {
     /// Whether the fault shows only with private registers.
     pub fn shows_with_registers(self) -> bool {
         self >= Self::PushedToAll
+    }
+
+    /// Whether the fault shows only with erasures.
+    pub fn shows_with_erasures(self) -> bool {
+        self >= Self::PurgeSkipped
     }
 
     /// The properties that may catch this fault; at least one of them must.
@@ -124,13 +142,18 @@ impl InjectedFault {
             Self::StaleClock => &[Property::NoWakeLoop],
             Self::DrainDoneAtOnce => &[Property::DrainedIsElsewhere],
             Self::OutboxForgotten => &[Property::NothingLost],
-            Self::PushedToAll | Self::RemovedServed | Self::UndeclaredPublished => {
+            Self::PushedToAll | Self::RemovedServed | Self::UndeclaredPublished | Self::ErasuresToAll => {
                 &[Property::OnlyMembersLearn]
             }
             Self::LastValidIgnored => &[Property::OnlyWritersPublish],
             Self::GrantWins => &[Property::MembersAgree],
             Self::NotReturned => &[Property::ReturnedToOutbox],
             Self::SeriesShared => &[Property::OwnSeries],
+            Self::PurgeSkipped => &[Property::ConfirmedIsPurged],
+            Self::UnpurgedServed => &[Property::ErasedStaysErased],
+            Self::ErasedAnywhere => &[Property::OnlyOwnersErase],
+            Self::ErasuresDropped => &[Property::ErasuresSpread],
+            Self::ErasedListed => &[Property::OldVersionsRest],
         }
     }
 
@@ -171,6 +194,7 @@ impl InjectedFault {
         if let (Some(fault), Output::Send { frame, .. }) = (injected, &mut output) {
             match (fault, &mut frame.message) {
                 (Self::LostRetry, Message::Sync(_))
+                | (Self::ErasuresDropped, Message::Erasures(ErasureMessage::Records(_)))
                 | (Self::OutboxNeverAsks, Message::HoldsRequest { .. }) => {
                     return None;
                 }

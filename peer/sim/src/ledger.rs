@@ -34,7 +34,7 @@ pub enum Kind {
     Records,
     /// Reconciliation.
     Sync,
-    /// Declarations of private registers, and their comparison.
+    /// Declarations and erasures of private registers, and their comparison.
     Declarations,
 }
 
@@ -59,7 +59,8 @@ impl Kind {
             Message::RegisterDigest { .. }
             | Message::RegisterList { .. }
             | Message::RegisterDeclarations { .. }
-            | Message::WitnessedDeclarations { .. } => Self::Declarations,
+            | Message::WitnessedDeclarations { .. }
+            | Message::Erasures(_) => Self::Declarations,
         }
     }
 

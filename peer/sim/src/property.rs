@@ -82,6 +82,16 @@ pub enum Property {
     RemovalSpreads,
     /// a partial peer holds exactly its open registers
     HoldsChosen,
+    /// a peer neither sends nor stores a body after it has admitted its erasure
+    ErasedStaysErased,
+    /// a body is erased only by an owner of its register
+    OnlyOwnersErase,
+    /// a peer confirms an erasure only when the bytes have left its disk
+    ConfirmedIsPurged,
+    /// every member that can erase has all erasures, has purged them, and sees who has confirmed
+    ErasuresSpread,
+    /// a version that cannot erase stops asking for erased transactions
+    OldVersionsRest,
     /// every effect is answered
     ///
     /// The core does not keep waiting for an effect that was answered.

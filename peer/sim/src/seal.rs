@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rand::RngCore;
 use sorcha_peer_core::envelope::{Envelope, Header, Record, SignedRecord, signed_message};
+use sorcha_peer_core::erasure::{Erasure, SignedErasure};
 use sorcha_peer_core::event::{Verdict, Verifiable};
 use sorcha_peer_core::register::{Declaration, SignedDeclaration};
 use sorcha_peer_core::types::{PeerId, WallTime};
@@ -60,12 +61,20 @@ pub fn declaration(declaration: Declaration, certificate: &Bytes) -> Arc<SignedD
     Arc::new(SignedDeclaration { declaration, signed, signature, certificate: certificate.clone() })
 }
 
+/// Signs an erasure.
+pub fn erasure(erasure: Erasure, certificate: &Bytes) -> Arc<SignedErasure> {
+    let signed = erasure.encode();
+    let signature = signature(&signed, certificate);
+    Arc::new(SignedErasure { erasure, signed, signature, certificate: certificate.clone() })
+}
+
 /// Verifies a fake signature.
 pub fn verdict(item: &Verifiable) -> Verdict {
     let (signature, certificate) = match item {
         Verifiable::Envelope(envelope) => (envelope.signature(), envelope.certificate()),
         Verifiable::Record(record) => (&record.signature, &record.certificate),
         Verifiable::Declaration(signed, _) => (&signed.signature, &signed.certificate),
+        Verifiable::Erasure(signed, _) => (&signed.signature, &signed.certificate),
     };
     if holds(signature) && signature.ends_with(key(certificate)) {
         Verdict::Valid

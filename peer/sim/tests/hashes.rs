@@ -32,6 +32,7 @@ fn soak_hashes(seeds: u64, registers: bool) -> String {
         seconds: 15,
         malicious: None,
         sites: false,
+        erasures: false,
         registers,
         mix: None,
         injected: None,

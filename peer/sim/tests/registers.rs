@@ -29,6 +29,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         seconds: 20,
         malicious: None,
         sites: false,
+        erasures: false,
         registers: true,
         mix: None,
         injected,
@@ -150,7 +151,10 @@ fn members_of_a_split_or_ownerless_register_agree_after_a_recovery() {
 
 #[test]
 fn the_checker_catches_the_faults_injected_into_registers() {
-    for injected in InjectedFault::value_variants().iter().filter(|fault| fault.shows_with_registers()) {
+    for injected in InjectedFault::value_variants()
+        .iter()
+        .filter(|fault| fault.shows_with_registers() && !fault.shows_with_erasures())
+    {
         let report = soak(1, 20, Some(*injected)).run().expect("no file is written");
         assert!(report.caught().is_some(), "{report}");
     }
@@ -341,8 +345,9 @@ fn a_peer_with_one_of_a_hundred_registers_takes_at_most_three_percent_of_disk_an
     wait(&mut world, 2);
     let held = |peer: usize| world.state.machines[peer].disk.store.transactions.values();
     assert_eq!((held(0).len(), held(FULL).len()), (4_000, 40));
-    let disk =
-        |peer| held(peer).map(|(envelope, body)| (envelope.signed().len() + body.bytes().len()) as u64).sum();
+    let disk = |peer| {
+        held(peer).map(|(envelope, _)| envelope.signed().len() as u64 + envelope.header().body_bytes).sum()
+    };
     let traffic = |peer| world.state.ledger.traffic.as_ref().expect("it is counted")[&peer];
     for (what, bytes) in [("disk", &disk as &dyn Fn(usize) -> u64), ("traffic", &traffic)] {
         let (partial, full) = (bytes(FULL), (0..FULL).map(bytes).min().expect("there are some"));

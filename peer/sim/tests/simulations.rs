@@ -44,6 +44,7 @@ fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
         seconds: 20,
         malicious: None,
         sites: false,
+        erasures: false,
         registers: false,
         mix: None,
         injected,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::types::{TxId, WallTime};
 
+use super::erasure_spread;
 use super::registers::{Finding, Settlement, allows};
 use super::secrecy::Secrecy;
 use crate::disk::Store;
@@ -134,6 +135,7 @@ impl Holdings {
             .or_else(find_invalid)
             .or_else(|| settlement.find_difference())
             .or_else(|| settlement.find_lost_change())
+            .or_else(|| erasure_spread::find_incomplete(&settlement))
             .or_else(|| settlement.find_stuck())
             .or_else(find_loss)
     }

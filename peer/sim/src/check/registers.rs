@@ -18,12 +18,25 @@ use crate::property::Property;
 use crate::queue::Micros;
 
 /// A property that does not hold yet, the peers concerned, and a message.
-pub(super) type Finding = (Property, Vec<usize>, String);
+pub(crate) type Finding = (Property, Vec<usize>, String);
 
 /// Whether a declaration makes a transaction valid.
 pub(super) fn allows(declaration: &Declaration, header: &Header) -> bool {
     let origin = declaration.peers().find(|peer| PeerId::of_uri(peer) == header.origin);
     origin.and_then(|origin| declaration.last_valid(origin)).is_some_and(|last| header.number() <= last)
+}
+
+/// Whether `to` can store a transaction from `from`. It cannot if `from` has erased the body and `to` has no such erasure.
+fn can_pass(from: &Machine, to: &Machine, envelope: &Envelope) -> bool {
+    let has_erasure = |machine: &Machine| {
+        envelope
+            .header()
+            .private
+            .is_some_and(|register| machine.disk.store.erasures.names(register, &envelope.id()))
+    };
+    // An erasure that was never stored, or was lost with the disks, may have left a header.
+    let has_body = from.disk.store.transactions.get(&envelope.id()).is_some_and(|(_, body)| body.is_some());
+    has_body && !has_erasure(from) || has_erasure(to)
 }
 
 /// Whether a declaration is the one by which an owner made this removal.
@@ -86,7 +99,7 @@ pub(super) struct Settlement<'a> {
 
 impl Settlement<'_> {
     /// The other members that a peer can exchange a register with.
-    fn co_members(&self, of: &Machine, id: RegisterId) -> Vec<&Machine> {
+    pub(super) fn co_members(&self, of: &Machine, id: RegisterId) -> Vec<&Machine> {
         let is_member = |other: &&Machine| {
             other.number != of.number
                 && !other.is_old
@@ -133,7 +146,9 @@ impl Settlement<'_> {
                     }
                     let mut due =
                         machine.disk.store.of_register(*id).filter(|held| held.key().published >= floor);
-                    if let Some(held) = due.find(|held| !other.disk.store.holds(&held.id())) {
+                    if let Some(held) =
+                        due.find(|held| !other.disk.store.holds(&held.id()) && can_pass(machine, other, held))
+                    {
                         let detail = format!(
                             "{} of {name} is at peer {peer} and not at peer {}",
                             held.id(),
@@ -197,8 +212,9 @@ impl Settlement<'_> {
         self.machines.iter().filter(|machine| !machine.registers.is_empty()).find_map(|machine| {
             let (peer, store) = (machine.number, &machine.disk.store);
             let is_stuck = |entry: &OutboxView| {
-                let register = store.transactions.get(&entry.id).and_then(|(held, _)| held.header().private);
-                register.is_some_and(|id| !self.co_members(machine, id).is_empty())
+                let Some((held, _)) = store.transactions.get(&entry.id) else { return false };
+                let members = held.header().private.map(|id| self.co_members(machine, id));
+                members.into_iter().flatten().any(|other| can_pass(machine, other, held))
             };
             let stuck = self.outbox(machine).into_iter().find(is_stuck)?;
             Some((
@@ -220,9 +236,10 @@ impl Settlement<'_> {
         let (id, header, peer) = (envelope.id(), envelope.header(), origin.number);
         let register = header.private?;
         let known = origin.registers.get(&register)?;
-        let is_shared = holders.iter().any(|holder| *holder != peer);
-        let has_expired = is_shared && header.published < self.floor(known);
         let store = &origin.disk.store;
+        // An erased transaction needs no second holder: it leaves the outbox after a round with an old version.
+        let is_shared = holders.iter().any(|holder| *holder != peer) || store.erasures.names(register, &id);
+        let has_expired = is_shared && header.published < self.floor(known);
         if store.find(&id).is_none() {
             let detail = format!("{id} of {}, acknowledged by peer {peer}, is not on its disk", known.name);
             return (!has_expired).then(|| (Property::NothingLost, vec![peer], detail));

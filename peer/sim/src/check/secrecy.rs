@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use sorcha_peer_core::erasure::{Confirmations, ErasureMessage};
 use sorcha_peer_core::event::Input;
 use sorcha_peer_core::message::{Message, Sync, SyncContent, short_id};
 use sorcha_peer_core::register::{Declaration, RegisterId, Role, Scope, Selection};
@@ -113,6 +114,9 @@ impl Secrecy {
             {
                 Some("a frame that its hello does not offer".to_owned())
             }
+            Message::Erasures(_) if !to.can_erase() => {
+                Some("a frame that its hello does not offer".to_owned())
+            }
             Message::RegisterDigest { sums } => {
                 let shared =
                     from.registers.iter().filter(|(id, _)| may_know(id)).map(|(_, known)| known.digest());
@@ -217,6 +221,9 @@ impl Secrecy {
             Message::RegisterDeclarations { wanted, refused, .. } => {
                 asked.extend(wanted.iter().chain(refused).copied().map(Secret::Register));
             }
+            Message::Erasures(message) => {
+                claimed.extend(registers_in(message).into_iter().map(Secret::Register));
+            }
             _ => {}
         }
         let all = claimed
@@ -237,6 +244,16 @@ impl Secrecy {
         known.extend(self.transactions[*count..].iter().map(|(id, _)| (short_id(salt, id), *id)));
         *count = self.transactions.len();
         short_ids.iter().filter_map(|short| known.get(short)).copied().map(Secret::ShortId).collect()
+    }
+}
+
+fn registers_in(message: &ErasureMessage) -> Vec<RegisterId> {
+    match message {
+        ErasureMessage::Summaries(all) => all.iter().map(|summary| summary.register).collect(),
+        ErasureMessage::Records(all) => all.iter().map(|signed| signed.erasure.register).collect(),
+        ErasureMessage::List { register, .. }
+        | ErasureMessage::Request { register, .. }
+        | ErasureMessage::Confirmations(Confirmations { register, .. }) => vec![*register],
     }
 }
 

@@ -4,6 +4,7 @@
 //! arrival, cursors) and can be slow, full, fail, lose power, or be replaced by an older copy. It knows nothing of the
 //! network.
 
+mod erasures;
 pub mod index;
 pub(crate) mod shared_bodies;
 mod store;
@@ -14,8 +15,9 @@ use sorcha_peer_core::event::{Input, OutboxItem, OutboxList, RetentionLimits, Re
 use sorcha_peer_core::register::RegisterId;
 use sorcha_peer_core::types::{TxId, WallTime};
 
+pub use self::erasures::SavedErasures;
 use self::store::replace;
-pub use self::store::{Arrived, SavedRegister, Store, Write, stream_of};
+pub use self::store::{Arrived, SavedRegister, Store, StoredTransaction, Write, stream_of};
 use crate::injected_fault::InjectedFault;
 use crate::queue::Micros;
 
@@ -117,7 +119,11 @@ impl Disk {
                         StoreFault::Refused(format!("transaction {} is not held any more", envelope.id()));
                     done.push(Input::Persisted { op: *op, result: Err(fault) });
                 }
-                Write::Transaction { op, .. } | Write::Replace { op, .. } | Write::Register { op, .. } => {
+                Write::Transaction { op, .. }
+                | Write::Replace { op, .. }
+                | Write::Register { op, .. }
+                | Write::Header { op, .. }
+                | Write::Erasure { op, .. } => {
                     done.push(Input::Persisted { op: *op, result: Ok(()) });
                 }
                 _ => {}
@@ -134,10 +140,15 @@ impl Disk {
         (new, done)
     }
 
-    /// Simulates a power loss: queued writes are lost; the group in progress reaches the disk entirely or not at all.
+    /// Simulates a power loss: queued writes are lost; the group in progress reaches the disk entirely or not at all. Only an
+    /// erasure at its start may be cut short as in the real store: its record is saved, and the bodies stay.
     pub fn crash(&mut self, is_group_committed: bool) {
         if is_group_committed {
             self.commit();
+        } else if let Some(Write::Erasure { erasure, .. }) = self.syncing.first()
+            && erasure.mark().is_multiple_of(2)
+        {
+            self.store.erasures.save(erasure.clone());
         }
         self.syncing.clear();
         self.waiting.clear();
@@ -203,7 +214,7 @@ impl Disk {
     /// Ids that were written and are not durable yet.
     pub fn unsynced(&self) -> impl Iterator<Item = TxId> {
         self.waiting.iter().chain(&self.syncing).filter_map(|write| match write {
-            Write::Transaction { envelope, .. } => Some(envelope.id()),
+            Write::Transaction { envelope, .. } | Write::Header { envelope, .. } => Some(envelope.id()),
             _ => None,
         })
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sorcha_peer_core::delivery::CursorState;
 use sorcha_peer_core::envelope::{Envelope, Header, SignedRecord, SyncKey};
+use sorcha_peer_core::erasure::{Confirmations, SignedErasure, erased_ids};
 use sorcha_peer_core::event::{LoadWhat, Loaded, RangeQuery, RangeView, RetentionLimits, RetentionStep};
 use sorcha_peer_core::message::SyncBound;
 use sorcha_peer_core::register::{
@@ -16,6 +17,7 @@ use sorcha_peer_core::tree::{self, Body};
 use sorcha_peer_core::types::{OpId, PeerId, TxId, WallTime, bounds};
 use sorcha_registers::{Change, Declarations, Role};
 
+use super::erasures::SavedErasures;
 use super::index::{self, Index};
 use crate::injected_fault::InjectedFault;
 
@@ -33,6 +35,22 @@ pub enum Write {
         /// For a transaction submitted at this peer: its idempotency key, which may be empty.
         submitted: Option<String>,
     },
+    /// A transaction whose body is erased; the core gets an answer when it is committed.
+    Header {
+        /// The id of the effect.
+        op: OpId,
+        /// Header and proof.
+        envelope: Arc<Envelope>,
+    },
+    /// An erasure, which takes the bodies from the transactions that it names; the core gets an answer when it is committed.
+    Erasure {
+        /// The id of the effect.
+        op: OpId,
+        /// What to store.
+        erasure: Arc<SignedErasure>,
+    },
+    /// Replaces the confirmations of a register's erasures.
+    Confirmations(Confirmations),
     /// Replaces the envelope of a republished transaction; the core gets an answer when it is committed.
     Replace {
         /// The id of the effect.
@@ -56,6 +74,9 @@ pub enum Write {
     /// Saves what the subscriber has acknowledged.
     Cursor(CursorState),
 }
+
+/// A transaction with its body, unless that is erased.
+pub type StoredTransaction = (Arc<Envelope>, Option<Arc<Body>>);
 
 /// An entry in the order of arrival. It remains after retention has removed the transaction.
 #[derive(Debug, Clone, Copy)]
@@ -90,13 +111,15 @@ pub struct SavedRegister {
 #[derive(Debug, Clone, Default)]
 pub struct Store {
     /// Everything held, by id.
-    pub transactions: BTreeMap<TxId, (Arc<Envelope>, Arc<Body>)>,
+    pub transactions: BTreeMap<TxId, StoredTransaction>,
     /// Transactions that a saved declaration makes invalid. They are neither served, compared nor delivered.
-    pub set_aside: BTreeMap<TxId, (Arc<Envelope>, Arc<Body>)>,
+    pub set_aside: BTreeMap<TxId, StoredTransaction>,
     /// Positions in `log` whose transactions were set aside. A restored transaction gets a new position.
     pub hidden: BTreeSet<u64>,
     /// The private registers.
     pub registers: BTreeMap<RegisterId, SavedRegister>,
+    /// Their erasures.
+    pub erasures: SavedErasures,
     /// The highest number of each origin in each private register that was ever held.
     pub last_numbers: BTreeMap<(RegisterId, PeerId), TransactionNumber>,
     /// The peer that uses the store.
@@ -130,22 +153,11 @@ impl Store {
     pub(super) fn apply(&mut self, write: Write, injected: Option<InjectedFault>) -> Vec<TxId> {
         match write {
             Write::Transaction { envelope, body, submitted, .. } => {
-                let (id, arrived) = (envelope.id(), self.arrival(&envelope));
-                let new = !self.holds(&id);
-                if new {
-                    self.outbox.extend(submitted.is_some().then(|| envelope.key()));
-                    self.hold(envelope, body);
-                } else {
-                    self.replace(envelope);
-                }
-                if let Some(key) = submitted.filter(|key| !key.is_empty()) {
-                    self.accepted.entry(key).or_insert(id);
-                }
-                if new || injected == Some(InjectedFault::DeliveredTwice) {
-                    self.log.push(arrived);
-                }
-                return Vec::from_iter(new.then_some(id));
+                return self.add((envelope, Some(body)), submitted, injected);
             }
+            Write::Header { envelope, .. } => return self.add((envelope, None), None, injected),
+            Write::Erasure { erasure, .. } => self.erase(erasure, injected),
+            Write::Confirmations(all) => drop(self.erasures.confirmations.insert(all.register, all)),
             Write::Register { update, .. } => return self.save_register(&update, injected),
             Write::Replace { envelope, .. } => self.replace(envelope),
             Write::Delivered(keys) => self.outbox.retain(|key| !keys.contains(key)),
@@ -154,6 +166,51 @@ impl Store {
             Write::Cursor(state) => self.cursor.merge(&state),
         }
         Vec::new()
+    }
+
+    /// Stores a transaction. Returns its id if it was not held before.
+    fn add(
+        &mut self,
+        (envelope, body): StoredTransaction,
+        submitted: Option<String>,
+        injected: Option<InjectedFault>,
+    ) -> Vec<TxId> {
+        let (id, arrived) = (envelope.id(), self.arrival(&envelope));
+        let new = !self.holds(&id);
+        if new {
+            self.outbox.extend(submitted.is_some().then(|| envelope.key()));
+            self.hold(envelope, body);
+        } else {
+            self.replace(envelope);
+        }
+        if let Some(key) = submitted.filter(|key| !key.is_empty()) {
+            self.accepted.entry(key).or_insert(id);
+        }
+        if new || injected == Some(InjectedFault::DeliveredTwice) {
+            self.log.push(arrived);
+        }
+        Vec::from_iter(new.then_some(id))
+    }
+
+    fn erase(&mut self, signed: Arc<SignedErasure>, injected: Option<InjectedFault>) {
+        let register = signed.erasure.register;
+        for id in erased_ids(&signed) {
+            if let Some((envelope, body)) =
+                self.transactions.get_mut(&id).or_else(|| self.set_aside.get_mut(&id))
+                && (envelope.header().private == Some(register)
+                    || injected == Some(InjectedFault::ErasedAnywhere))
+            {
+                self.erasures.unpurged.extend(body.take().map(|body| (id, (register, body))));
+            }
+        }
+        self.erasures.save(signed);
+    }
+
+    /// Whether the body of a transaction of this private register is on the disk, even if the store no longer reads it.
+    pub fn has_bytes(&self, register: RegisterId, id: &TxId) -> bool {
+        let stored = self.transactions.get(id).or_else(|| self.set_aside.get(id));
+        stored.is_some_and(|(envelope, body)| envelope.header().private == Some(register) && body.is_some())
+            || self.erasures.unpurged.get(id).is_some_and(|(of, _)| *of == register)
     }
 
     fn arrival(&self, envelope: &Envelope) -> Arrived {
@@ -165,7 +222,7 @@ impl Store {
         Arrived { id: envelope.id(), origin, number: (header.incarnation, sequence), at: self.now }
     }
 
-    fn hold(&mut self, envelope: Arc<Envelope>, body: Arc<Body>) {
+    fn hold(&mut self, envelope: Arc<Envelope>, body: Option<Arc<Body>>) {
         let header = envelope.header();
         if let Some(register) = header.private {
             let last = self.last_numbers.entry((register, header.origin)).or_default();
@@ -254,11 +311,8 @@ impl Store {
         limits: &RetentionLimits,
         private: &[(RegisterId, WallTime)],
     ) -> (RetentionStep, Vec<TxId>) {
-        let mut bytes = if limits.bytes_max == u64::MAX {
-            0
-        } else {
-            self.transactions.values().map(|(_, body)| body.bytes().len() as u64).sum()
-        };
+        let mut bytes =
+            if limits.bytes_max == u64::MAX { 0 } else { self.transactions.values().map(stored_bytes).sum() };
         self.floor = limits.floor(self.floor);
         let (mut removed, mut passed_over) = (Vec::new(), 0);
         while let Some(key) = self.index.keys().get(passed_over).copied() {
@@ -271,8 +325,8 @@ impl Store {
             }
             self.floor = self.floor.max(WallTime::from_unix_ms(key.published.as_unix_ms() + 1));
             self.index.remove(&key);
-            if let Some((_, body)) = self.transactions.remove(&key.id) {
-                bytes = bytes.saturating_sub(body.bytes().len() as u64);
+            if let Some(stored) = self.transactions.remove(&key.id) {
+                bytes = bytes.saturating_sub(stored_bytes(&stored));
             }
             removed.push(key.id);
         }
@@ -283,7 +337,10 @@ impl Store {
                     && key.published < *floor
                     && !self.outbox.contains(&key)
             });
-            removed.extend(old.map(|(id, _)| id));
+            for (id, (_, body)) in old {
+                self.erasures.unpurged.extend(body.map(|body| (id, (*register, body))));
+                removed.push(id);
+            }
         }
         let places = (1..).zip(&self.log).filter(|(_, arrived)| removed.contains(&arrived.id));
         self.removed.extend(places.map(|(position, _)| position));
@@ -322,11 +379,12 @@ impl Store {
         let (envelope, body) = self.transactions.get(id)?;
         match what {
             LoadWhat::Envelope => {
-                let small = body.bytes().len() <= bounds::PUSH_BODY_BYTES_MAX;
-                let body = small.then(|| body.payload().clone());
+                let small = body.as_ref().filter(|body| body.bytes().len() <= bounds::PUSH_BODY_BYTES_MAX);
+                let body = small.map(|body| body.payload().clone());
                 Some(Loaded::Envelope { envelope: envelope.clone(), body })
             }
             LoadWhat::Chunk { index } => {
+                let body = body.as_ref()?;
                 let proof = tree::proof(body.leaves(), *index as usize)?;
                 let data = sorcha_peer_wire::pack(chunk(body.bytes(), *index as usize));
                 Some(Loaded::Chunk { data, proof, private: envelope.header().private })
@@ -339,7 +397,7 @@ impl Store {
         let Some(Selection { is_open, registers }) = selection else {
             return queries.iter().map(|query| self.index.view(query)).collect();
         };
-        let place = |(envelope, _): &(Arc<Envelope>, Arc<Body>)| {
+        let place = |(envelope, _): &StoredTransaction| {
             let (header, key) = (envelope.header(), envelope.key());
             let register = (header.private.is_none() == *is_open).then(|| header.register_id())?;
             let is_selected = registers.iter().any(|(id, floor)| *id == register && key.published >= *floor);
@@ -362,6 +420,10 @@ pub(super) fn replace(outbox: &mut BTreeSet<SyncKey>, envelope: &Envelope) {
     if old.is_some_and(|old| outbox.remove(&old)) {
         outbox.insert(envelope.key());
     }
+}
+
+fn stored_bytes((_, body): &StoredTransaction) -> u64 {
+    body.as_ref().map_or(0, |body| body.bytes().len() as u64)
 }
 
 fn chunk(body: &Bytes, index: usize) -> Bytes {

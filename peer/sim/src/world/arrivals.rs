@@ -57,6 +57,9 @@ pub(super) fn receive(state: &mut State, sent_at: LinkId, item: Item) {
                 hello.keeps_nothing |= hello.holds.take().is_some_and(|holds| holds.is_partial());
                 hello.quiet = false;
             }
+            if let Message::Hello(hello) = &mut frame.message {
+                hello.erasures &= state.machines[peer].can_erase();
+            }
             for push in register_faults::mishandle(state, peer, link, &mut frame.message) {
                 frames::send_unnumbered(state, peer, link, push.into());
             }

@@ -1,11 +1,13 @@
 //! Executes effects on the simulated disk, network and application. An effect is an `Output` by which a peer's core (the protocol state
 //! machine) asks for I/O, such as a send, a dial or a write. `execute` performs it and schedules the answer as a later `Input`.
 
+use sorcha_peer_core::envelope::Envelope;
 use sorcha_peer_core::event::{Input, Output, StoreFault};
 use sorcha_peer_core::register::StoredAs;
 
 use super::state::State;
 use super::{frames, observations, power, storage, transport};
+use crate::check::ErasureChecker;
 use crate::disk::Write;
 use crate::peers::Moment;
 use crate::queue::Micros;
@@ -44,11 +46,22 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
             after_signature(state, peer, Input::Signed { op, result: Ok(envelope) });
         }
         Output::Persist { op, envelope, body, submitted } => {
-            if let Some(checker) = &mut state.checker {
-                checker.on_written(state.now, &state.machines[peer], &envelope);
-            }
+            check_written(state, peer, &envelope, true);
             let body = state.bodies.share(body);
             storage::persist(state, peer, op, Write::Transaction { op, envelope, body, submitted });
+        }
+        Output::PersistHeader { op, envelope } => {
+            check_written(state, peer, &envelope, false);
+            storage::persist(state, peer, op, Write::Header { op, envelope });
+        }
+        Output::SaveErasure { op, erasure } => {
+            state.check_erasures(peer, |checker, machine| checker.on_admitted(machine, &erasure));
+            storage::persist(state, peer, op, Write::Erasure { op, erasure });
+        }
+        Output::Purge { op } => storage::begin_purge(state, peer, op),
+        Output::SaveConfirmations(all) => {
+            state.check_erasures(peer, |checker, machine| checker.check_confirmations(machine, &all));
+            storage::write_record(state, peer, Write::Confirmations(all));
         }
         Output::Replace { op, envelope } => {
             storage::persist(state, peer, op, Write::Replace { op, envelope });
@@ -101,10 +114,15 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         Output::PingReply { rtt, .. } => {
             state.ledger.pings.extend(rtt.map(|rtt| rtt.as_micros() as Micros));
         }
-        // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, and bans do not survive
-        // a restart.
+        Output::DeclareReply { token, result: Ok(()) } => {
+            state.check_erasures(peer, |checker, machine| checker.on_acknowledged(machine, token));
+        }
+        // Not simulated: no caller waits for holders or declarations, no peer gets a new certificate, nothing is restored
+        // from a backup, and bans do not survive a restart.
         Output::HoldersReply { .. }
         | Output::DeclareReply { .. }
+        | Output::AcceptExpired { .. }
+        | Output::RestoreReply { .. }
         | Output::SaveBans(_)
         | Output::RenewLink { .. } => {}
         Output::SubmitReply { token, result } => {
@@ -117,6 +135,14 @@ pub(super) fn execute(state: &mut State, peer: usize, output: Output) {
         }
         Output::Event(event) => observations::record_event(state, peer, &event),
     }
+}
+
+/// Shows the checker a transaction that a peer hands to its disk.
+fn check_written(state: &mut State, peer: usize, envelope: &Envelope, has_body: bool) {
+    let Some(checker) = &mut state.checker else { return };
+    checker.on_written(state.now, &state.machines[peer], envelope);
+    let check = if has_body { ErasureChecker::on_body_written } else { ErasureChecker::check_header_alone };
+    checker.record(state.now, check(&checker.erasures, peer, envelope));
 }
 
 /// Answers after the time of one signature operation. A single thread per peer signs and verifies, so operations queue up.

@@ -1,7 +1,7 @@
 //! The events in the simulator's queue.
 
 use sorcha_peer_core::event::Input;
-use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId};
+use sorcha_peer_core::types::{Address, LinkId, OpId, PeerId, TxId};
 
 use crate::network::Item;
 use crate::network::egress::{Departure, Urgency};
@@ -28,6 +28,8 @@ pub(super) enum LifeEvent {
     Answer(Box<Input>),
     /// Its disk has synced a group.
     Commit,
+    /// Its disk has rewritten the files with these erased or expired bodies.
+    Purged { op: OpId, ids: Vec<TxId> },
     /// A handshake completes, if both sides are still running.
     Dialled(Box<PendingDial>),
     /// A handshake through a relay (the remote peer of the link `relay`) completes, if the relay is linked to the target.

@@ -29,6 +29,12 @@ pub(super) fn send(state: &mut State, peer: usize, link: LinkId, class: SendPrio
     {
         (hello.holds, hello.quiet, hello.witnesses) = (None, false, false);
     }
+    if let Message::Hello(hello) = &mut frame.message {
+        hello.erasures &= machine.can_erase();
+    }
+    if !register_faults::mishandle_erased(state, peer, link, &mut frame.message) {
+        return;
+    }
     for link in register_faults::leaking_links(state, peer, &frame.message) {
         send_unnumbered(state, peer, link, frame.message.clone());
     }
@@ -66,6 +72,13 @@ fn send_frame(state: &mut State, peer: usize, link: LinkId, class: SendPriority,
         {
             checker.violated(state.now, Property::OnlyMembersLearn, &[peer, to], detail);
         }
+        let finding = checker.erasures.inspect(
+            &state.machines[peer],
+            &state.machines[to],
+            &frame.message,
+            &checker.secrecy,
+        );
+        checker.record(state.now, finding);
     }
     let is_push = class == SendPriority::Push;
     transport::write(state, peer, link, Urgency::Frame(class), Item::Frame(Box::new(frame), bytes), bytes);

@@ -36,6 +36,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use sorcha_peer_core::config::next_incarnation;
 use sorcha_peer_core::envelope::{Record, SignedRecord};
+use sorcha_peer_core::erasure::Erasure;
 use sorcha_peer_core::event::{Input, Submit};
 use sorcha_peer_core::register::Declaration;
 use sorcha_peer_core::tree::Body;
@@ -285,6 +286,19 @@ impl World {
         );
     }
 
+    /// Signs an erasure as its signer, and hands it to a peer.
+    pub fn erase(&mut self, peer: usize, erasure: Erasure) {
+        let certificate = seal::certificate(self.state.settings.seed, peer, &erasure.signer);
+        let erasure = seal::erasure(erasure, &certificate);
+        self.send_input(peer, Input::Erase { token: erasure.mark(), erasure, is_restored: false });
+    }
+
+    /// Lets a peer sign an erasure and send it to its linked peers, past its own core.
+    pub fn offer_erasure(&mut self, peer: usize, erasure: Erasure) {
+        let signed = seal::erasure(erasure, &self.state.machines[peer].certificate);
+        prying::offer_erasure(&mut self.state, peer, &signed);
+    }
+
     /// Makes a peer receive transactions but relay none.
     pub fn set_withholding(&mut self, peer: usize, how: Withholding) {
         self.state.trace.add(self.state.now, Mark::Weather, peer, 7 + how as u64);
@@ -380,6 +394,7 @@ impl World {
                 driver::handle(&mut self.state, peer, *input);
             }
             LifeEvent::Commit => driver::commit(&mut self.state, peer),
+            LifeEvent::Purged { op, ids } => storage::finish_purge(&mut self.state, peer, op, &ids),
             LifeEvent::Dialled(dial) => arrivals::dialled(&mut self.state, peer, *dial),
             LifeEvent::DialledThrough { op, relay, target } => {
                 arrivals::dialled_through(&mut self.state, peer, op, relay, target);

@@ -58,9 +58,14 @@ pub(super) fn boot(state: &mut State, peer: usize, known: &KnownRecords) {
         floor: store.floor,
         bans: Vec::new(),
         registers: store.stored_registers(),
+        erasures: store.erasures.to_stored(),
+        ..Start::default()
     };
     machine.core = Some(Peer::new(config, machine.identity.clone(), start, now));
     machine.read_registers();
+    if let Some(checker) = &mut state.checker {
+        checker.erasures.on_started(machine);
+    }
     if let Some(acquaintance) = &mut state.acquaintance {
         acquaintance.started(state.now, peer, machine.id, machine.withholds.is_none());
     }

@@ -1,10 +1,13 @@
 //! An attack in the `soak` scenario: a peer asks another for the data of private registers that it is not a member of, as if it had learned
-//! their ids. The checker then verifies that the answers leak nothing.
+//! their ids. The checker then verifies that the answers leak nothing. A peer that is no owner also offers erasures.
 
+use std::sync::Arc;
+
+use sorcha_peer_core::erasure::{ErasureMessage, ErasureSummary, SignedErasure};
 use sorcha_peer_core::event::SendPriority;
 use sorcha_peer_core::message::{Frame, Message, Sync, SyncBound, SyncContent, SyncRange, short_id};
 use sorcha_peer_core::register::{RegisterId, Scope};
-use sorcha_peer_core::types::{TxId, WallTime};
+use sorcha_peer_core::types::{LinkId, TxId, WallTime};
 
 use super::state::State;
 use super::transport;
@@ -58,19 +61,45 @@ pub(super) fn pry(state: &mut State, peer: usize, draw: u64) {
     ];
     questions.extend(ids.iter().map(|id| Message::ChunkRequest { id: *id, first: 0, count: 2 }));
     questions.extend(ids.iter().map(|id| Message::ChunkOffer { id: *id, chunks: (0..2).collect() }));
+    let mut erasures = checker.erasures.valid().iter().map(|(mark, signed)| (*mark, signed.erasure.register));
+    if let Some((mark, register)) = erasures.find(|(_, of)| !machine.counts_as_member(machine, of)) {
+        let steps = [
+            ErasureMessage::Summaries(vec![ErasureSummary {
+                register,
+                sums: vec![draw],
+                confirmations: draw,
+            }]),
+            ErasureMessage::List { register, range: 0..=u64::MAX, marks: vec![draw] },
+            ErasureMessage::Request { register, marks: vec![mark] },
+        ];
+        questions.extend(steps.map(Message::Erasures));
+    }
     for message in &questions {
         checker.secrecy.note_revealed(peer, state.network.other(link), message);
     }
     for message in questions {
-        let frame = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
-        let bytes = sorcha_peer_wire::frame_len(&frame) as u32;
-        transport::write(
-            state,
-            peer,
-            link,
-            Urgency::Frame(SendPriority::Bulk),
-            Item::Frame(Box::new(frame), bytes),
-            bytes,
-        );
+        write_unchecked(state, peer, link, message);
     }
+}
+
+/// Lets a peer send an erasure to all its linked peers, although its core has not admitted it.
+pub(super) fn offer_erasure(state: &mut State, peer: usize, signed: &Arc<SignedErasure>) {
+    for link in state.network.open_ends(peer) {
+        if state.checker.as_ref().is_some_and(|checker| checker.secrecy.has_sent_hello(link)) {
+            write_unchecked(
+                state,
+                peer,
+                link,
+                Message::Erasures(ErasureMessage::Records(vec![signed.clone()])),
+            );
+        }
+    }
+}
+
+/// Sends a message that neither the peer's core nor the checker sees.
+fn write_unchecked(state: &mut State, peer: usize, link: LinkId, message: Message) {
+    let frame = Frame { sequence: 0, ack: 0, ack_bits: 0, message };
+    let bytes = sorcha_peer_wire::frame_len(&frame) as u32;
+    let item = Item::Frame(Box::new(frame), bytes);
+    transport::write(state, peer, link, Urgency::Frame(SendPriority::Bulk), item, bytes);
 }

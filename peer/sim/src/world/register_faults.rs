@@ -5,18 +5,37 @@ use sorcha_peer_core::event::{LoadWhat, Loaded};
 use sorcha_peer_core::message::{Message, Push};
 use sorcha_peer_core::register::{Declaration, Role};
 use sorcha_peer_core::types::LinkId;
+use sorcha_peer_core::types::bounds::PUSH_BODY_BYTES_MAX;
 
 use super::state::State;
 use crate::injected_fault::InjectedFault;
 
 /// The links on which the injected fault, if any, leaks a message that a peer sends.
 pub(super) fn leaking_links(state: &State, peer: usize, message: &Message) -> Vec<LinkId> {
-    if state.settings.injected == Some(InjectedFault::PushedToAll)
-        && matches!(message, Message::Push(push) if push.envelope.header().private.is_some())
-    {
-        return state.network.open_ends(peer);
+    let leaks = match (state.settings.injected, message) {
+        (Some(InjectedFault::PushedToAll), Message::Push(push)) => push.envelope.header().private.is_some(),
+        (Some(InjectedFault::ErasuresToAll), Message::Erasures(_)) => true,
+        _ => false,
+    };
+    if leaks { state.network.open_ends(peer) } else { Vec::new() }
+}
+
+/// Applies the injected fault about erased transactions, if any, to a message that a peer sends. Returns whether it is sent.
+pub(super) fn mishandle_erased(state: &State, peer: usize, link: LinkId, message: &mut Message) -> bool {
+    match (state.settings.injected, message) {
+        (Some(InjectedFault::UnpurgedServed), Message::Push(push)) => {
+            let unpurged = state.machines[peer].disk.store.erasures.unpurged.get(&push.envelope.id());
+            if let Some((_, body)) = unpurged.filter(|(_, body)| body.bytes().len() <= PUSH_BODY_BYTES_MAX) {
+                push.body = Some(body.payload().clone());
+            }
+        }
+        (Some(InjectedFault::ErasedListed), Message::Hello(hello)) => hello.erasures = hello.witnesses,
+        (Some(InjectedFault::ErasedListed), Message::Erasures(_)) => {
+            return state.machines[state.network.other(link)].can_erase();
+        }
+        _ => {}
     }
-    Vec::new()
+    true
 }
 
 /// Applies the injected fault, if any, to a message that a peer is about to get. Returns the pushes that the peer wrongly answers with.

@@ -6,7 +6,8 @@ use sorcha_peer_core::peer::Peer;
 use super::events::{Happening, LifeEvent};
 use super::settings::Settings;
 use crate::acquaintance::Acquaintance;
-use crate::check::Checker;
+use crate::check::registers::Finding;
+use crate::check::{Checker, ErasureChecker};
 use crate::disk::shared_bodies::SharedBodies;
 use crate::ledger::Ledger;
 use crate::network::Network;
@@ -87,6 +88,18 @@ impl State {
     /// The checker, if there is one and this peer is honest.
     pub(super) fn checker_of(&mut self, peer: usize) -> Option<&mut Checker> {
         self.checker.as_mut().filter(|_| self.machines[peer].adversary.is_none())
+    }
+
+    /// Runs a check of erasures on a peer, if there is a checker.
+    pub(super) fn check_erasures(
+        &mut self,
+        peer: usize,
+        check: impl FnOnce(&mut ErasureChecker, &Machine) -> Option<Finding>,
+    ) {
+        if let Some(checker) = &mut self.checker {
+            let finding = check(&mut checker.erasures, &self.machines[peer]);
+            checker.record(self.now, finding);
+        }
     }
 
     /// Records a violation, if there is a checker.

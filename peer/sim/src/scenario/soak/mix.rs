@@ -78,6 +78,19 @@ pub struct Mix {
     /// Regions and their sites; by default there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sites: Option<SiteMix>,
+    /// Erasures in the private registers; by default there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub erasures: Option<ErasureMix>,
+}
+
+/// Owners that erase transactions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+pub struct ErasureMix {
+    /// An owner erases transactions. Other peers try it a third as often.
+    pub erase_every_seconds: f64,
+    /// Share of the peers that act as a version with private registers and without erasures. Some of them are upgraded.
+    pub old: f64,
 }
 
 /// Peers in several regions.
@@ -173,6 +186,16 @@ impl Mix {
         Self { registers, nat, malicious: Vec::new(), ..self }
     }
 
+    /// Adds erasures to a mix with private registers.
+    #[must_use]
+    pub fn with_erasures(self, seed: u64) -> Self {
+        let rng = &mut random::child(seed, "soak erasures", 0);
+        let erase_every_seconds =
+            rng.random_range(0.5..4.0) * if self.retention_seconds > 0 { 4.0 } else { 1.0 };
+        let old = if rng.random_bool(0.5) { rng.random_range(0.1..0.4) } else { 0.0 };
+        Self { erasures: Some(ErasureMix { erase_every_seconds, old }), ..self }
+    }
+
     /// Spreads the peers over two to five regions.
     #[must_use]
     pub fn with_sites(self, seed: u64) -> Self {
@@ -250,6 +273,10 @@ impl Mix {
         if self.registers.is_some() && !self.malicious.is_empty() {
             return Err("malicious peers and registers cannot be combined; remove one of them".to_owned());
         }
+        if self.erasures.is_some() && self.registers.is_none() {
+            return Err("erasures need private registers; add the section registers".to_owned());
+        }
+        let erasures = self.erasures.unwrap_or_default();
         let (registers, sites) = (self.registers.unwrap_or_default(), self.sites.unwrap_or_default());
         if usize::from(sites.geography.regions) > REGIONS_MAX {
             return Err(format!(
@@ -262,6 +289,7 @@ impl Mix {
             ("nat", self.nat),
             ("registers.partial", registers.partial),
             ("registers.old", registers.old),
+            ("erasures.old", erasures.old),
             ("sites.lying", sites.lying),
         ] {
             if !(0.0..=0.9).contains(&share) {
@@ -278,6 +306,7 @@ impl Mix {
         let of_sections = [
             ("registers.changeEverySeconds".to_owned(), registers.change_every_seconds),
             ("registers.pryEverySeconds".to_owned(), registers.pry_every_seconds),
+            ("erasures.eraseEverySeconds".to_owned(), erasures.erase_every_seconds),
             ("sites.loseEverySeconds".to_owned(), sites.lose_every_seconds),
         ];
         for (name, seconds) in self.rates().into_iter().chain(of_sections) {
@@ -308,7 +337,7 @@ mod tests {
     fn a_mix_is_read_as_it_was_written() {
         for seed in 0..50 {
             let mix = Mix::of_seed(seed, None, 60);
-            let mix = if seed % 2 == 0 { mix } else { mix.with_registers(seed) };
+            let mix = if seed % 2 == 0 { mix } else { mix.with_registers(seed).with_erasures(seed) };
             assert_eq!(Mix::read(&mix.write()), Ok(mix.clone()), "{}", mix.write());
         }
     }

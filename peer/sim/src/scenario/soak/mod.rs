@@ -4,6 +4,7 @@
 //! and drained, lose their disks and restart. Some are malicious, and at the end one may leave permanently.
 
 mod client;
+mod erasures;
 pub mod mix;
 mod plan;
 mod play;
@@ -57,6 +58,9 @@ pub struct Soak {
     /// Add private registers of three organisations, changing members and partial peers; each seed chooses 6 to 9 peers
     #[arg(long, conflicts_with_all = ["mix", "malicious"])]
     pub registers: bool,
+    /// As --registers, and owners erase transactions; some peers act as a version that cannot
+    #[arg(long, conflicts_with_all = ["mix", "malicious"])]
+    pub erasures: bool,
     /// Put the peers into sites, of which some only dial out, are lost for a while, or are claimed falsely
     #[arg(long, conflicts_with = "mix")]
     pub sites: bool,
@@ -98,7 +102,9 @@ impl Soak {
         if let Some((_, mix)) = &self.mix {
             return mix.clone();
         }
-        let has_registers = self.registers || self.injected.is_some_and(InjectedFault::shows_with_registers);
+        let has_erasures = self.erasures || self.injected.is_some_and(InjectedFault::shows_with_erasures);
+        let has_registers =
+            self.registers || has_erasures || self.injected.is_some_and(InjectedFault::shows_with_registers);
         let few =
             has_registers.then(|| random::child(seed, "soak peers", 0).random_range(PEERS_WITH_REGISTERS));
         let mut mix = Mix::of_seed(seed, self.peers.or(few), self.seconds);
@@ -107,6 +113,7 @@ impl Soak {
         }
         let mix = if self.sites { mix.with_sites(seed) } else { mix };
         match self.malicious {
+            _ if has_erasures => mix.with_registers(seed).with_erasures(seed),
             _ if has_registers => mix.with_registers(seed),
             Some(share) => mix.with_malicious(seed, share),
             None => mix,
@@ -161,6 +168,7 @@ impl Soak {
         faults.insert("frames shed", world.state.network.shed);
         faults.insert("malicious peers", mix.malicious.len() as u64);
         faults.insert("recovered registers", recovery::count_recovered(&world.state.machines));
+        faults.insert("erasures admitted", checker.erasures.valid().len() as u64);
         faults.retain(|_, count| *count > 0);
         let mut last_events = world.last_events.into_iter();
         let report = |violation: &Violation| ViolationReport {
@@ -194,6 +202,7 @@ impl Soak {
             words.push(format!("--peers {peers}"));
         }
         words.extend(self.registers.then(|| "--registers".to_owned()));
+        words.extend(self.erasures.then(|| "--erasures".to_owned()));
         words.extend(self.sites.then(|| "--sites".to_owned()));
         words.extend(self.malicious.map(|share| format!("--malicious {share}")));
         words.extend(self.injected.map(|injected| format!("--plant {}", injected.name())));

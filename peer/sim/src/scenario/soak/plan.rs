@@ -11,7 +11,7 @@ use sorcha_peer_core::types::Address;
 
 use super::client::{Client, Draft};
 use super::mix::Mix;
-use super::registers;
+use super::{erasures, registers};
 use crate::disk::Trouble;
 use crate::network::Conditions;
 use crate::network::partition::Partition;
@@ -26,6 +26,9 @@ pub(super) const BOOTSTRAP_PEERS: usize = 3;
 pub(super) const STOP_AFTER: Micros = 500_000;
 /// Bodies in runs with private registers have at most five chunks, which keeps a run short.
 const BYTES_WITH_REGISTERS_MAX: usize = 80_000;
+
+/// An old version is upgraded, if the random peer is one.
+const UPGRADE_EVERY_SECONDS: f64 = 20.0;
 
 /// The kind of fault, for reports; `None` if the action is not a fault.
 type Fault = Option<&'static str>;
@@ -60,6 +63,7 @@ pub(super) fn plan(seed: u64, mix: &Mix) -> Vec<Act> {
     plan.clocks_and_operators(mix);
     plan.registers(mix);
     plan.sites(mix);
+    plan.erasures(mix);
     plan.acts.sort_by_key(|act| act.at);
     plan.acts
 }
@@ -157,6 +161,38 @@ impl Plan {
         self.each("soak pry", rates.pry_every_seconds, |plan, rng, at, peer| {
             let draw = rng.random();
             plan.act(at, Some("questions of non-members"), move |world, _| world.pry(peer, draw));
+        });
+    }
+
+    fn erasures(&mut self, mix: &Mix) {
+        let Some(rates) = mix.erasures else { return };
+        let crashes = mix.moment_every_seconds > 0.0;
+        self.each("soak erase", rates.erase_every_seconds, |plan, rng, at, peer| {
+            let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
+            plan.act(at, None, move |world, client| erasures::submit(world, client, register, draw));
+            let at = at + rng.random_range(3_000..200_000);
+            if crashes && rng.random_bool(0.3) {
+                // Around the write of the erasure, or before its purge has ended.
+                let moment = *[Moment::Written, Moment::Committed].choose(rng).expect("there are some");
+                if rng.random_bool(0.5) {
+                    plan.act(at, None, move |world, _| world.set_trap(peer, moment));
+                } else {
+                    plan.act(at + rng.random_range(0..2_500_000), Some("crashes"), move |world, _| {
+                        world.crash(peer, false);
+                    });
+                }
+                plan.start_again(at + rng.random_range(3_000_000..10_000_000), peer);
+            }
+            plan.act(at, Some("erasures"), move |world, _| erasures::erase(world, register, draw));
+        });
+        self.each("soak erase without right", 3.0 * rates.erase_every_seconds, |plan, rng, at, _| {
+            let (register, draw) = (*registers::PRIVATE.choose(rng).expect("there are some"), rng.random());
+            plan.act(at, Some("erasures by non-owners"), move |world, _| {
+                erasures::erase_without_right(world, register, draw);
+            });
+        });
+        self.each("soak upgrade", UPGRADE_EVERY_SECONDS, |plan, _, at, peer| {
+            plan.act(at, None, move |world, client| erasures::upgrade(world, client, peer));
         });
     }
 

@@ -9,7 +9,7 @@ use sorcha_peer_core::event::Input;
 use super::client::{Client, Draft};
 use super::mix::Mix;
 use super::plan::{Act, BOOTSTRAP_PEERS, STOP_AFTER, late};
-use super::{recovery, registers};
+use super::{erasures, recovery, registers};
 use crate::adversary::Adversary;
 use crate::check::registers::describe;
 use crate::check::{EFFECT_MAX, counts, floor};
@@ -38,6 +38,8 @@ const DRAINED_MAX: Micros = 60_000_000;
 const FORGOTTEN_MAX: Micros = 20_000_000;
 /// On a healthy network all members know of a removal within this time (docs/guides/private-registers.md).
 const REMOVAL_KNOWN_MAX: Micros = 10_000_000;
+/// How long old versions are watched for requests for erased transactions: twelve mean intervals of reconciliation.
+const REST: Micros = 120_000_000;
 
 /// Runs the whole plan. Returns the time of healing and the time of convergence.
 pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Micros, Micros) {
@@ -66,6 +68,9 @@ pub(super) fn play(world: &mut World, mix: &Mix, seed: u64, plan: &[Act]) -> (Mi
         report_unsettled(world);
     }
     let converged = world.state.now;
+    if mix.erasures.is_some_and(|shares| shares.old > 0.0) {
+        rest(world);
+    }
     if mix.registers.is_some() {
         remove_member(world, seed);
     }
@@ -91,6 +96,9 @@ fn begin(world: &mut World, mix: &Mix, seed: u64) {
     }
     if let Some(shares) = mix.registers {
         registers::cast(world, shares, BOOTSTRAP_PEERS, seed);
+    }
+    if let Some(shares) = mix.erasures {
+        erasures::cast(world, shares, seed);
     }
     let first_late = late(mix).start;
     let hidden = ((mix.peers as f64 * mix.nat) as usize).min(first_late.saturating_sub(BOOTSTRAP_PEERS));
@@ -201,6 +209,18 @@ fn step(world: &mut World) {
     world.watch();
 }
 
+/// Lets the converged network run, while the checker counts requests for erased transactions.
+fn rest(world: &mut World) {
+    let set_at_rest = |world: &mut World, is_at_rest| {
+        if let Some(checker) = &mut world.state.checker {
+            checker.erasures.set_at_rest(is_at_rest);
+        }
+    };
+    set_at_rest(world, true);
+    world.run_until(world.state.now + REST);
+    set_at_rest(world, false);
+}
+
 /// On the healed network an owner removes a member, and all members must learn of it in time.
 fn remove_member(world: &mut World, seed: u64) {
     let until = world.state.now + CONVERGENCE_MAX;
@@ -292,7 +312,10 @@ fn is_drained(world: &mut World, leaver: usize) -> bool {
     let (machine, mut kept) =
         (&machines[leaver], machines[leaver].disk.store.index.since(floor(machines)).to_vec());
     for (id, known) in machine.registers.iter().filter(|(id, _)| machine.counts_as_member(machine, id)) {
-        let held = machine.disk.store.of_register(*id).map(|held| held.key());
+        let (store, has_old) = (&machine.disk.store, others.iter().any(|other| other.keeps_bodies));
+        // A drain does not wait for an old version to take an erased transaction.
+        let held = store.of_register(*id).map(|held| held.key());
+        let held = held.filter(|key| !(has_old && store.erasures.names(*id, &key.id)));
         kept.extend(held.filter(|key| known.retention.age_ms.is_none() || key.published >= floor(machines)));
     }
     let mut left_behind =

@@ -85,14 +85,15 @@ impl Register {
         self.organisations.contains(&(machine.number % DOMAINS.len()))
     }
 
-    fn signer(self, at: &Machine, world: &World) -> String {
+    /// The signer of changes that are handed to this peer.
+    pub(super) fn signer(self, at: &Machine, world: &World) -> String {
         match self.founder {
             Some(_) => at.identity.uri.clone(),
             None => operator_uri(trust_domain_of(self.name), &world.state.settings.config.network),
         }
     }
 
-    fn known_to(self, machine: &Machine) -> Option<&Declaration> {
+    pub(super) fn known_to(self, machine: &Machine) -> Option<&Declaration> {
         machine.registers.values().map(|known| &**known).find(|known| known.name == self.name)
     }
 

@@ -1,0 +1,191 @@
+//! Erasures in whole simulations, small enough for every test run.
+
+use clap::ValueEnum;
+use sorcha_peer_core::KnownRecords;
+use sorcha_peer_core::erasure::{Erasure, MemberPresence};
+use sorcha_peer_core::event::Input;
+use sorcha_peer_core::types::TxId;
+use sorcha_peer_sim::injected_fault::InjectedFault;
+use sorcha_peer_sim::scenario::soak::Soak;
+use sorcha_peer_sim::world::{Settings, World};
+use sorcha_registers::{Declaration, Edit, Roles};
+
+const SECOND: u64 = 1_000_000;
+const ORDERS: &str = "sim.test/orders";
+const PRICES: &str = "sim.test/prices";
+const OWNER: Roles = Roles { is_writer: true, is_owner: true };
+
+fn soak(seed: u64, seeds: u64, injected: Option<InjectedFault>) -> Soak {
+    Soak {
+        seed,
+        seeds,
+        peers: None,
+        seconds: 20,
+        malicious: None,
+        sites: false,
+        registers: false,
+        erasures: true,
+        mix: None,
+        injected,
+        trace: None,
+        settings: Settings::default(),
+    }
+}
+
+/// Three linked peers, of which `old` cannot erase. Peer 0 founds the registers, and all their members are owners.
+fn network(old: Option<usize>, registers: &[(&str, &[usize])]) -> World {
+    let mut world = World::new(Settings { checked: true, ..Settings::default() });
+    for peer in 0..3 {
+        world.add(Vec::from_iter((peer > 0).then_some(0)));
+        world.state.machines[peer].keeps_bodies = old == Some(peer);
+        world.start(peer, &KnownRecords::default());
+    }
+    wait(&mut world, 10);
+    for (name, members) in registers {
+        let uri = |peer: usize| world.state.machines[peer].identity.uri.clone();
+        let edit =
+            Edit { members: members.iter().map(|peer| (uri(*peer), OWNER)).collect(), ..Edit::default() };
+        let founded = Declaration::founded("sim", name, &uri(0), [1; 16]).edited(&edit, &uri(0), 1);
+        world.declare(0, founded.expect("it is allowed"));
+    }
+    wait(&mut world, 5);
+    world
+}
+
+fn wait(world: &mut World, seconds: u64) {
+    world.run_until(world.state.now + seconds * SECOND);
+}
+
+fn submit(world: &mut World, register: &str) -> TxId {
+    let token = world.submit_to(0, register, "personal data".into(), "").expect("it runs");
+    world.run_until(world.state.now + SECOND / 50);
+    world.state.ledger.submissions[token as usize]
+        .reply
+        .clone()
+        .expect("it is answered")
+        .expect("it is accepted")
+}
+
+fn erase(world: &mut World, name: &str, ids: &[TxId]) {
+    let owner = &world.state.machines[0];
+    let erasure = Erasure {
+        network: "sim".to_owned(),
+        register: owner.registers.values().find(|known| known.name == name).expect("it is founded").id(),
+        name: name.to_owned(),
+        signer: owner.identity.uri.clone(),
+        issued_unix_ms: owner.now(world.state.now).wall.as_unix_ms(),
+        reason: "a request".to_owned(),
+        ids: ids.iter().map(|id| *id.as_bytes()).collect(),
+    };
+    world.erase(0, erasure);
+}
+
+/// What peer 0 shows about each member of [`ORDERS`].
+fn confirmations(world: &World) -> Vec<(usize, MemberPresence)> {
+    let view = world.state.machines[0].core.as_ref().and_then(|core| core.view().erasures(ORDERS));
+    view.expect("it is a member").members.iter().map(|member| (member.confirmed, member.presence)).collect()
+}
+
+fn has_bytes(world: &World, peer: usize, id: &TxId) -> bool {
+    let store = &world.state.machines[peer].disk.store;
+    store.registers.keys().any(|register| store.has_bytes(*register, id))
+}
+
+fn assert_no_violation(world: &World) {
+    assert_eq!(world.state.checker.as_ref().expect("it is checked").violations, []);
+}
+
+#[test]
+fn all_properties_hold_while_owners_erase() {
+    for sites in [false, true] {
+        let report = Soak { sites, ..soak(1, 6, None) }.run().expect("no file is written");
+        assert!(!report.failed(), "{report}");
+        assert!(report.runs.iter().any(|run| run.faults.contains_key("erasures admitted")), "{report}");
+    }
+}
+
+#[test]
+fn seeds_that_once_failed_hold() {
+    // In each, a writer is removed and its transaction is erased while the body arrives.
+    for seed in [27, 123] {
+        let report = Soak { seconds: 30, ..soak(seed, 1, None) }.run().expect("no file is written");
+        assert!(!report.failed(), "{report}");
+    }
+}
+
+#[test]
+fn the_checker_catches_the_faults_injected_into_erasures() {
+    for injected in InjectedFault::value_variants().iter().filter(|fault| fault.shows_with_erasures()) {
+        let report = soak(1, 20, Some(*injected)).run().expect("no file is written");
+        assert!(report.caught().is_some(), "{report}");
+    }
+}
+
+#[test]
+fn a_member_on_an_older_copy_of_its_disk_erases_again() {
+    let mut world = network(Some(2), &[(ORDERS, &[0, 1, 2])]);
+    let id = submit(&mut world, ORDERS);
+    wait(&mut world, 2);
+    world.back_up(1);
+    erase(&mut world, ORDERS, &[id]);
+    wait(&mut world, 5);
+    let confirmed =
+        [(1, MemberPresence::Online), (1, MemberPresence::Online), (0, MemberPresence::Unsupported)];
+    assert_eq!(confirmations(&world), confirmed);
+    world.replace_disk(1, true);
+    assert!(has_bytes(&world, 1, &id));
+    world.start(1, &KnownRecords::default());
+    wait(&mut world, 10);
+    assert_eq!([0, 1, 2].map(|peer| has_bytes(&world, peer, &id)), [false, false, true]);
+    assert_eq!(confirmations(&world), confirmed);
+    assert_no_violation(&world);
+}
+
+#[test]
+fn an_erasure_hides_no_transaction_of_another_register_from_an_old_version() {
+    let mut world = network(Some(1), &[(ORDERS, &[0, 1]), (PRICES, &[0, 1])]);
+    world.crash(1, false);
+    let ids = [ORDERS, PRICES].map(|register| submit(&mut world, register));
+    erase(&mut world, ORDERS, &ids);
+    wait(&mut world, 5);
+    world.start(1, &KnownRecords::default());
+    wait(&mut world, 30);
+    assert_eq!(ids.map(|id| world.state.machines[1].disk.store.holds(&id)), [false, true]);
+    assert_no_violation(&world);
+}
+
+#[test]
+fn a_drain_does_not_wait_for_an_old_version_to_take_an_erased_transaction() {
+    let mut world = network(Some(1), &[(ORDERS, &[0, 1, 2]), (PRICES, &[0, 1])]);
+    world.crash(1, false);
+    let [order, _] = [ORDERS, PRICES].map(|register| submit(&mut world, register));
+    erase(&mut world, ORDERS, &[order]);
+    wait(&mut world, 5);
+    world.start(1, &KnownRecords::default());
+    wait(&mut world, 5);
+    world.send_input(0, Input::Drain { leaving: Vec::new(), leave: false });
+    wait(&mut world, 10);
+    assert!(world.has_drained(0));
+    assert_no_violation(&world);
+}
+
+#[test]
+fn an_old_version_gets_what_follows_a_long_run_of_erased_transactions() {
+    for registers in [&[ORDERS][..], &[ORDERS, PRICES]] {
+        let registers: Vec<_> = registers.iter().map(|name| (*name, &[0, 1, 2][..])).collect();
+        let mut world = network(Some(1), &registers);
+        // First it has nothing of the register, and then something in front of the run.
+        for held in [70, 140] {
+            world.crash(1, false);
+            let ids: Vec<TxId> = (0..1_270).map(|_| submit(&mut world, ORDERS)).collect();
+            for erased in ids[..1_200].chunks(600) {
+                erase(&mut world, ORDERS, erased);
+            }
+            wait(&mut world, 5);
+            world.start(1, &KnownRecords::default());
+            wait(&mut world, 60);
+            assert_eq!(world.state.machines[1].disk.store.transactions.len(), held, "{registers:?}");
+        }
+        assert_no_violation(&world);
+    }
+}
