@@ -133,16 +133,19 @@ impl Series {
         self.gaps((0, until)).into_iter().flat_map(|gap| find_gaps(gap, damaged())).collect()
     }
 
-    /// The transactions in the packs. Packs that overlap an earlier one, such as the replacement of a locked pack, do not count.
+    /// The most transactions in packs that do not overlap. Packs overlap if a locked one was replaced, or if an upload has ended after
+    /// its writer was killed.
     pub(crate) fn count_transactions(&self) -> u64 {
-        let add = |(count, covered): (u64, u64), pack: &PackName| {
-            if pack.after < covered {
-                (count, covered)
-            } else {
-                (count + u64::from(pack.transactions), pack.until)
-            }
-        };
-        self.packs.iter().fold((0, 0), add).0
+        let mut packs: Vec<&PackName> = self.packs.iter().collect();
+        packs.sort_by_key(|pack| pack.until);
+        // The count up to the end of each pack.
+        let mut counts: Vec<u64> = Vec::with_capacity(packs.len());
+        for pack in &packs {
+            let earlier = &counts[..packs.partition_point(|other| other.until <= pack.after)];
+            let with_pack = earlier.last().unwrap_or(&0) + u64::from(pack.transactions);
+            counts.push(with_pack.max(counts.last().copied().unwrap_or(0)));
+        }
+        counts.pop().unwrap_or(0)
     }
 
     /// Reads a record. `None`: it is gone or damaged, which is noted.
