@@ -31,6 +31,7 @@ pub mod prometheus;
 pub mod proxy;
 pub mod released;
 pub mod rest;
+pub mod s3;
 pub mod small_disk;
 pub mod space;
 pub mod store_files;

@@ -60,13 +60,16 @@ const DOTNET_PACKAGES: [&str; 2] = ["dotnet-sdk=10.0", "dotnet-runtime=10.0"];
 /// The package of conda-forge with a gateway that routes by the server name of TLS.
 const TRAEFIK_PACKAGES: [&str; 1] = ["traefik=3"];
 
+/// The package of conda-forge with an S3 server that has versions and object lock.
+const SEAWEEDFS_PACKAGES: [&str; 1] = ["seaweedfs=4"];
+
 /// The Go module with the definitions of Gateway API, in the first minor version whose TLSRoute is v1.
 const GATEWAY_API_MODULE: &str = "sigs.k8s.io/gateway-api@v1.5.1";
 
 /// A part of what the tests need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Part {
-    /// Debian packages, axe-core from npm, .NET and Traefik from conda-forge, and actionlint for `cargo xtask lint`.
+    /// Debian packages, axe-core from npm, .NET, Traefik and SeaweedFS from conda-forge, and actionlint for `cargo xtask lint`.
     Tools,
     /// API servers, a node, Helm, grpcurl and cert-manager (`cargo xtask assets --node`), and the definitions of Gateway API.
     Kubernetes,
@@ -104,6 +107,9 @@ fn install_part(workspace: &Workspace, part: Part) -> Result<()> {
                 print_line(
                     "left out: micromamba cannot install Traefik; the tests use version 3 on the PATH",
                 );
+            }
+            if !install_from_conda("seaweedfs", &SEAWEEDFS_PACKAGES)? {
+                print_line("left out: micromamba cannot install SeaweedFS; the tests use `weed` on the PATH");
             }
             install_axe()
         }

@@ -1,0 +1,14 @@
+//! Backups, restores and erasures, with real peers on loopback and a real S3 server.
+
+mod access;
+mod erased_backups;
+mod erasure;
+mod erasure_events;
+mod erasure_released;
+mod harness;
+mod location;
+mod mistakes;
+mod refusals;
+mod restoring;
+mod retention;
+mod writing;
