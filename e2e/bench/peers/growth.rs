@@ -21,9 +21,9 @@ use crate::crowd::{Crowd, Place, Running, socket, state_of};
 use crate::figures::{allocated_bytes, cpu, memory, mib, quantile, written_bytes};
 
 /// The peers: the one that is measured, the one that is linked to it, and the one that starts empty at the end.
-const ORIGIN: usize = 0;
-const HOLDER: usize = 1;
-const NEWCOMER: usize = 2;
+pub(crate) const ORIGIN: usize = 0;
+pub(crate) const HOLDER: usize = 1;
+pub(crate) const NEWCOMER: usize = 2;
 
 const BODY_BYTES: usize = 200;
 const REGISTERS: u64 = 100;
@@ -56,9 +56,7 @@ pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
     let steady_count = u64::from(STEADY_RATE) * u64::from(args.seconds);
     check_sizes(&args.sizes, steady_count)?;
     let crowd = Crowd::prepare(place, NEWCOMER + 1)?;
-    let (process, holder) = (crowd.start(ORIGIN)?, crowd.start(HOLDER)?);
-    let client = await_serving(&process).await?;
-    let mut origin = Origin { crowd: &crowd, process, client, streamed: 0, held: 0 };
+    let (mut origin, holder) = (Origin::start(&crowd).await?, crowd.start(HOLDER)?);
     origin.await_link().await?;
 
     let mut rows = Vec::new();
@@ -123,7 +121,7 @@ async fn measure_size(
 }
 
 /// The peer that accepts all transactions.
-struct Origin<'a> {
+pub(crate) struct Origin<'a> {
     crowd: &'a Crowd,
     process: Running,
     client: Client,
@@ -133,15 +131,20 @@ struct Origin<'a> {
     held: u64,
 }
 
-impl Origin<'_> {
-    async fn await_link(&mut self) -> Result<()> {
+impl<'a> Origin<'a> {
+    pub(crate) async fn start(crowd: &'a Crowd) -> Result<Self> {
+        let process = crowd.start(ORIGIN)?;
+        Ok(Self { crowd, client: await_serving(&process).await?, process, streamed: 0, held: 0 })
+    }
+
+    pub(crate) async fn await_link(&mut self) -> Result<()> {
         client::await_status(&mut self.client, STALL_TIMEOUT, "linked", |status| status.peers_linked > 0)
             .await?;
         Ok(())
     }
 
     /// Submits at full speed until the peer holds `size`. Returns the cost of the last step, and that of all steps.
-    async fn fill(&mut self, size: u64) -> Result<(Value, Value)> {
+    pub(crate) async fn fill(&mut self, size: u64) -> Result<(Value, Value)> {
         let (before, count) = (Usage::of(&self.process)?, size - self.held);
         loop {
             // The remainder comes first, so that the last step is a whole one.
@@ -263,7 +266,7 @@ impl Origin<'_> {
 }
 
 /// Starts the empty peer, and times it from its start until it holds everything.
-async fn catch_up(crowd: &Crowd, count: u64) -> Result<Value> {
+pub(crate) async fn catch_up(crowd: &Crowd, count: u64) -> Result<Value> {
     let began = Instant::now();
     let newcomer = crowd.start(NEWCOMER)?;
     await_transactions(&newcomer, count).await?;
@@ -276,7 +279,7 @@ async fn catch_up(crowd: &Crowd, count: u64) -> Result<Value> {
 }
 
 /// Returns a client once the peer has answered it. A peer may listen before it can answer.
-async fn await_serving(peer: &Running) -> Result<Client> {
+pub(crate) async fn await_serving(peer: &Running) -> Result<Client> {
     let began = Instant::now();
     loop {
         let mut client = peer.client().await?;
@@ -287,7 +290,7 @@ async fn await_serving(peer: &Running) -> Result<Client> {
 }
 
 /// Waits until a peer holds `count` transactions, for as long as it makes progress.
-async fn await_transactions(peer: &Running, count: u64) -> Result<()> {
+pub(crate) async fn await_transactions(peer: &Running, count: u64) -> Result<()> {
     let mut client = await_serving(peer).await?;
     let (mut held, mut progressed) = (0, Instant::now());
     loop {
@@ -342,6 +345,6 @@ fn millis(duration: Duration) -> f64 {
     (duration.as_secs_f64() * 10_000.0).round() / 10.0
 }
 
-fn print_progress(line: &str) {
+pub(crate) fn print_progress(line: &str) {
     let _closed = writeln!(std::io::stderr(), "{line}");
 }

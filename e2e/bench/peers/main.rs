@@ -7,6 +7,7 @@
 mod application_port;
 mod attacker;
 mod attacks;
+mod backup;
 mod client;
 mod crowd;
 mod discovery;
@@ -60,6 +61,8 @@ enum Command {
     Outbox(outbox::Args),
     /// What a transaction costs as the store grows
     Growth(growth::Args),
+    /// The rates and the memory of a backup and a restore, beside an empty peer that catches up
+    Backup(backup::Args),
     /// What a link carries on each rung of the ladder
     Rungs(rungs::Args),
     /// A steady load over five peers, and the largest that holds
@@ -129,6 +132,7 @@ fn main() -> Result<()> {
             Command::ApplicationPort(args) => application_port::run(&place, args).await?,
             Command::Outbox(args) => outbox::run(&place, args).await?,
             Command::Growth(args) => growth::run(&place, args).await?,
+            Command::Backup(args) => backup::run(&place, args).await?,
             Command::Rungs(args) => rungs::run(&place, args).await?,
             Command::Throughput(args) => throughput::run(&place, args).await?,
             Command::Mixed(args) => mixed::run(&place, args).await?,

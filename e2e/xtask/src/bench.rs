@@ -95,7 +95,7 @@ type Limit = (&'static str, &'static str, RangeInclusive<f64>);
 
 const ANY_MORE: f64 = f64::INFINITY;
 
-const BENCHES: [Bench; 19] = [
+const BENCHES: [Bench; 20] = [
     Bench {
         name: "reach",
         about: "how fast and at what cost transactions reach all peers: the whole matrix (simulated; an hour)",
@@ -164,6 +164,20 @@ const BENCHES: [Bench; 19] = [
             ("/largest/memoryMiB", "memory of the peer, MiB", 0.0..=135.0),
             ("/catchUp/perSecond", "an empty peer catches up, a second", 45_000.0..=ANY_MORE),
         ]),
+    },
+    Bench {
+        name: "backup",
+        about: "a backup and a restore of a million transactions, beside an empty peer that catches up (2 GB of disk)",
+        kind: Kind::Peers(
+            &["backup"],
+            &[
+                ("/write/share", "backup, share of catching up", 0.5..=ANY_MORE),
+                ("/restore/share", "restore, share of catching up", 0.5..=ANY_MORE),
+                ("/write/memoryRatio", "memory of the writer, all / a tenth", 0.0..=1.5),
+                ("/restore/memoryRatio", "memory of the restorer, all / a tenth", 0.0..=1.5),
+                ("/unchanged/writtenObjects", "objects that a second backup writes", 0.0..=0.0),
+            ],
+        ),
     },
     Bench {
         name: "throughput",

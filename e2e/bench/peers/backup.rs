@@ -1,0 +1,159 @@
+//! Compares the rates of `backup write` and `backup restore` with that at which an empty peer catches up, and measures their memory at
+//! two sizes of the history. At most three copies of the history are on the disk at a time.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+
+use crate::client;
+use crate::crowd::{Crowd, Place, socket, state_of};
+use crate::figures::{allocated_bytes, memory, mib};
+use crate::growth::{self, HOLDER, NEWCOMER, ORIGIN, Origin, print_progress};
+
+/// The peer that is restored into. It starts empty, and has no links.
+const RESTORED: usize = NEWCOMER + 1;
+/// Between two readings of a command's peak memory, which the kernel forgets when the process ends.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(5);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// Transactions held. Memory is also measured at a tenth of them
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(10..))]
+    transactions: u64,
+}
+
+pub(crate) async fn run(place: &Place, args: &Args) -> Result<Value> {
+    let bootstrap = |peer| if peer == RESTORED { Vec::new() } else { vec![ORIGIN, HOLDER] };
+    let crowd = Crowd::prepare_with(place, RESTORED + 1, bootstrap, &json!({}))?;
+    let backup = Backup { crowd: &crowd, program: &place.program, directory: place.directory.join("backup") };
+    let (count, tenth) = (args.transactions, args.transactions / 10);
+    let mut origin = Origin::start(&crowd).await?;
+    // Without a holder, the empty peer would get the origin's outbox instead of catching up.
+    let holder = crowd.start(HOLDER)?;
+    origin.await_link().await?;
+
+    origin.fill(tenth).await?;
+    growth::await_transactions(&holder, tenth).await?;
+    let small = json!({ "write": backup.write(tenth).await?, "restore": backup.restore(tenth).await? });
+    std::fs::remove_dir_all(&backup.directory)?;
+
+    origin.fill(count).await?;
+    growth::await_transactions(&holder, count).await?;
+    let catch_up = growth::catch_up(&crowd, count).await?;
+    print_progress(&format!("{count} held: catchUp {catch_up}"));
+    drop(holder);
+    for peer in [HOLDER, NEWCOMER] {
+        std::fs::remove_dir_all(state_of(&crowd.directory(peer)))?;
+    }
+
+    let mut write = backup.write(count).await?;
+    let (objects, bytes) = (list_files(&backup.directory)?, allocated_bytes(&backup.directory)?);
+    let (_, again) = backup.run(ORIGIN, "write").await?;
+    let written_again = list_files(&backup.directory)?.iter().filter(|file| !objects.contains(file)).count();
+    drop(origin);
+    std::fs::remove_dir_all(state_of(&crowd.directory(ORIGIN)))?;
+    let mut restore = backup.restore(count).await?;
+
+    for (name, large) in [("write", &mut write), ("restore", &mut restore)] {
+        let ratio = |field: &str, base: &Value| Some(large[field].as_f64()? / base[field].as_f64()?);
+        (large["share"], large["memoryRatio"]) =
+            (json!(ratio("perSecond", &catch_up)), json!(ratio("memoryPeakMiB", &small[name])));
+    }
+    Ok(json!({
+        "catchUp": catch_up, "write": write, "restore": restore, "tenth": small,
+        "objects": objects.len(), "diskBytes": bytes.div_ceil(count),
+        "unchanged": { "writtenObjects": written_again, "seconds": again.seconds },
+    }))
+}
+
+/// A backup in a directory, and the commands for it.
+struct Backup<'a> {
+    crowd: &'a Crowd,
+    program: &'a Path,
+    directory: PathBuf,
+}
+
+/// What one command has taken, from its start to its end.
+struct Cost {
+    seconds: f64,
+    memory_peak_bytes: u64,
+}
+
+impl Cost {
+    fn describe(&self, count: u64) -> Value {
+        json!({
+            "transactions": count, "perSecond": (count as f64 / self.seconds).round(), "memoryPeakMiB": mib(self.memory_peak_bytes),
+        })
+    }
+}
+
+impl Backup<'_> {
+    /// Writes the first backup of the origin.
+    async fn write(&self, count: u64) -> Result<Value> {
+        let (report, cost) = self.run(ORIGIN, "write").await?;
+        ensure!(report["newTransactions"] == count, "the backup has not got {count} transactions: {report}");
+        print_progress(&format!("{count} held: write {}", cost.describe(count)));
+        Ok(cost.describe(count))
+    }
+
+    /// Restores into an empty peer, and deletes that.
+    async fn restore(&self, count: u64) -> Result<Value> {
+        let peer = self.crowd.start(RESTORED)?;
+        let mut client = growth::await_serving(&peer).await?;
+        let (report, cost) = self.run(RESTORED, "restore").await?;
+        let held = client::status(&mut client).await?.transactions;
+        ensure!(
+            report["stored"] == count && held == count,
+            "the peer holds {held} of {count} transactions: {report}"
+        );
+        let mut figures = cost.describe(count);
+        figures["peerMemoryPeakMiB"] = json!(mib(memory(peer.pid())?.1));
+        print_progress(&format!("{count} held: restore {figures}"));
+        drop(peer);
+        std::fs::remove_dir_all(state_of(&self.crowd.directory(RESTORED)))?;
+        Ok(figures)
+    }
+
+    /// Runs `backup VERB` at a peer, and returns its report.
+    async fn run(&self, peer: usize, verb: &str) -> Result<(Value, Cost)> {
+        let output = tempfile::NamedTempFile::new()?;
+        let mut command = Command::new(self.program);
+        command.arg("--api").arg(format!("unix:{}", socket(&self.crowd.directory(peer)).display()));
+        command.args(["backup", verb, "--output=json"]).arg(&self.directory);
+        let (began, mut memory_peak_bytes) = (Instant::now(), 0);
+        let mut child = command.stdin(Stdio::null()).stdout(output.reopen()?).spawn()?;
+        let status = loop {
+            memory_peak_bytes = memory(child.id()).map_or(memory_peak_bytes, |(_, peak)| peak);
+            if let Some(status) = child.try_wait()? {
+                break status;
+            }
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+        };
+        let (cost, text) = (
+            Cost { seconds: began.elapsed().as_secs_f64(), memory_peak_bytes },
+            std::fs::read_to_string(output)?,
+        );
+        ensure!(status.success(), "`backup {verb}` fails ({status}): {text}");
+        Ok((
+            serde_json::from_str(&text).with_context(|| format!("`backup {verb}` prints no JSON: {text}"))?,
+            cost,
+        ))
+    }
+}
+
+/// The files below a directory, each with the time of its last change.
+fn list_files(directory: &Path) -> Result<Vec<(PathBuf, std::time::SystemTime)>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            files.extend(list_files(&path)?);
+        } else {
+            files.push((path.clone(), path.metadata()?.modified()?));
+        }
+    }
+    Ok(files)
+}
