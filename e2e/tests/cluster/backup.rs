@@ -81,8 +81,12 @@ fn back_up(network: &ClusterNetwork, server: &S3Server) -> anyhow::Result<Lost> 
 
     apply_credentials(network, server, "a-wrong-key")?;
     network.apply(&spec())?;
-    let message = await_condition(network, "BackedUp", "False", Some("BackupFails"))?;
-    ensure!(message.contains("AWS_SECRET_ACCESS_KEY") && !message.contains("a-wrong-key"), "{message}");
+    let message = wait::until("the wrong key is named", SOON, || {
+        let message =
+            condition_message(&network.object().ok()?, "BackedUp", "False", Some("BackupFails"))?.to_owned();
+        message.contains("AWS_SECRET_ACCESS_KEY").then_some(message)
+    })?;
+    ensure!(!message.contains("a-wrong-key"), "{message}");
     for (kind, status) in [("Ready", "True"), ("Degraded", "False")] {
         ensure!(
             condition_message(&network.object()?, kind, status, None).is_some(),
@@ -156,6 +160,7 @@ fn restore(network: &ClusterNetwork, server: &S3Server, lost: &Lost) -> anyhow::
 
     network.change(&json!({"backup": {"restore": null}}))?;
     await_backup(network)?;
+    network.kubectl(&["rollout", "status", "deployment/archive-backup", "--timeout=120s"])?;
     let objects_restored = server.list(BUCKET)?;
     let args =
         ["submit", "--peer", SOURCE, "--private", "--register", CUSTOMERS, "--text", "new", "--ack", "2"];

@@ -362,6 +362,12 @@ fn a_certificate_renews_itself_for_a_while_after_its_end() -> anyhow::Result<()>
             "no longer has a peer operator",
         )?;
         court.refuses(
+            "the backup's",
+            &by(&old, "backup.operator", 1)?,
+            DENIED,
+            "no longer has a peer backup.operator",
+        )?;
+        court.refuses(
             "a peer that was scaled away",
             &by(&old, "a-peers-5", 1)?,
             DENIED,
