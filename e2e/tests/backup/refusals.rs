@@ -1,5 +1,7 @@
 //! A restore reports the transactions of unknown roots and revoked signers, and brings them back once the cause is removed.
 
+use std::time::{Duration, Instant};
+
 use anyhow::ensure;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
@@ -48,19 +50,22 @@ fn a_network_with_a_new_ca_restores_once_the_old_root_is_confirmed() -> anyhow::
 
     let pem = location.inspect("roots", &["--confirm", &fingerprint.to_uppercase()])?.ok()?.out;
     assert_eq!(pem, std::fs::read(old.path().join("ca/ca.crt"))?);
-    for peer in [owner, member] {
-        std::fs::write(peer.path().join("tls/retired.crt"), &pem)?;
-    }
-    for peer in [owner, member] {
-        wait::until("the peer reads the file", SOON, || {
-            peer.log().contains("loaded new certificate files").then_some(())
-        })?;
-    }
+    std::fs::write(owner.path().join("tls/retired.crt"), &pem)?;
+    wait::until("the owner reads the file", SOON, || {
+        owner.log().contains("loaded new certificate files").then_some(())
+    })?;
     location.restore(owner, &[])?;
+    // The member gets the root late. It must not wait the minute after which the owner offers the register again.
+    wait::until("the member refuses the declaration", SOON, || {
+        member.log().contains("refused a declaration").then_some(())
+    })?;
+    std::fs::write(member.path().join("tls/retired.crt"), &pem)?;
+    let began = Instant::now();
+    await_membership(member, true)?;
+    assert!(began.elapsed() < Duration::from_secs(40), "{:?}", began.elapsed());
     for peer in [owner, member] {
         history.await_at(peer)?;
     }
-    await_membership(member, true)?;
     submit(member, &format!("{ORDERS}&ack=1"), b"under the new root").map(drop)
 }
 

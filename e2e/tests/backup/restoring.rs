@@ -108,9 +108,13 @@ fn register_and_until_select_transactions_and_a_later_removal_applies_all_the_sa
 
     let _running = lose_disks([peer], [running])?;
     ensure_one_message(&location.run(peer, "restore", &["--register=mistyped"])?, &["--register"])?;
+    let zoneless = location.run(peer, "restore", &["--until=2026-12-17 10:00"])?;
+    ensure!(zoneless.code == Some(2) && zoneless.err.contains("zone"), "{}", zoneless.err);
     let report = location.restore(peer, &["--register=news", &until])?;
     ensure!(report["stored"] == 1 && report["leftOut"] == 4 && report["registers"] == 0, "{report}");
     ensure_delivers(peer, &[&news])?;
+    let beside = location.run(peer, "restore", &["--register=news", "--register=odrers", &until])?;
+    ensure!(beside.code != Some(0) && beside.text().contains("no register 'odrers'"), "{}", beside.text());
     location.restore(peer, &[&until])?;
     ensure_delivers(peer, &[&news, &weather, &order])?;
     assert_eq!(await_membership(peer, true)?["members"], json!([peer.uri()]));
@@ -168,4 +172,19 @@ fn an_exported_transaction_keeps_its_id_and_origin_at_the_peer_that_imports_it()
     )?;
     ensure_one_message(&other.cli(&["outbox", "import", &file.display().to_string()])?, &["does not match"])?;
     await_count(other, 3)
+}
+
+#[test]
+fn a_backup_whose_first_run_has_not_ended_is_not_whole() -> anyhow::Result<()> {
+    let (location, peer) = (Location::directory()?, &Solo::prepare("owner")?);
+    let _running = peer.start()?;
+    submit(peer, "news", b"1")?;
+    location.back_up(peer, &[])?;
+    for checkpoint in location.read_all()?.keys().filter(|path| path.contains("/checkpoints/")) {
+        location.delete(checkpoint)?;
+    }
+    let report = location.verify()?;
+    ensure!(report["problems"][0]["kind"] == "unfinished", "{report}");
+    location.back_up(peer, &[])?;
+    location.ensure_whole().map(drop)
 }

@@ -90,7 +90,7 @@ async fn restore(
         writeln!(
             console.err,
             "{program}: warning: the peer does not trust a root in the backup. If {fingerprint} is yours or a partner's, add what `{program} \
-             backup roots {} --confirm FINGERPRINT` prints to retired.crt at every peer",
+             backup roots {} --confirm FINGERPRINT` prints to retired.crt at every peer, and wait 5 s",
             escape::shell_word(&location.to_string())
         )?;
     }
@@ -111,6 +111,11 @@ async fn restore(
     if !restored.damage.is_empty() {
         return Err(Failure::Failed(
             "the backup is not whole; all that could be read is restored".to_owned(),
+        ));
+    }
+    if !restored.unknown_registers.is_empty() {
+        return Err(Failure::Refused(
+            "a name in --register is not in the backup: correct it, and restore again".to_owned(),
         ));
     }
     if !restored.is_complete() {

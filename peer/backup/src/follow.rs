@@ -151,7 +151,11 @@ impl<A: Ask> Session<'_, A> {
                 Ok(copied) => {
                     let state = {
                         let report = self.report.borrow();
-                        Some((report.locked_objects.clone(), report.lacking_registers.clone()))
+                        Some((
+                            report.locked_objects.clone(),
+                            report.lacking_registers.clone(),
+                            report.pending_erasures,
+                        ))
                     };
                     if std::mem::replace(&mut shown, state) != shown || has_new_fault || copied.changed {
                         self.print(copied, console)?;
@@ -194,6 +198,10 @@ impl<A: Ask> Session<'_, A> {
 
     fn report_restore(&self, phase: &str, message: String) {
         self.report.send_modify(|report| {
+            // The wait was reported as the fault of the last run.
+            if report.restore_phase == "waiting" && phase != "waiting" {
+                report.fault.clear();
+            }
             (report.restore_phase, report.restore_message) = (phase.to_owned(), message);
         });
     }
@@ -277,6 +285,9 @@ impl<A: Ask> Session<'_, A> {
             "{location} has {} transactions of this peer as of {time}; {news}",
             report.transactions
         )?;
+        if report.pending_erasures > 0 {
+            writeln!(console.out, "It still has the bodies of {} erasures.", report.pending_erasures)?;
+        }
         for register in &report.lacking_registers {
             writeln!(
                 console.err,

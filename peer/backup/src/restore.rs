@@ -57,6 +57,8 @@ pub(crate) struct Restored {
     pub(crate) refusals: Vec<RestoreRefusal>,
     /// Objects that are damaged or missing, each as a sentence.
     pub(crate) damage: Vec<String>,
+    /// Names in `--register` of which the backup has nothing.
+    pub(crate) unknown_registers: BTreeSet<String>,
     /// The peer's last position at the end.
     #[serde(skip)]
     pub(crate) position: u64,
@@ -86,7 +88,7 @@ impl Restored {
     }
 
     pub(crate) fn is_complete(&self) -> bool {
-        self.refusals.is_empty() && self.damage.is_empty()
+        self.refusals.is_empty() && self.damage.is_empty() && self.unknown_registers.is_empty()
     }
 
     /// What was restored, as a sentence.
@@ -108,7 +110,9 @@ impl Restored {
     pub(crate) fn shortfalls(&self) -> impl Iterator<Item = String> {
         let refusals =
             self.refusals.iter().map(|it| format!("refused {} ({}): {}", it.count, it.cause, it.reason));
-        refusals.chain(self.damage.iter().cloned())
+        let unknown =
+            self.unknown_registers.iter().map(|name| format!("the backup has no register '{name}'"));
+        refusals.chain(self.damage.iter().cloned()).chain(unknown)
     }
 }
 
@@ -153,7 +157,8 @@ impl<'a> Backup<'a> {
         if args.include_expired {
             answer(client, client.backup().accept_expired(AcceptExpiredRequest {})).await?;
         }
-        let mut restored = Restored::default();
+        let mut restored =
+            Restored { unknown_registers: args.registers.iter().cloned().collect(), ..Restored::default() };
         self.restore_records(client, &uri, &selection, &mut restored).await?;
         let (location, total) = (
             self.location,
@@ -186,9 +191,18 @@ impl<'a> Backup<'a> {
         for Source { journal, .. } in self.sources.iter().rev() {
             let registers =
                 journal.registers.values().filter(|register| selection.has_register(&register.name));
-            for registers in split_into_pages(registers.cloned()) {
-                names.extend(registers.iter().map(|register| register.name.clone()));
-                restored.add(send(BackupRecords { registers, ..BackupRecords::default() }).await?);
+            let (new, repeated): (Vec<_>, Vec<_>) =
+                registers.cloned().partition(|register| names.insert(register.name.clone()));
+            for (registers, is_new) in [(new, true), (repeated, false)] {
+                for registers in split_into_pages(registers.into_iter()) {
+                    let sent = registers.len() as u64;
+                    let result = send(BackupRecords { registers, ..BackupRecords::default() }).await?;
+                    if is_new {
+                        restored.registers +=
+                            sent.saturating_sub(result.refusals.iter().map(|it| it.count).sum());
+                    }
+                    restored.add(result);
+                }
             }
             erasures.extend(
                 journal
@@ -197,7 +211,7 @@ impl<'a> Backup<'a> {
                     .filter(|(_, erasure)| selection.has_register(&erasure.signed.erasure.name)),
             );
         }
-        restored.registers = names.len() as u64;
+        names.iter().for_each(|name| selection.note_register(name, restored));
         for erasures in split_into_pages(erasures.into_values().map(|it| erasure::to_proto(&it.signed))) {
             restored.erasures +=
                 restored.add(send(BackupRecords { erasures, ..BackupRecords::default() }).await?);
@@ -244,8 +258,9 @@ fn split_into_pages<T: Message>(items: impl Iterator<Item = T>) -> Vec<Vec<T>> {
 /// Which transactions are restored.
 struct Selection<'a> {
     args: &'a RestoreArgs,
-    /// The names in `--register`. A short name also stands for the private register of the peer's trust domain.
-    registers: BTreeSet<String>,
+    /// The registers that `--register` selects, each with the name as it was typed. A short name also stands for the private register of
+    /// the peer's trust domain.
+    registers: Vec<(String, &'a String)>,
     erased: ErasedIds,
     /// Without roots, and with the revocations of all series.
     revoked: TrustBundle,
@@ -253,7 +268,11 @@ struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     fn new(args: &'a RestoreArgs, uri: &str, sources: &[Source]) -> Self {
-        let private = args.registers.iter().filter_map(|name| full_name(name, trust_domain_of(uri)).ok());
+        let private = args
+            .registers
+            .iter()
+            .filter_map(|name| Some((full_name(name, trust_domain_of(uri)).ok()?, name)));
+        let registers = args.registers.iter().map(|name| (name.clone(), name)).chain(private).collect();
         let erased = ErasedIds::of(sources.iter().flat_map(|source| source.journal.erasures.values()));
         let mut denied = Denied::default();
         for Source { checkpoint, .. } in sources {
@@ -262,11 +281,18 @@ impl<'a> Selection<'a> {
             }
         }
         let revoked = TrustBundle::default().with_revocations(denied.revoked);
-        Self { args, registers: args.registers.iter().cloned().chain(private).collect(), erased, revoked }
+        Self { args, registers, erased, revoked }
     }
 
     fn has_register(&self, name: &str) -> bool {
-        self.registers.is_empty() || self.registers.contains(name)
+        self.registers.is_empty() || self.registers.iter().any(|(selected, _)| selected == name)
+    }
+
+    /// Notes that the backup has this register.
+    fn note_register(&self, name: &str, restored: &mut Restored) {
+        for (_, typed) in self.registers.iter().filter(|(selected, _)| selected == name) {
+            restored.unknown_registers.remove(*typed);
+        }
     }
 
     fn has(&self, envelope: &Envelope) -> bool {
@@ -285,6 +311,7 @@ impl<'a> Selection<'a> {
         };
         let revoked: Vec<Option<SpiffeId>> = pack.batch.certificates.iter().map(find_revoked).collect();
         pack.retain(|envelope, transaction| {
+            self.note_register(&envelope.header().register, restored);
             if !self.has(envelope) {
                 restored.left_out += 1;
                 return false;

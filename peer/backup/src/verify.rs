@@ -360,11 +360,17 @@ pub(crate) async fn verify(
         }
     }
     drop(progress);
+    if found.series.iter().all(|series| series.changed_unix_ms == 0) {
+        let message =
+            "has no run that has ended, so any part of the peer's transactions may be missing".to_owned();
+        found.problems.push(Finding { kind: "unfinished", path: location.to_string(), message });
+    }
     if format == Format::Table { found.print(console) } else { console.value(format, &found) }?;
     if found.problems.is_empty() {
         return Ok(());
     }
     Err(Failure::Failed(format!(
-        "{location} is not whole: delete the objects named above, and `backup write` writes again what its peer still holds"
+        "{location} is not whole: `backup write` writes again what its peer still holds. First delete objects that do not match their hash or \
+         have invalid transactions"
     )))
 }

@@ -40,7 +40,7 @@ use crate::event::{DialError, Event, EvidenceKind, Input, Output, Privacy, Wake}
 use crate::links::{ClockWatch, Heartbeats, Links, PendingPings};
 use crate::membership::{self, Membership, SignReason};
 use crate::register_table::RegisterTable;
-use crate::registers::{DeclarationSource, Registers};
+use crate::registers::{self, DeclarationSource, Registers};
 use crate::restore::Restores;
 use crate::submission::Submissions;
 use crate::sync::{self, Reconciliation};
@@ -195,7 +195,10 @@ impl Peer {
             Input::RetryOutbox { ids } => durability.retry_outbox(&ids, ctx),
             Input::DiscardOutbox { ids } => durability.discard_outbox(&ids, ctx),
             Input::Damaged { ids } => Rounds::of(self).replace_damaged(&ids),
-            Input::TrustChanged => self.release_quarantine(),
+            Input::TrustChanged => {
+                registers::request_untrusted(links, ctx);
+                self.release_quarantine();
+            }
             Input::CertificateChanged => membership.sign_record(SignReason::Update, ctx),
             Input::Addresses { addresses } => membership.set_addresses(addresses, ctx),
             Input::Bootstrap { addresses } => {

@@ -111,8 +111,11 @@ impl Bucket {
                 let cause = std::iter::successors(error.source(), |error| (*error).source())
                     .last()
                     .map_or_else(|| text.clone(), ToString::to_string);
-                let advice =
-                    if cause.contains("certificate") { ": name its root in AWS_CA_BUNDLE" } else { "" };
+                let advice = if cause.contains("certificate") {
+                    ": name its root in AWS_CA_BUNDLE, or put it beside the credentials as ca.crt"
+                } else {
+                    ""
+                };
                 let cause: String = cause.lines().next().unwrap_or_default().chars().take(200).collect();
                 Failure::Unreachable(format!("{server} does not answer as an S3 server ({cause}){advice}"))
             }

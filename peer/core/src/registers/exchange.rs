@@ -201,6 +201,15 @@ pub(super) fn request_proofs(
     Outgoing { wanted, ..Outgoing::default() }.send(link, links, ctx);
 }
 
+/// Asks again for the declarations whose signers were not trusted, after the roots have changed. Their senders would wait a minute.
+pub(crate) fn request_untrusted(links: &mut Links, ctx: &mut Context) {
+    for link in links.ids() {
+        let wanted =
+            links.get_mut(link).map(|session| session.registers.take_untrusted()).unwrap_or_default();
+        Outgoing { wanted, ..Outgoing::default() }.send(link, links, ctx);
+    }
+}
+
 /// Lists the shared registers from a random part that differs, so that a difference that remains does not hide others.
 pub(crate) fn answer_digest(link: LinkId, theirs: &[u64], links: &mut Links, ctx: &mut Context) {
     let (mut entries, parts) = (entries(link, links, ctx), theirs.len());

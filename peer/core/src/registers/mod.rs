@@ -22,7 +22,9 @@ use crate::timers::Timer;
 use crate::types::{LinkId, OpId, PeerId};
 use crate::view::Size;
 
-pub(crate) use self::exchange::{answer_digest, answer_list, answer_requests, link_ready, send_digest};
+pub(crate) use self::exchange::{
+    answer_digest, answer_list, answer_requests, link_ready, request_untrusted, send_digest,
+};
 
 /// Declarations being verified or saved; further ones from other peers are dropped, and the next exchange brings them again.
 const PENDING_MAX: usize = 2048;
@@ -178,6 +180,11 @@ impl Registers {
             ctx.report(from, EvidenceKind::BadSignature, detail.clone());
         }
         let id = signed.declaration.id();
+        if let (Verdict::Untrusted(_), DeclarationSource::Link { link, .. }) = (&verdict, source)
+            && let Some(session) = links.get_mut(link)
+        {
+            session.registers.note_untrusted(id);
+        }
         // The sender may have been removed during the verification.
         let known = ctx.registers.get(&id).map(Register::declaration);
         let (provenance, _) = source.admission_rules(&signed, known.as_deref(), links, ctx);

@@ -11,7 +11,6 @@ use sorcha_peer_system::clock::wall_now;
 use sorcha_registers::{ERASED_IDS_MAX, Erasure, RegisterId, Role, SignedErasure};
 
 use super::change::RegisterError;
-use super::editor::not_found;
 use crate::handle::{Admission, NodeHandle};
 
 /// What an administrator asks for.
@@ -31,7 +30,11 @@ pub struct ErasureRequest {
 /// operator for a register of the operator.
 pub async fn prepare_erasure(node: &NodeHandle, request: ErasureRequest) -> Result<Erasure, RegisterError> {
     let ErasureRequest { name, ids, reason, is_forced } = request;
-    let view = node.register(name.clone()).await?.ok_or_else(|| not_found(&name))?;
+    let view = node.register(name.clone()).await?.ok_or_else(|| {
+        RegisterError::NotFound(format!(
+            "this peer knows no private register {name}, and open registers have no erasure: see `sorcha-peer register list`"
+        ))
+    })?;
     let (declaration, own) = (&view.declaration, &node.identity().uri);
     if !view.is_member || !declaration.is_of_operator() && !declaration.has(own, Role::Owner) {
         return Err(RegisterError::NotAllowed(format!(

@@ -1,6 +1,6 @@
 //! What one link remembers of the exchange about private registers: refusals, notices of removal, and the last comparison.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::register::RegisterId;
@@ -12,6 +12,8 @@ const COMPARISON_TTL: Duration = Duration::from_secs(10);
 const REFUSAL_TTL: Duration = Duration::from_secs(60);
 /// Shortest time between two notices of one removal. Guess: longer than a round trip, shorter than the periodic exchange.
 const REMOVAL_NOTICE_INTERVAL_MIN: Duration = Duration::from_secs(3);
+/// Registers in `LinkRegisters::untrusted`. The remote peer offers further ones again after `REFUSAL_TTL`.
+const UNTRUSTED_MAX: usize = 256;
 
 /// How a peer is told that it is not a member of a private register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +33,8 @@ pub(crate) struct LinkRegisters {
     pub(crate) compared_at: Option<Time>,
     /// Private registers of whose removal the remote peer was notified, each with the time until which that notice is not repeated.
     removal_notices: BTreeMap<(RegisterId, RemovalNotice), Time>,
+    /// Private registers of which the remote peer has sent a declaration whose signer this peer did not trust.
+    untrusted: BTreeSet<RegisterId>,
 }
 
 impl LinkRegisters {
@@ -42,6 +46,18 @@ impl LinkRegisters {
     /// Records that the remote peer has refused the declaration of a shared register.
     pub(crate) fn note_refusal(&mut self, id: RegisterId, now: Time) {
         self.refused.insert(id, now + REFUSAL_TTL);
+    }
+
+    /// Records that this peer does not trust the signer of a declaration from the remote peer.
+    pub(crate) fn note_untrusted(&mut self, id: RegisterId) {
+        if self.untrusted.len() < UNTRUSTED_MAX {
+            self.untrusted.insert(id);
+        }
+    }
+
+    /// The registers of `note_untrusted` since the last call.
+    pub(crate) fn take_untrusted(&mut self) -> Vec<RegisterId> {
+        std::mem::take(&mut self.untrusted).into_iter().collect()
     }
 
     /// Whether to tell the remote peer of its removal from a register now. Two peers that take each other for removed would
