@@ -114,6 +114,13 @@ fn seeds_that_once_failed_hold() {
 }
 
 #[test]
+fn a_member_with_a_new_disk_withdraws_its_confirmation_of_erasures_that_it_refuses() {
+    let run = Soak { seconds: 30, sites: true, ..soak(1_798_802_477, 1, None) };
+    let report = run.run().expect("no file is written");
+    assert!(!report.failed(), "{report}");
+}
+
+#[test]
 fn the_checker_catches_the_faults_injected_into_erasures() {
     for injected in InjectedFault::value_variants().iter().filter(|fault| fault.shows_with_erasures()) {
         let report = soak(1, 20, Some(*injected)).run().expect("no file is written");

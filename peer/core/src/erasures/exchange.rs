@@ -167,6 +167,11 @@ pub(super) fn answer_list(
     let ours = ctx.erasures.get(&register).into_iter().flat_map(|known| known.by_mark.range(range.clone()));
     let lacked: Vec<u64> =
         ours.map(|(mark, _)| *mark).filter(|mark| theirs.binary_search(mark).is_err()).collect();
+    let entries = confirmations_of(register, ctx);
+    if !lacked.is_empty() && !entries.is_empty() {
+        // A peer with a new disk may refuse all of them. It must still withdraw what it had confirmed.
+        send(link, ErasureMessage::Confirmations(Confirmations { register, entries }), links, ctx);
+    }
     send_erasures(link, register, lacked, links, ctx);
     theirs.retain(|mark| !ctx.erasures.has(&register, *mark));
     if !theirs.is_empty() {
