@@ -294,7 +294,7 @@ impl Store {
         })
     }
 
-    /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`.
+    /// Transactions for another peer, in the order of `ids`, with bodies of at most `body_bytes_max`. An erased one has no body.
     pub fn transactions(
         &self,
         ids: &[TxId],

@@ -127,7 +127,7 @@ fn compare_ids(store: &Store, model: &Model, sent: &[TxId], rng: &mut StdRng) {
     for (id, for_peer) in ids.iter().zip(for_peer) {
         let found = held.get(id).copied();
         assert_same(store.transaction(id).expect("readable").as_slice(), found);
-        assert_same(for_peer.as_slice(), found.filter(|(_, row)| row.body.is_some()));
+        assert_same(for_peer.as_slice(), found);
         compare_body(store, id, found.map(|(_, row)| row), rng);
         let returned = model.find(*id).filter(|(_, row)| row.is_set_aside && row.is_in_outbox);
         let returned = returned.and_then(|(_, row)| Some((Arc::clone(&row.envelope), row.body.clone()?)));
