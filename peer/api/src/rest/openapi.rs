@@ -166,8 +166,11 @@ mod tests {
             let schema = &document["components"]["schemas"][name]["properties"];
             assert_eq!(fields_of(schema), fields_of(sent), "{name}");
         };
-        check("Transaction", &sent(&v1::Transaction::default()));
-        check("Status", &sent(&v1::Status::default()));
+        check("Transaction", &sent(&v1::Transaction { erased: true, ..Default::default() }));
+        check(
+            "Status",
+            &sent(&v1::Status { backup: Some(v1::BackupReport::default()), ..Default::default() }),
+        );
         check("Reach", &sent(&v1::Status::default())["reach"]);
         check("Peer", &sent(&v1::PeerInfo::default()));
         check("Event", &sent(&v1::Event::default()));

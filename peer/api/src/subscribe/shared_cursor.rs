@@ -435,7 +435,7 @@ impl SharedCursor {
         for job in std::mem::take(repeats) {
             match job.item {
                 LeasedEvent::Erasure(erasure) if !request.open.erasures => {
-                    self.erasures.lock().give_back(*erasure)
+                    self.erasures.lock().give_back(*erasure);
                 }
                 event if event.is_erased(self.context.node.store()) => erased.push(event),
                 _ => repeats.push(job),

@@ -152,7 +152,8 @@ fn only_the_listed_routes_are_open_to_callers_without_the_admin_token() {
     assert_eq!(
         ids(Permission::Application),
         "submit submitPrivate listTransactions getTransaction getTransactionBody getHolders traceTransaction subscribe listCursors \
-         getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked listRegisters getRegister listPeers"
+         getCursor deleteCursor acknowledge take extendLease releaseLeases listParked retryParked dropParked listRegisters getRegister \
+         listErasures listPeers"
     );
 }
 
