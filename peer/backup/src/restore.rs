@@ -211,7 +211,9 @@ impl<'a> Backup<'a> {
                     .filter(|(_, erasure)| selection.has_register(&erasure.signed.erasure.name)),
             );
         }
-        names.iter().for_each(|name| selection.note_register(name, restored));
+        for name in &names {
+            selection.note_register(name, restored);
+        }
         for erasures in split_into_pages(erasures.into_values().map(|it| erasure::to_proto(&it.signed))) {
             restored.erasures +=
                 restored.add(send(BackupRecords { erasures, ..BackupRecords::default() }).await?);
