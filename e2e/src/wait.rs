@@ -26,3 +26,19 @@ pub fn until<T>(
         std::thread::sleep((start.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX).max(after_slow_probe));
     }
 }
+
+/// Repeats `ask` until its answer is as wanted, and returns that. The error shows the last answer.
+pub fn for_answer<T: std::fmt::Display>(
+    what: &str,
+    limit: Duration,
+    ask: impl Fn() -> anyhow::Result<T>,
+    is_wanted: impl Fn(&T) -> bool,
+) -> anyhow::Result<T> {
+    let mut last = String::new();
+    let found = until(&format!("{what} is as wanted"), limit, || {
+        let answer = ask();
+        last = answer.as_ref().map_or_else(ToString::to_string, ToString::to_string);
+        answer.ok().filter(&is_wanted)
+    });
+    anyhow::Context::with_context(found, || format!("last answer: {last}"))
+}

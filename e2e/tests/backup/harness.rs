@@ -79,13 +79,8 @@ pub(crate) fn await_answer(
     path: &str,
     is_wanted: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
-    let mut last = String::new();
-    let found = wait::until(&format!("{path} at {} is as wanted", peer.uri()), SOON, || {
-        let answer = get(peer, path);
-        last = answer.as_ref().map_or_else(ToString::to_string, ToString::to_string);
-        answer.ok().filter(&is_wanted)
-    });
-    found.with_context(|| format!("last answer: {last}\n{}", peer.log()))
+    wait::for_answer(&format!("{path} at {}", peer.uri()), SOON, || get(peer, path), is_wanted)
+        .with_context(|| peer.log())
 }
 
 /// Waits until a peer holds exactly so many transactions.

@@ -55,13 +55,8 @@ pub(crate) fn await_answer(
     limit: Duration,
     is_wanted: impl Fn(&Value) -> bool,
 ) -> anyhow::Result<Value> {
-    let mut last = String::new();
-    let found = wait::until(&format!("{path} at {} is as wanted", peer.uri()), limit, || {
-        let answer = get(peer, path);
-        last = answer.as_ref().map_or_else(ToString::to_string, ToString::to_string);
-        answer.ok().filter(&is_wanted)
-    });
-    found.with_context(|| format!("last answer: {last}\n{}", peer.log()))
+    wait::for_answer(&format!("{path} at {}", peer.uri()), limit, || get(peer, path), is_wanted)
+        .with_context(|| peer.log())
 }
 
 /// Waits until what a peer knows of a register is as wanted, and returns that.
